@@ -270,6 +270,12 @@ spec:
                 description: Backups that are taken regularly.
                 nullable: true
                 properties:
+                  continuous:
+                    description: >-
+                      Whether what happens between backups is recorded as well, so that the data
+                      comes back as it was at any moment.
+                    nullable: true
+                    type: boolean
                   keep:
                     description: >-
                       How long they are kept, such as 14d or 36h; for ever when absent. The newest
@@ -372,16 +378,14 @@ spec:
                     nullable: true
                     properties:
                       at:
-                        description: >-
-                          The newest backup of this time or before is taken, such as
-                          2026-12-19T10:04:59Z; the newest of all when absent.
+                        description: "The data as it was then: a time such as 2026-12-19T10:04:59Z, or a revision in quotes. Where no changes were recorded that is the newest backup of then or before. Everything that is there when absent."
                         maxLength: 40
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: write a time with its zone, such as 2026-12-19T10:04:59Z
+                        - message: write a time with its zone, such as 2026-12-19T10:04:59Z, or a revision
                           rule: >-
-                            self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2})$')
+                            self.matches('^([0-9]+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2}))$')
                       cluster:
                         description: >-
                           Whose backup it is, as NAMESPACE/NAME. When absent, that of a cluster with the

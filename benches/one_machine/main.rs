@@ -31,6 +31,7 @@
     reason = "a panic is how a measurement says that there is nothing to measure"
 )]
 
+mod backups;
 mod beside;
 mod budget;
 #[path = "../../tests/common/mod.rs"]
@@ -72,13 +73,14 @@ fn main() {
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
-const SECTIONS: [(&str, Section); 6] = [
+const SECTIONS: [(&str, Section); 7] = [
     ("beside", beside::measure),
     ("start", start::measure),
     ("planned", planned::measure),
     ("upgrades", planned::upgrade),
     ("unplanned", unplanned::measure),
     ("footprint", footprint::measure),
+    ("backups", backups::measure),
 ];
 
 /// How often each change and each fault is measured.

@@ -7,18 +7,23 @@ const TICKS: f64 = 100.0;
 
 /// The most memory a process ever had resident.
 pub fn peak_kib(pid: u32) -> u64 {
+    living_peak_kib(pid).unwrap()
+}
+
+/// The same of a process that may have ended.
+pub fn living_peak_kib(pid: u32) -> Option<u64> {
     status(pid, "VmHWM:")
 }
 
 /// The memory a process has resident now.
 pub fn resident_kib(pid: u32) -> u64 {
-    status(pid, "VmRSS:")
+    status(pid, "VmRSS:").unwrap()
 }
 
-fn status(pid: u32, field: &str) -> u64 {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-    line.trim().trim_end_matches(" kB").parse().unwrap()
+fn status(pid: u32, field: &str) -> Option<u64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(field))?;
+    line.trim().trim_end_matches(" kB").parse().ok()
 }
 
 /// The seconds of CPU a process took so far.

@@ -70,6 +70,10 @@ pub struct BackupPolicy {
     #[schemars(length(max = rules::SCHEDULE_LENGTH))]
     #[x_kube(validation = rules::schedule())]
     pub schedule: String,
+    /// Whether what happens between backups is recorded as well, so that the data comes back as it was at any moment.
+    #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("nullable" = true))]
+    pub continuous: bool,
     /// How long they are kept, such as 14d or 36h; for ever when absent. The newest one that was proven stays however old it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
@@ -117,7 +121,8 @@ pub struct BackupSource {
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::namespace_and_name())]
     pub cluster: Option<String>,
-    /// The newest backup of this time or before is taken, such as 2026-12-19T10:04:59Z; the newest of all when absent.
+    /// The data as it was then: a time such as 2026-12-19T10:04:59Z, or a revision in quotes. Where no changes were recorded that is the
+    /// newest backup of then or before. Everything that is there when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::TIME_LENGTH))]
     #[x_kube(validation = rules::moment())]

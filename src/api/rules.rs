@@ -237,8 +237,8 @@ pub(super) fn keep() -> Rule {
 
 pub(super) fn moment() -> Rule {
     rule(
-        "self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2})$')",
-        "write a time with its zone, such as 2026-12-19T10:04:59Z",
+        "self.matches('^([0-9]+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2}))$')",
+        "write a time with its zone, such as 2026-12-19T10:04:59Z, or a revision",
     )
 }
 

@@ -114,8 +114,8 @@ pub struct Alone {
 }
 
 impl Alone {
-    /// Starts it with these flags more, and waits until it serves. Only who has the certificate that is made for it is let in, and that as root: the
-    /// data may have authentication on, and users whose passwords nobody here knows.
+    /// Starts it with these flags more, and waits until it serves. Only who has the certificate that is made for it is let in, and
+    /// that as root: the data may have authentication on, and users whose passwords nobody here knows.
     ///
     /// # Errors
     /// When it does not serve with this data.

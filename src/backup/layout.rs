@@ -3,16 +3,18 @@
 //! ```text
 //! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/snapshot.db      as `etcdctl snapshot save` makes it
 //! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/manifest.json    written last: without it there is no backup
+//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/log/                  what happened between backups, see `log`
 //! ```
 //!
 //! A cluster that was restored has another ID, so its revisions, which may repeat, are in another folder.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, fmt, str::FromStr};
 
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
+use super::log::SegmentName;
 use crate::plan::ClusterId;
 
 /// The format of the manifest.
@@ -66,23 +68,20 @@ pub struct Place {
 impl Place {
     /// The place below a prefix.
     pub fn new(prefix: &str, owner: Owner, cluster_id: ClusterId, time: Timestamp) -> Self {
-        // Colons are for no file system of Windows, and a backup may be carried anywhere.
-        let moment = format!("{time:.3}").replace(':', "-");
-        let [namespace, name] = [&owner.namespace, &owner.name].map(|text| match text.as_str() {
-            "" => NO_NAMESPACE.to_owned(),
-            text => utf8_percent_encode(text, KEPT).to_string(),
-        });
-        let parts = [prefix.trim_matches('/'), &namespace, &name, &cluster_id.to_string(), &moment];
-        let folder = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
+        let folder = format!("{}/{}", life(prefix, &owner, cluster_id), moment(time));
         Self { folder, owner, cluster_id, time }
+    }
+
+    /// The folder of all that was kept of the cluster since it was made or restored.
+    pub fn life(&self) -> &str {
+        self.folder.rsplit_once('/').map_or("", |(life, _)| life)
     }
 
     /// The place that a key of a store stands for, if it is that of a manifest.
     pub fn of(key: &str) -> Option<Self> {
         let folder = key.strip_suffix(MANIFEST)?.strip_suffix('/')?;
         let mut parts = folder.rsplit('/');
-        let (date, moment) = parts.next()?.split_once('T')?;
-        let time = format!("{date}T{}", moment.replace('-', ":")).parse().ok()?;
+        let time = read_moment(parts.next()?)?;
         let cluster_id = ClusterId(u64::from_str_radix(parts.next()?, 16).ok()?);
         let mut text = || match parts.next()? {
             NO_NAMESPACE => Some(String::new()),
@@ -103,14 +102,96 @@ impl Place {
     }
 }
 
+/// The folder of one life of a cluster, below a prefix.
+pub(super) fn life(prefix: &str, owner: &Owner, cluster_id: ClusterId) -> String {
+    let [namespace, name] = [&owner.namespace, &owner.name].map(|text| match text.as_str() {
+        "" => NO_NAMESPACE.to_owned(),
+        text => utf8_percent_encode(text, KEPT).to_string(),
+    });
+    let parts = [prefix.trim_matches('/'), &namespace, &name, &cluster_id.to_string()];
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
+}
+
+/// A time in a name, in milliseconds. Colons are for no file system of Windows, and a backup may be carried anywhere.
+pub(super) fn moment(time: Timestamp) -> String {
+    format!("{time:.3}").replace(':', "-")
+}
+
+pub(super) fn read_moment(text: &str) -> Option<Timestamp> {
+    let (date, time) = text.split_once('T')?;
+    format!("{date}T{}", time.replace('-', ":")).parse().ok()
+}
+
+/// Up to when a cluster comes back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Until {
+    /// Up to this time, and with it.
+    Time(Timestamp),
+    /// Up to this revision, and with it.
+    Revision(i64),
+}
+
+impl Until {
+    /// Whether something that has this revision and was recorded then is after it.
+    pub fn is_before(self, revision: i64, time: Timestamp) -> bool {
+        match self {
+            Self::Time(until) => until < time,
+            Self::Revision(until) => until < revision,
+        }
+    }
+}
+
+impl FromStr for Until {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if !text.is_empty() && text.chars().all(|c| c.is_ascii_digit()) {
+            return text.parse().map(Self::Revision).map_err(|_| format!("{text} is no revision of etcd"));
+        }
+        text.parse().map(Self::Time).map_err(|error: jiff::Error| error.to_string())
+    }
+}
+
+impl TryFrom<String> for Until {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Until> for String {
+    fn from(until: Until) -> Self {
+        until.to_string()
+    }
+}
+
+impl fmt::Display for Until {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Time(time) => time.fmt(f),
+            Self::Revision(revision) => revision.fmt(f),
+        }
+    }
+}
+
 /// The folders of a cluster's backups that may be deleted, by the keys of all objects there: those from before `oldest`, whole or
-/// not, of the very cluster that `proven` is of. That one stays, whatever its age.
+/// not, of the very cluster that `proven` is of. That one stays, whatever its age, and with a log the newest of them: any moment
+/// since `oldest` is reached from there.
 pub fn expired(keys: &[String], proven: &Place, oldest: Timestamp) -> Vec<Place> {
     let folders: BTreeSet<_> =
         keys.iter().filter_map(|key| key.rsplit_once('/')).map(|(folder, _)| folder).collect();
     let places = folders.iter().filter_map(|folder| Place::of(&format!("{folder}/{MANIFEST}")));
     let same = |one: &Place| one.owner == proven.owner && one.cluster_id == proven.cluster_id;
-    places.filter(|one| same(one) && one.time < oldest && one.folder != proven.folder).collect()
+    let mut old: Vec<_> = places.filter(|one| same(one) && one.time < oldest).collect();
+    if keys.iter().any(|key| SegmentName::of(key).is_some_and(|one| one.life == proven.life())) {
+        let whole = |one: &&Place| keys.contains(&one.manifest());
+        let base = old.iter().filter(whole).max_by_key(|one| one.time).map(|one| one.folder.clone());
+        old.retain(|one| Some(&one.folder) != base.as_ref());
+    }
+    old.retain(|one| one.folder != proven.folder);
+    old
 }
 
 /// What is known of a backup.
@@ -163,6 +244,9 @@ pub enum ChoiceError {
     /// There are none that old.
     #[error("its oldest backup is of {0}")]
     Later(Timestamp),
+    /// All are of later revisions.
+    #[error("all its backups are of later revisions than {0}")]
+    After(i64),
     /// Nobody said of which cluster.
     #[error(
         "it has backups of several clusters ({0}): add the folder of one to the URL, as in URL/NAMESPACE/NAME"
@@ -238,6 +322,16 @@ mod tests {
     }
 
     #[test]
+    fn a_moment_is_a_time_or_a_revision() {
+        for text in ["2026-12-20T06:18:18.5Z", "4711"] {
+            assert_eq!(text.parse::<Until>().unwrap().to_string(), text);
+        }
+        for wrong in ["", "yesterday", "2026-12-20", "-7", "99999999999999999999"] {
+            assert!(wrong.parse::<Until>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
     fn an_owner_is_named_as_it_is_shown() {
         for text in ["demo", "prod/demo"] {
             assert_eq!(Owner::named(text).to_string(), text);
@@ -265,6 +359,15 @@ mod tests {
         let expected: Vec<_> = places.iter().filter(|(_, goes)| *goes).map(|(one, _)| one.clone()).collect();
         assert_eq!(delete("2026-12-10T00:00:00Z"), expected);
         assert_eq!(delete("2027-12-10T00:00:00Z").len(), 2, "the one that was proven stays");
+
+        let other = Place::new("a/b", proven.owner.clone(), proven.cluster_id, old);
+        let both = [&places[1].0, &other];
+        let mut keys: Vec<_> = both.map(Place::manifest).into();
+        let log = SegmentName { life: proven.life().into(), first: 2, last: 3, time: old };
+        keys.push(log.key());
+        let delete = |oldest: &str| expired(&keys, &proven, oldest.parse().unwrap());
+        assert_eq!(delete("2026-12-10T00:00:00Z"), [], "the log begins with it");
+        assert_eq!(delete("2026-12-16T00:00:00Z"), [other]);
     }
 
     #[test]

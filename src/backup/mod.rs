@@ -5,8 +5,10 @@
 
 mod alone;
 mod connector;
+mod fetch;
 mod find;
 pub mod layout;
+pub mod log;
 pub mod pod;
 mod restore;
 mod salvage;
@@ -19,6 +21,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::{
     alone::{Alone, Programs, ToolError},
+    fetch::{FetchError, Fetched, fetch},
     find::{FindError, Found, Source, find},
     restore::{Restored, Seed, SourceError, check, first_revision, restore},
     salvage::{SalvageError, Salvaged, data_in, salvage},

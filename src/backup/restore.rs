@@ -113,7 +113,7 @@ pub async fn restore(
 }
 
 /// The revision of a snapshot.
-async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
+pub(super) async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
     let said = programs.etcdutl(&arguments).await?;
     let status: serde_json::Value = serde_json::from_str(&said).unwrap_or_default();

@@ -14,6 +14,7 @@ use super::{
     Watch,
     connector::Connector,
     layout::{FORMAT, Manifest, Place, expired},
+    log::{Segment, SegmentName},
 };
 use crate::{
     etcd::snapshot::{self, Sum},
@@ -166,9 +167,15 @@ impl Store {
     /// # Errors
     /// When the store can't be listed.
     pub async fn list(&self) -> Result<Vec<Place>, StoreError> {
-        let keys = self.inner.list(Some(&self.prefix)).map_ok(|object| object.location.to_string());
+        self.list_below(self.prefix()).await
+    }
+
+    /// Those below a folder.
+    pub(super) async fn list_below(&self, folder: &str) -> Result<Vec<Place>, StoreError> {
+        let path = path(folder);
+        let keys = self.inner.list(Some(&path)).map_ok(|object| object.location.to_string());
         let places = keys.try_filter_map(async |key| Ok(Place::of(&key)));
-        let mut places: Vec<_> = self.bounded("listing", self.prefix(), places.try_collect()).await?;
+        let mut places: Vec<_> = self.bounded("listing", folder, places.try_collect()).await?;
         places.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
         Ok(places)
     }
@@ -201,6 +208,18 @@ impl Store {
         futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).try_collect().await
     }
 
+    /// The newest of these backups, the oldest of which is the first, that has nothing after a revision.
+    pub(super) async fn newest_up_to(
+        &self,
+        places: &[Place],
+        revision: i64,
+    ) -> Result<Option<(Place, Manifest)>, StoreError> {
+        let read = async |place: &Place| Ok::<_, StoreError>((place.clone(), self.manifest(place).await?));
+        let read = futures::stream::iter(places.iter().rev()).map(read).buffered(READS);
+        let fit = read.try_filter(|(_, manifest)| std::future::ready(manifest.revision <= revision));
+        std::pin::pin!(fit).try_next().await
+    }
+
     /// Writes a manifest: with it a backup is there. One that is there already is replaced only by what is known since.
     ///
     /// # Errors
@@ -222,21 +241,73 @@ impl Store {
     /// # Errors
     /// When the store can't be listed or refuses.
     pub async fn delete_older(&self, proven: &Place, oldest: Timestamp) -> Result<usize, StoreError> {
-        let folder = proven.folder.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let path_of_all = path(folder);
+        let life = proven.life();
+        let path_of_all = path(life);
         let keys = self.inner.list(Some(&path_of_all)).map_ok(|object| object.location.to_string());
-        let keys: Vec<_> = self.bounded("listing", folder, keys.try_collect()).await?;
-        let mut deleted = 0;
-        for place in expired(&keys, proven, oldest) {
+        let keys: Vec<_> = self.bounded("listing", life, keys.try_collect()).await?;
+        let expired = expired(&keys, proven, oldest);
+        for place in &expired {
             // The manifest first: half a backup must not look like one.
             for key in [place.manifest(), place.snapshot()] {
                 if keys.contains(&key) {
                     self.bounded("deleting", &key, self.inner.delete(&path(&key))).await?;
                 }
             }
-            deleted += 1;
         }
-        Ok(deleted)
+        self.delete_log(&keys, &expired).await?;
+        Ok(expired.len())
+    }
+
+    /// Deletes the segments that nobody needs now that these backups are gone.
+    async fn delete_log(&self, keys: &[String], expired: &[Place]) -> Result<(), StoreError> {
+        let mut kept: Vec<_> = keys.iter().filter_map(|key| Place::of(key)).collect();
+        kept.retain(|place| !expired.contains(place));
+        let names: Vec<_> = keys.iter().filter_map(|key| SegmentName::of(key)).collect();
+        let (Some(oldest), Some(one)) = (kept.iter().min_by_key(|place| place.time), names.first()) else {
+            return Ok(());
+        };
+        let begin = self.manifest(oldest).await?.revision;
+        let old: Vec<_> =
+            names.iter().filter(|name| name.last <= begin).map(|name| Ok(path(&name.key()))).collect();
+        let deleted = self.inner.delete_stream(futures::stream::iter(old).boxed());
+        let all = deleted.try_for_each(async |_| Ok(()));
+        self.bounded("deleting", &SegmentName::folder(&one.life), all).await
+    }
+
+    /// The segments of a life of a cluster that have changes after a revision.
+    pub(super) async fn log(&self, life: &str, after: i64) -> Result<Vec<SegmentName>, StoreError> {
+        let folder = SegmentName::folder(life);
+        let (below, offset) = (path(&folder), path(&SegmentName::offset(life, after)));
+        let keys = self.inner.list_with_offset(Some(&below), &offset);
+        let names = keys.try_filter_map(async |object| Ok(SegmentName::of(object.location.as_ref())));
+        self.bounded("listing", &folder, names.try_collect()).await
+    }
+
+    /// Adds a segment to a log, whole or not at all.
+    pub(super) async fn keep(&self, name: &SegmentName, segment: &Segment) -> Result<(), StoreError> {
+        let key = name.key();
+        self.make(&SegmentName::folder(&name.life))?;
+        let path = path(&key);
+        self.bounded("writing", &key, self.inner.put(&path, segment.write().into())).await.map(drop)
+    }
+
+    /// Reads a segment.
+    pub(super) async fn segment(&self, name: &SegmentName) -> Result<Segment, StoreError> {
+        let key = name.key();
+        let path = path(&key);
+        let read = async { self.inner.get(&path).await?.bytes().await };
+        let bytes = self.bounded("reading", &key, read).await?;
+        Segment::read(&bytes).map_err(|why| StoreError::Damaged { place: self.named(&key), why })
+    }
+
+    /// Makes a folder on a disk. Other stores have none.
+    fn make(&self, folder: &str) -> Result<(), StoreError> {
+        if self.base != "/" {
+            return Ok(());
+        }
+        // They get all keys of a cluster, with the passwords of its users.
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(format!("/{folder}"));
+        made.map_err(|error| self.failed("creating", folder, error.to_string()))
     }
 
     /// Begins to write the data of a backup, whose size is known.
@@ -245,12 +316,7 @@ impl Store {
     /// When the store refuses.
     pub(super) async fn write(&self, place: &Place, size: u64) -> Result<Upload<'_>, StoreError> {
         let key = place.snapshot();
-        if self.base == "/" {
-            // They get all keys of a cluster, with the passwords of its users.
-            let folder = format!("/{}", place.folder);
-            let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-            made.map_err(|error| self.failed("creating", &place.folder, error.to_string()))?;
-        }
+        self.make(&place.folder)?;
         let path = path(&key);
         let begun = self.bounded("writing", &key, self.inner.put_multipart(&path)).await?;
         let part = PART.max(size.div_ceil(PARTS));

@@ -8,10 +8,11 @@ use jiff::Timestamp;
 
 use super::{
     ClusterArgs, Dir,
-    backup_pod::{self, PodArgs},
+    backup_pod::{self, MemberArgs, PodArgs},
     exit::{self, CommandError, ExitCode},
     kubernetes,
     progress::{Progress, stoppable},
+    record::record,
     table, target,
 };
 use crate::{
@@ -38,6 +39,10 @@ pub struct BackupArgs {
     /// Where to: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder.
     #[arg(long, required_unless_present = "claim", value_name = "URL")]
     pub(super) to: Option<String>,
+    /// Record what happens from now on, until this is stopped, so that the data comes back as it was at any moment. It goes on from
+    /// the newest backup.
+    #[arg(long, conflicts_with_all = ["skip_verification", "keep"])]
+    pub(super) continuous: bool,
     /// Do not prove the backup by a restore. It may then turn out to be worth nothing when it is needed.
     #[arg(long)]
     pub(super) skip_verification: bool,
@@ -64,6 +69,9 @@ pub enum BackupCommand {
     /// Make a backup, as the Pod of an EtcdBackup does.
     #[command(hide = true)]
     Pod(PodArgs),
+    /// Record a cluster, as the Pod for `spec.backup.continuous` does.
+    #[command(hide = true)]
+    Record(MemberArgs),
 }
 
 /// Reads how long backups are kept.
@@ -86,23 +94,39 @@ pub(super) async fn run(args: BackupArgs) -> Result<(), CommandError> {
     match &args.command {
         Some(BackupCommand::List { from }) => list(from).await,
         Some(BackupCommand::Pod(args)) => backup_pod::run(args).await,
+        Some(BackupCommand::Record(args)) => backup_pod::record(args).await,
         None => match args.which.target.folder() {
+            None if args.continuous => {
+                Err(CommandError::failed("on Kubernetes the operator records: set spec.backup.continuous"))
+            }
             None => kubernetes::backup(&args).await,
             Some(_) if args.secret.is_some() || args.claim.is_some() => {
                 Err(CommandError::failed("--secret and --claim are for Kubernetes: add -n NAMESPACE"))
             }
+            Some(dir) if args.continuous => follow(dir, &args).await,
             Some(dir) => stoppable(take(dir, &args)).await,
         },
     }
 }
 
-async fn take(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
+/// The cluster of a folder, and the store.
+fn open(dir: &Dir, args: &BackupArgs) -> Result<(Folder, ProcessPlatform, Store), CommandError> {
     let folder = Folder::new(&dir.dir);
     if !folder.record().exists() {
         return Err(CommandError::no_cluster(&folder));
     }
     let store = Store::open(args.to.as_deref().unwrap_or_default(), &environment())?;
-    let platform = ProcessPlatform::new(folder.clone(), Binaries::default(), 0);
+    Ok((folder.clone(), ProcessPlatform::new(folder, Binaries::default(), 0), store))
+}
+
+async fn follow(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
+    let (_, platform, store) = open(dir, args)?;
+    let (_, owner, _) = source(&platform).await?;
+    record(&store, owner, async || source(&platform).await.map(|(_, _, member)| member), None).await
+}
+
+async fn take(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
+    let (folder, platform, store) = open(dir, args)?;
     let (name, owner, member) = source(&platform).await?;
     // Before anything is written: a backup that can't be verified is no surprise for its end.
     let programs = match args.skip_verification {

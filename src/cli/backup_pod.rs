@@ -1,10 +1,12 @@
-//! `quorate backup pod`: what the Pod of an EtcdBackup runs, beside the programs of etcd.
+//! What Pods run that work with backups: `quorate backup pod` that of an EtcdBackup, beside the programs of etcd, and `quorate backup
+//! record` that of a cluster whose changes are recorded.
 
 use std::{
     fs::File,
     io::Write,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use clap::Args;
@@ -31,9 +33,12 @@ use crate::{
 /// Where Kubernetes reads how a container ended.
 const LAST_MESSAGE: &str = "/dev/termination-log";
 
-/// `quorate backup pod`.
+/// After so long without success the kubelet starts the recording anew, which everybody sees.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Which cluster, and which store.
 #[derive(Debug, Args)]
-pub struct PodArgs {
+pub struct MemberArgs {
     /// Whose backup it is.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     of: String,
@@ -43,6 +48,13 @@ pub struct PodArgs {
     /// Where the backup is put.
     #[arg(long, value_name = "URL")]
     to: String,
+}
+
+/// `quorate backup pod`.
+#[derive(Debug, Args)]
+pub struct PodArgs {
+    #[command(flatten)]
+    of: MemberArgs,
     /// The etcd binary, with etcdutl beside it.
     #[arg(long, value_name = "PATH")]
     etcd: PathBuf,
@@ -74,27 +86,48 @@ fn leave(message: &str) -> Result<(), FileError> {
     open().map_err(|error| FileError::io("writing", LAST_MESSAGE.as_ref(), error))
 }
 
+/// Records a cluster until it is stopped.
+pub(super) async fn record(args: &MemberArgs) -> Result<(), CommandError> {
+    super::record::record(
+        &args.store()?,
+        Owner::named(&args.of),
+        async || args.member().await,
+        Some(PATIENCE),
+    )
+    .await
+}
+
+impl MemberArgs {
+    fn store(&self) -> Result<Store, CommandError> {
+        let settings = [environment(), settings_in(SETTINGS.as_ref())?].concat();
+        Ok(Store::open(&self.to, &settings)?)
+    }
+
+    /// The member that a backup is taken from. Certificates are read each time, since they are renewed.
+    async fn member(&self) -> Result<MemberClient, CommandError> {
+        let http = Http::with(credentials(CERTIFICATES.as_ref())?);
+        let member = |url: &String| {
+            let endpoint = Endpoint { client_url: url.clone(), peer_url: url.clone(), metrics_url: None };
+            MemberClient::new(endpoint, http.clone(), None)
+        };
+        let members: Vec<_> = self.members.iter().map(member).collect();
+        let reports = join_all(members.iter().map(MemberClient::report)).await;
+        let answered =
+            members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
+        backup::source(answered).cloned().ok_or_else(|| {
+            let why = reports.iter().find_map(|report| report.as_ref().err());
+            let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+            CommandError::failed(format!("no member serves{why}"))
+        })
+    }
+}
+
 async fn make(args: &PodArgs) -> Result<Outcome, CommandError> {
-    let settings = [environment(), settings_in(SETTINGS.as_ref())?].concat();
-    let store = Store::open(&args.to, &settings)?;
-    let http = Http::with(credentials(CERTIFICATES.as_ref())?);
-    let member = |url: &String| {
-        let endpoint = Endpoint { client_url: url.clone(), peer_url: url.clone(), metrics_url: None };
-        MemberClient::new(endpoint, http.clone(), None)
-    };
-    let members: Vec<_> = args.members.iter().map(member).collect();
-    let reports = join_all(members.iter().map(MemberClient::report)).await;
-    let answered =
-        members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
-    let Some(member) = backup::source(answered) else {
-        let why = reports.iter().find_map(|report| report.as_ref().err());
-        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        return Err(CommandError::failed(format!("no member serves{why}")));
-    };
+    let (store, member) = (args.of.store()?, args.of.member().await?);
     let progress = Progress::new();
     let watch = |what, done, total| progress.show(what, done, total);
     let (place, manifest) =
-        backup::take(member, &store, Owner::named(&args.of), Timestamp::now(), &watch).await?;
+        backup::take(&member, &store, Owner::named(&args.of.of), Timestamp::now(), &watch).await?;
     let mut outcome = Outcome { place: store.address(&place), manifest, unproven: None, older: None };
     if !args.skip_verification {
         let programs = Programs::beside(&args.etcd)?;

@@ -13,6 +13,7 @@ mod manifest;
 mod manual;
 mod operator;
 mod progress;
+mod record;
 mod recover;
 mod requests;
 mod restore;

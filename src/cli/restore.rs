@@ -19,7 +19,10 @@ use super::{
 use crate::{
     api::validate,
     backup::{
-        self, FindError, Found, Programs, Restored, Seed, Source, Watch, data_in, find, salvage,
+        self, Fetched, FindError, Found, Programs, Restored, Seed, Source, Watch, data_in, find,
+        layout::Until,
+        log::Replayed,
+        salvage,
         store::{Store, environment},
     },
     engine::Engine,
@@ -39,8 +42,9 @@ pub struct RestoreArgs {
     /// etcd that does not run.
     #[arg(long, required_unless_present = "claim", value_name = "URL|FILE")]
     pub(super) from: Option<String>,
-    /// The newest backup of this time or before, such as 2026-12-19T10:04:59Z.
-    #[arg(long, default_value = "latest", value_name = "TIME", value_parser = moment)]
+    /// The data as it was then: a time such as 2026-12-19T10:04:59Z, or a revision. Without `quorate backup --continuous` that is
+    /// the newest backup of then or before.
+    #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = moment)]
     pub(super) at: Moment,
     /// The EtcdCluster manifest of a new cluster; without it, the folder's cluster.yaml.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
@@ -81,15 +85,15 @@ impl PlaceArgs {
     }
 }
 
-/// `latest`, or up to a time.
+/// `latest`, or up to a time or revision.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Moment(pub(super) Option<Timestamp>);
+pub(super) struct Moment(pub(super) Option<Until>);
 
 fn moment(text: &str) -> Result<Moment, String> {
     match text {
         "latest" => Ok(Moment(None)),
         time => time.parse().map(|time| Moment(Some(time))).map_err(|error| {
-            format!("{error}; use latest, or a time with its zone such as 2026-12-19T10:04:59Z")
+            format!("{error}; use latest, a revision, or a time with its zone such as 2026-12-19T10:04:59Z")
         }),
     }
 }
@@ -108,7 +112,7 @@ pub(super) enum Data {
 
 impl Data {
     /// Looks whether it is there and whole, as far as that can be told before it is fetched.
-    async fn find(from: &str, until: Option<Timestamp>, cluster: &str) -> Result<Self, CommandError> {
+    async fn find(from: &str, until: Option<Until>, cluster: &str) -> Result<Self, CommandError> {
         let file = Path::new(from.strip_prefix("file://").unwrap_or(from));
         if file.is_file() {
             backup::check(file)?;
@@ -137,14 +141,19 @@ impl Data {
         match self {
             Self::File(path) | Self::Folder(path) => path.display().to_string(),
             Self::Survivor(name, _) => format!("what {name} had"),
-            Self::Backup(store, found) => format!(
-                "{} (cluster {}, {:.0}, revision {}{})",
-                store.address(&found.place),
-                found.place.owner,
-                found.manifest.time,
-                found.manifest.revision,
-                if found.manifest.verified.is_some() { "" } else { ", NOT VERIFIED" }
-            ),
+            Self::Backup(store, found) => {
+                let log =
+                    if found.chain.segments.is_empty() { "" } else { " and what was recorded after it" };
+                let missing = found.missing().map(|what| format!("; {what}")).unwrap_or_default();
+                format!(
+                    "{} (cluster {}, {:.0}, revision {}{}){log}{missing}",
+                    store.address(&found.place),
+                    found.place.owner,
+                    found.manifest.time,
+                    found.manifest.revision,
+                    if found.manifest.verified.is_some() { "" } else { ", NOT VERIFIED" }
+                )
+            }
         }
     }
 
@@ -154,21 +163,18 @@ impl Data {
         programs: &Programs,
         folder: &Path,
         watch: Watch<'_>,
-    ) -> Result<PathBuf, CommandError> {
-        let (file, size) = match self {
-            Self::File(file) | Self::Survivor(_, file) => (file.clone(), file.metadata()?.len()),
+    ) -> Result<Fetched, CommandError> {
+        let fetched = match self {
+            Self::File(file) | Self::Survivor(_, file) => Fetched { file: file.clone(), replayed: None },
             Self::Folder(data) => {
-                let file = salvage(programs, data, folder, watch).await?.file;
-                (file.clone(), file.metadata()?.len())
+                Fetched { file: salvage(programs, data, folder, watch).await?.file, replayed: None }
             }
-            Self::Backup(_, found) => (folder.join("snapshot.db"), found.manifest.size),
+            Self::Backup(store, found) => backup::fetch(store, found, programs, folder, watch).await?,
         };
+        let size = fetched.file.metadata()?.len();
         check_room(folder, size)?;
-        if let Self::Backup(store, found) = self {
-            store.fetch(&found.place, &found.manifest, &file, watch).await?;
-        }
         watch("restoring", size, size);
-        Ok(file)
+        Ok(fetched)
     }
 }
 
@@ -218,9 +224,16 @@ pub(super) async fn put(
     place: &PlaceArgs,
 ) -> Result<(), CommandError> {
     let (programs, binaries) = place.programs(record).await?;
-    let (name, restored) = stoppable(make(folder, record, source, &programs, binaries, place.port)).await?;
+    let made = stoppable(make(folder, record, source, &programs, binaries, place.port)).await?;
     let former = restore::commit(folder)?;
-    exit::print(&described(folder, source, &name, &restored, former.as_deref()))
+    exit::print(&described(folder, source, &made, former.as_deref()))
+}
+
+/// What was made.
+struct Made {
+    name: MemberName,
+    restored: Restored,
+    replayed: Option<Replayed>,
 }
 
 /// Makes the first member beside what is there, which is not touched before all is done.
@@ -231,11 +244,11 @@ async fn make(
     programs: &Programs,
     binaries: Binaries,
     port: u16,
-) -> Result<(MemberName, Restored), CommandError> {
+) -> Result<Made, CommandError> {
     let (work, fresh) = restore::prepare(folder, record)?;
     let progress = Progress::new();
     let watch = |what, done, total| progress.show(what, done, total);
-    let file = source.file(programs, work.folder(), &watch).await?;
+    let Fetched { file, replayed } = source.file(programs, work.folder(), &watch).await?;
     let platform = ProcessPlatform::new(fresh, binaries, port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::new(Metrics::default()), None);
     let name = first_member(&mut engine).await?;
@@ -255,7 +268,7 @@ async fn make(
     // Of an `up` that was killed: only now, when there is something to take their place.
     ProcessPlatform::new(folder.clone(), Binaries::default(), 0).stop_all().await?;
     work.keep();
-    Ok((name, restored))
+    Ok(Made { name, restored, replayed })
 }
 
 /// Makes the place of the first member as the rules make it for a new cluster.
@@ -275,15 +288,10 @@ async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName
     }
 }
 
-fn described(
-    folder: &Folder,
-    source: &Data,
-    name: &MemberName,
-    restored: &Restored,
-    former: Option<&Path>,
-) -> String {
-    let Restored { revision, disarmed, leases, authentication, .. } = restored;
-    let mut text = format!("restored  {} as member {name}\n", source.describe());
+fn described(folder: &Folder, source: &Data, made: &Made, former: Option<&Path>) -> String {
+    let Restored { revision, disarmed, leases, authentication, .. } = &made.restored;
+    let mut text = format!("restored  {} as member {}\n", source.describe(), made.name);
+    text.extend(made.replayed.as_ref().map(|replayed| format!("moment    {replayed}\n")));
     text.push_str(&format!("revision  {revision}: clients that watch are told to read anew\n"));
     if !disarmed.is_empty() {
         text.push_str(&format!("alarms    {} came with the data and was disarmed\n", disarmed.join(", ")));

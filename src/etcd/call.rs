@@ -13,6 +13,8 @@ pub enum Call {
     Alarms,
     /// Lease.LeaseLeases.
     Leases,
+    /// Lease.LeaseTimeToLive.
+    LeaseTime,
     /// Cluster.MemberList, linearizable.
     Members,
     /// `GET /members` at the peer URL.
@@ -27,6 +29,8 @@ pub enum Call {
     Metrics,
     /// Maintenance.Snapshot.
     Snapshot,
+    /// Watch.Watch.
+    Watch,
     /// Cluster.MemberAdd as a learner.
     AddLearner,
     /// Cluster.MemberPromote.
@@ -41,15 +45,18 @@ pub enum Call {
     Downgrade,
     /// Maintenance.Alarm with the action DEACTIVATE.
     Disarm,
+    /// KV.Txn, Lease.LeaseGrant and Lease.LeaseKeepAlive, to do again what was recorded.
+    Replay,
 }
 
 impl Call {
     /// All calls, reads first.
-    pub const ALL: [Call; 18] = [
+    pub const ALL: [Call; 21] = [
         Call::Status,
         Call::Ready,
         Call::Alarms,
         Call::Leases,
+        Call::LeaseTime,
         Call::Members,
         Call::Hearsay,
         Call::HashKv,
@@ -57,6 +64,7 @@ impl Call {
         Call::RaftSnapshots,
         Call::Metrics,
         Call::Snapshot,
+        Call::Watch,
         Call::AddLearner,
         Call::Promote,
         Call::Remove,
@@ -64,6 +72,7 @@ impl Call {
         Call::MoveLeader,
         Call::Downgrade,
         Call::Disarm,
+        Call::Replay,
     ];
 
     /// A stable name, for metrics and logs.
@@ -90,6 +99,7 @@ impl Call {
             Call::Ready => read("ready", "read the readiness", 1_500),
             Call::Alarms => read("alarms", "read the alarms", 1_500),
             Call::Leases => read("leases", "list the leases", 5_000),
+            Call::LeaseTime => read("lease_time", "read the time of a lease", 5_000),
             Call::Members => read("members", "read the member list", 2_000),
             Call::Hearsay => read("hearsay", "read the peers' member list", 1_500),
             // It reads the whole database.
@@ -99,6 +109,8 @@ impl Call {
             Call::Metrics => read("metrics", "read the metrics", 1_500),
             // This is how long it may come to a halt.
             Call::Snapshot => read("snapshot", "take a snapshot", 30_000),
+            // This is how long it may be silent.
+            Call::Watch => read("watch", "watch the keys", 30_000),
             Call::AddLearner => change("add_learner", "add a learner", 5_000),
             Call::Promote => change("promote", "promote a learner", 5_000),
             Call::Remove => change("remove", "remove a member", 5_000),
@@ -107,6 +119,8 @@ impl Call {
             Call::MoveLeader => change("move_leader", "move the leadership", 2_000),
             Call::Downgrade => change("downgrade", "change the downgrade", 5_000),
             Call::Disarm => change("disarm", "disarm an alarm", 5_000),
+            // One revision may be many thousand keys.
+            Call::Replay => change("replay", "do again what was recorded", 60_000),
         }
     }
 }

@@ -250,7 +250,7 @@ impl MemberClient {
     }
 
     /// Makes one gRPC call that changes something.
-    async fn change<T>(
+    pub(super) async fn change<T>(
         &self,
         call: Call,
         work: impl AsyncFnOnce(Connection) -> std::result::Result<T, etcd_client::Error>,

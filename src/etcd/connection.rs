@@ -6,9 +6,11 @@ use std::{
     time::Duration,
 };
 
-use etcd_client::{Channel, Client, ClusterClient, Error, KvClient, LeaseClient, MaintenanceClient};
+use etcd_client::{
+    Channel, Client, ClusterClient, Error, KvClient, LeaseClient, MaintenanceClient, WatchClient,
+};
 use http_body_util::Full;
-use hyper::{Request, Response, body::Bytes};
+use hyper::{Request, Response, body::Bytes, header::HeaderValue};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::{ClientConfig, pki_types::ServerName};
@@ -33,6 +35,7 @@ pub(super) struct Connection {
     pub(super) maintenance: MaintenanceClient,
     pub(super) kv: KvClient,
     pub(super) lease: LeaseClient,
+    pub(super) watch: WatchClient,
 }
 
 impl Connection {
@@ -60,13 +63,14 @@ impl Connection {
                 )));
             }
         };
-        let channel = Channel::Custom(BoxCloneSyncService::new(LinearizableList { inner: channel }));
+        let channel = Channel::Custom(BoxCloneSyncService::new(Exact { inner: channel }));
         let client = Client::from_channel(channel, None).await?;
         Ok(Self {
             cluster: client.cluster_client(),
             maintenance: client.maintenance_client(),
             kv: client.kv_client(),
             lease: client.lease_client(),
+            watch: client.watch_client(),
         })
     }
 }
@@ -97,18 +101,20 @@ pub(crate) fn secured(
     }
 }
 
-/// Makes MemberList linearizable: etcd-client 0.21 always asks for the member's own, possibly old, list.
+/// Asks for what etcd-client 0.21 leaves out: for a linearizable MemberList in place of the member's own, possibly old, one, and
+/// that a watch ends when the member has no leader, in place of being silent.
 #[derive(Clone)]
-struct LinearizableList {
+struct Exact {
     inner: tonic::transport::Channel,
 }
 
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// `MemberListRequest { linearizable: true }` as gRPC sends it: not compressed, two bytes long, field 1 = 1.
 const LINEARIZABLE_REQUEST: &[u8] = &[0, 0, 0, 0, 2, 0x08, 0x01];
 
-impl Service<Request<Body>> for LinearizableList {
+impl Service<Request<Body>> for Exact {
     type Response = Response<Body>;
     type Error = BoxError;
     type Future = futures::future::MapErr<
@@ -120,11 +126,12 @@ impl Service<Request<Body>> for LinearizableList {
         self.inner.poll_ready(cx).map_err(Into::into)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let request = match request.uri().path() {
-            MEMBER_LIST => request.map(|_| Body::new(Full::<Bytes>::from(LINEARIZABLE_REQUEST))),
-            _ => request,
-        };
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        match request.uri().path() {
+            MEMBER_LIST => *request.body_mut() = Body::new(Full::<Bytes>::from(LINEARIZABLE_REQUEST)),
+            WATCH => _ = request.headers_mut().insert("hasleader", HeaderValue::from_static("true")),
+            _ => {}
+        }
         futures::TryFutureExt::map_err(self.inner.call(request), BoxError::from)
     }
 }

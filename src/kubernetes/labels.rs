@@ -39,6 +39,8 @@ pub const REPLACE: &str = "quorate.dev/replace-requested";
 /// Label of the Pod that makes a backup: the name of the EtcdCluster. It has none of a member's labels, by which clients and
 /// budgets find Pods.
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";
+/// Label of the Deployment that records the changes of a cluster, and of its Pod: the name of the EtcdCluster.
+pub const RECORDS: &str = "quorate.dev/records";
 /// Label of an EtcdBackup that the schedule of its cluster asked for.
 pub const SCHEDULED: &str = "quorate.dev/scheduled";
 /// The condition of a Pod that opens the readiness gate: the cluster formed, and the member is a voter that stays.
@@ -63,6 +65,11 @@ pub const INIT_CONTAINER: &str = "guard";
 /// The Service for clients: it points at members that serve.
 pub fn client_service(cluster: &str) -> String {
     cluster.to_owned()
+}
+
+/// The Deployment that records what happens to a cluster between backups.
+pub fn recorder(cluster: &str) -> String {
+    format!("{cluster}-recorder")
 }
 
 /// The headless Service by which members find each other.

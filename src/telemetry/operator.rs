@@ -32,6 +32,7 @@ pub struct OperatorMetrics {
     events: Family<Labels<1>, Counter>,
     backups: Family<ClusterLabels, Gauge>,
     backup_sizes: Family<ClusterLabels, Gauge>,
+    recorders: Family<ClusterLabels, Gauge>,
 }
 
 /// Those of one cluster.
@@ -57,6 +58,7 @@ impl OperatorMetrics {
             backups: all
                 .add("backup_last_success_timestamp_seconds", "When the newest verified backup was begun"),
             backup_sizes: all.add("backup_last_success_size_bytes", "The size of the newest verified backup"),
+            recorders: all.add("backup_recording", "1 while changes between backups are recorded, else 0"),
         }
     }
 
@@ -89,6 +91,15 @@ impl OperatorMetrics {
         if time.as_second() >= newest.get() {
             newest.set(time.as_second());
             self.backup_sizes.get_or_create(&labels).set(bytes);
+        }
+    }
+
+    /// Whether the changes of a cluster are recorded; nothing when nobody wants that.
+    pub fn records(&self, namespace: &str, cluster: &str, works: Option<bool>) {
+        let labels = [("etcd_namespace", namespace.to_owned()), ("etcd_cluster", cluster.to_owned())];
+        match works {
+            Some(works) => _ = self.recorders.get_or_create(&labels).set(i64::from(works)),
+            None => _ = self.recorders.remove(&labels),
         }
     }
 

@@ -32,3 +32,18 @@ tests:
         summary: 'The last backup of demo in prod is 1d 3h 0m 0s old'
         description: 'No backup has succeeded for more than a day. What was written since would be lost with the cluster.'
         runbook_url: docs/runbooks/EtcdBackupTooOld.md
+- name: 'changes between backups: recorded, and not'
+  interval: 1m
+  input_series:
+  - {series: 'quorate_backup_recording{etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0x20'}
+  - {series: 'quorate_backup_recording{etcd_namespace="prod", etcd_cluster="fresh"}', values: '0 1x20'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: EtcdChangesNotRecorded}
+  - eval_time: 12m
+    alertname: EtcdChangesNotRecorded
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'Changes of demo in prod are not recorded'
+        description: 'spec.backup.continuous asks for it, and for ten minutes it has not worked. If the cluster were lost now, what was written since would be lost with it.'
+        runbook_url: docs/runbooks/EtcdChangesNotRecorded.md

@@ -1,5 +1,6 @@
 //! Backups on one machine, with real etcd and real stores: what was there when one was taken is there again after a restore.
 
+mod continuous;
 mod member;
 mod recover;
 mod restore;

@@ -1,6 +1,7 @@
-//! Stores: S3 and Google Cloud Storage as moto acts them, Azure's as Azurite does, and folders that are full.
+//! Stores: S3 and Google Cloud Storage as moto acts them, S3 as versitygw, Azure's as Azurite, and folders that are full.
 
 use std::{
+    fs,
     io::{Read, Write},
     net::TcpStream,
     path::Path,
@@ -44,8 +45,7 @@ impl Cloud {
     fn start(name: &str, flags: &[&str], environment: &[(&str, &str)]) -> Option<Self> {
         let program = tool(name)?;
         let port = free_port();
-        let port = port.to_string();
-        let flags = flags.iter().map(|flag| if *flag == "PORT" { &port } else { *flag });
+        let flags = flags.iter().map(|flag| flag.replace("PORT", &port.to_string()));
         let child = Command::new(program)
             .args(flags)
             .envs(environment.iter().copied())
@@ -54,7 +54,7 @@ impl Cloud {
             .spawn()
             .unwrap();
         let cloud = Self { child, url: format!("http://127.0.0.1:{port}") };
-        let serves = || TcpStream::connect(("127.0.0.1", port.parse().unwrap())).is_ok();
+        let serves = || TcpStream::connect(("127.0.0.1", port)).is_ok();
         wait_until(&format!("{name} serves"), Duration::from_secs(60), serves);
         Some(cloud)
     }
@@ -64,6 +64,13 @@ impl Cloud {
         let cloud = Self::start("moto_server", &["-H", "127.0.0.1", "-p", "PORT"], environment)?;
         cloud.put("/backups", "");
         Some(cloud)
+    }
+
+    /// That of Amazon for those who sign what they ask, with the buckets of a folder.
+    fn versitygw(folder: &Path) -> Option<Self> {
+        fs::create_dir_all(folder.join("backups")).unwrap();
+        let flags = ["--port", "127.0.0.1:PORT", "posix", folder.to_str().unwrap()];
+        Self::start("versitygw", &flags, &[("ROOT_ACCESS_KEY", "test"), ("ROOT_SECRET_KEY", "testtest")])
     }
 
     fn azurite() -> Option<Self> {
@@ -127,6 +134,8 @@ impl Drop for Cloud {
 fn object_stores_keep_backups() {
     let Some(cloud) = Cloud::moto(&[]) else { return };
     let azure = Cloud::azurite();
+    let buckets = tempfile::tempdir().unwrap();
+    let versity = Cloud::versitygw(buckets.path());
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     // More than a part, so that several are on their way. What was deleted stays in the file.
@@ -142,6 +151,7 @@ fn object_stores_keep_backups() {
     let mut stores =
         vec![(&cloud, "s3://backups/a/b", "s3://nowhere"), (&cloud, "gs://backups/c", "gs://nowhere")];
     stores.extend(azure.as_ref().map(|azure| (azure, "az://backups/d", "az://nowhere")));
+    stores.extend(versity.as_ref().map(|versity| (versity, "s3://backups/e", "s3://nowhere")));
     for (cloud, url, missing) in stores {
         up.environment = cloud.settings();
         let said = up.succeed(&["backup", "--to", url]);
@@ -176,6 +186,32 @@ fn a_wrong_key_is_told_as_such() {
 }
 
 #[test]
+fn a_full_bucket_is_read_to_its_end() {
+    let buckets = tempfile::tempdir().unwrap();
+    let Some(cloud) = Cloud::versitygw(buckets.path()) else { return };
+    let clusters = ["a/demo", "b/demo"];
+    for (number, cluster) in (0..5_000).zip(clusters.iter().cycle()) {
+        let time = Timestamp::from_second(1_766_000_000 + number).unwrap().strftime("%Y-%m-%dT%H-%M-%S.000Z");
+        let folder = buckets.path().join(format!("backups/{cluster}/cdf8/{time}"));
+        fs::create_dir_all(&folder).unwrap();
+        for name in ["snapshot.db", "manifest.json"] {
+            fs::write(folder.join(name), "").unwrap();
+        }
+    }
+    let store = Store::open("s3://backups", &cloud.settings()).unwrap();
+    let places = runtime().block_on(store.list()).unwrap();
+    assert_eq!(places.len(), 5_000);
+    let store = Store::open("s3://backups/b", &cloud.settings()).unwrap();
+    assert_eq!(runtime().block_on(store.list()).unwrap().len(), 2_500);
+
+    let mut settings = cloud.settings();
+    settings.push(("AWS_SECRET_ACCESS_KEY".into(), "another".into()));
+    let store = Store::open("s3://backups", &settings).unwrap();
+    let error = runtime().block_on(store.list()).unwrap_err().to_string();
+    says(&error, &["listing s3://backups", "signature"]);
+}
+
+#[test]
 fn what_names_no_store_is_refused() {
     for url in ["", "ftp://host/x", "http://host/x"] {
         assert!(matches!(Store::open(url, &[]), Err(StoreError::Unknown(_))), "{url}");
@@ -202,9 +238,9 @@ fn a_folder_that_is_full_read_only_or_damaged_is_told() {
     assert_eq!(manifest.verified, None);
     says(&up.succeed(&["backup", "list", "--from", &url]), &["NO"]);
     let file = format!("/{}", place.snapshot());
-    let data = std::fs::read(&file).unwrap();
+    let data = fs::read(&file).unwrap();
     for (damaged, words) in [(flipped(&data), "SHA-256"), (data[..data.len() / 2].to_vec(), "bytes")] {
-        std::fs::write(&file, damaged).unwrap();
+        fs::write(&file, damaged).unwrap();
         let new = Up::prepare(&up.binary, 3);
         says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db", words, "take another backup"]);
         assert!(!Path::new(&new.dir()).join(".restore").exists(), "nothing is left of it");

@@ -140,6 +140,11 @@ impl Up {
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).output().unwrap()
     }
 
+    /// A command on the folder, for what goes on until it is stopped.
+    pub fn prepared(&self, arguments: &[&str]) -> Command {
+        prepared(arguments, Some(&self.dir()))
+    }
+
     /// Runs a command that must succeed.
     pub fn succeed(&self, arguments: &[&str]) -> String {
         let output = self.command(arguments);
@@ -166,8 +171,12 @@ impl Up {
     }
 
     pub fn follower(&self) -> String {
-        let status = self.status();
-        status.members.into_iter().find(|one| one.role == "voter").expect("a follower").name
+        self.followers().into_iter().next().expect("a follower")
+    }
+
+    pub fn followers(&self) -> Vec<String> {
+        let all = self.status().members.into_iter().filter(|one| one.role == "voter");
+        all.map(|one| one.name).collect()
     }
 
     /// Waits until the status is as wanted; says how long it took, and shows everything when it does not come.

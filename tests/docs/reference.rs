@@ -153,12 +153,16 @@ fn commands(page: &mut String, before: &str, command: &clap::Command) {
     }
     let name = format!("{before} {}", command.get_name());
     let inner: Vec<_> = command.get_subcommands().filter(|one| !one.is_hide_set()).collect();
-    if !inner.is_empty() {
-        for one in inner {
-            commands(page, &name, one);
-        }
-        return;
+    if inner.is_empty() || !command.is_subcommand_required_set() {
+        section_of(page, &name, command);
     }
+    for one in inner {
+        commands(page, &name, one);
+    }
+}
+
+/// What a command does by itself.
+fn section_of(page: &mut String, name: &str, command: &clap::Command) {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     write!(page, "\n## {name}\n\n{}.\n\n", about.trim_end_matches('.')).unwrap();
     let usage = command.clone().render_usage().to_string();

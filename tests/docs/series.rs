@@ -151,6 +151,7 @@ pub fn of_the_operator() -> Families {
     operator.called("get", "pods".into(), "200".into(), Duration::ZERO);
     operator.event("sent");
     operator.backed_up("default", "demo", Timestamp::UNIX_EPOCH, 1);
+    operator.records("default", "demo", Some(true));
     read(&metrics.render().unwrap())
 }
 

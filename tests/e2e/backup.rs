@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use kube::{ResourceExt, api::ListParams};
 use quorate::{api::EtcdBackup, plan::status::ClusterStatus};
+use serde_json::Value;
 
 use crate::{
     adoption::{etcdctl, until},
@@ -42,7 +43,7 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let kubectl = &namespace.kubectl;
     kubectl.must(&["apply", "--filename", "-"], CLAIM);
     // Under TLS, since nothing is said of it; and every minute, for the end of this test.
-    let policy = "backup: {store: {claimName: backups}, schedule: '* * * * *', keep: 1h}";
+    let policy = "backup: {store: {claimName: backups}, schedule: '* * * * *', keep: 1h, continuous: true}";
     namespace.apply_spec("demo", &format!("size: 3\n{policy}"));
     namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
@@ -51,9 +52,17 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let said = namespace.quorate(&["backup", "demo", "--claim", "backups"]);
     let place = format!("/backups/{}/demo/", kubectl.name());
     assert!(said.contains("verified  yes") && said.contains(&place), "{said}");
+    let log = || kubectl.run(&["logs", "deployment/demo-recorder"], "").out;
+    until("changes are recorded", SECONDS(120), log, |log| log.contains("recording: everything"));
+    assert_eq!(etcdctl(&namespace, &["put", "before", "between"]), "OK");
+    let found = etcdctl(&namespace, &["get", "before", "--write-out=json"]);
+    let revision = serde_json::from_str::<Value>(&found).unwrap()["header"]["revision"].clone();
     assert_eq!(etcdctl(&namespace, &["put", "before", "changed"]), "OK");
+    // Changes wait for ten seconds.
+    std::thread::sleep(SECONDS(12));
 
-    let from = format!("{{store: {{claimName: backups}}, cluster: {}/demo}}", kubectl.name());
+    let from =
+        format!("{{store: {{claimName: backups}}, cluster: {}/demo, at: '{revision}'}}", kubectl.name());
     namespace.apply_spec("second", &format!("size: 3\nbootstrap: {{from: {from}}}"));
     let took = namespace.wait_ready("second", 3);
     println!("three members have the data of the backup after {:.1} s", took.as_secs_f64());
@@ -70,10 +79,10 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
             "before",
             "--print-value-only",
         ];
-        assert_eq!(kubectl.must(&exec, "").trim(), "kept", "{}", member.name);
+        assert_eq!(kubectl.must(&exec, "").trim(), "between", "{}", member.name);
     }
 
-    // The cluster itself goes back to that moment, and serves until its other data do.
+    // The cluster itself goes back to the backup, and serves until its other data do.
     let time = said.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
     let (before, took) = (namespace.status("demo"), Instant::now());
     namespace.quorate(&["restore", "demo", "--claim", "backups", "--at", time, "--yes"]);

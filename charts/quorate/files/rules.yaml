@@ -112,6 +112,14 @@ groups:
       summary: 'The last backup of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }} old'
       description: 'No backup has succeeded for more than a day. What was written since would be lost with the cluster.'
       runbook_url: docs/runbooks/EtcdBackupTooOld.md
+  - alert: EtcdChangesNotRecorded
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_backup_recording) == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: 'Changes of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} are not recorded'
+      description: 'spec.backup.continuous asks for it, and for ten minutes it has not worked. If the cluster were lost now, what was written since would be lost with it.'
+      runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
 - name: quorate-members
   rules:
   - alert: EtcdSlowDisk

@@ -49,14 +49,19 @@ pub(super) fn check(source: &BackupSource, problems: &mut Problems) {
             ),
         );
     }
-    if let Some(at) =
-        source.at.as_deref().filter(|at| at.len() > rules::TIME_LENGTH || at.parse::<Timestamp>().is_err())
-    {
+    if let Some(at) = source.at.as_deref().filter(|at| !is_moment(at)) {
         problems.add(
             format!("{ROOT}.at"),
-            format!("{at:?} is no time: write one with its zone, such as 2026-12-19T10:04:59Z"),
+            format!(
+                "{at:?} is no moment: write a time with its zone, such as 2026-12-19T10:04:59Z, or a revision"
+            ),
         );
     }
+}
+
+fn is_moment(at: &str) -> bool {
+    let revision = at.chars().all(|c| c.is_ascii_digit()) && at.parse::<i64>().is_ok();
+    at.len() <= rules::TIME_LENGTH && (revision || at.parse::<Timestamp>().is_ok())
 }
 
 /// What is wrong with a source of data that is no part of a spec.

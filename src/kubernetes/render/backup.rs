@@ -1,7 +1,7 @@
-//! The Pod that makes a backup, and how any Pod gets at the backups of a store.
+//! The Pods that make backups and record changes, and how any Pod gets at the backups of a store.
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::ResourceExt;
 use serde_json::{Map, Value, json};
 
@@ -23,8 +23,8 @@ use crate::{
         error::{RenderError, Template},
         labels,
     },
-    member::guard::protocol::POD_FOLDER,
-    plan::transport::Listen,
+    member::guard::protocol::{CLIENT_PORT, POD_FOLDER},
+    plan::{Scheme, transport::Listen},
 };
 
 /// The volume on which a backup is tried out.
@@ -50,14 +50,7 @@ pub fn backup_pod(
         why,
     };
     let mut pod = own_part(backup, member, members, around);
-    let shared: Map<_, _> = member.spec.pod_template.iter().filter_map(|template| template.get("spec")).fold(
-        Map::new(),
-        |mut all, spec| {
-            all.extend(SHARED.iter().filter_map(|name| Some(((*name).to_owned(), spec.get(name)?.clone()))));
-            all
-        },
-    );
-    merge::merge(&mut pod, &json!({ "spec": shared }));
+    merge::merge(&mut pod, &json!({ "spec": shared(member.spec.pod_template.as_ref()) }));
     if let Some(wanted) = &backup.spec.pod_template {
         template::check(wanted).map_err(unfit)?;
         merge::merge(&mut pod, wanted);
@@ -100,14 +93,13 @@ fn own_part(
         json!({"name": PROGRAM, "mountPath": POD_FOLDER}),
         json!({"name": WORK, "mountPath": pod::WORK}),
     ];
-    if member.spec.transport.client.listen != Listen::Plain {
-        let secret = json!({"secretName": labels::client_secret(cluster), "defaultMode": CERTIFICATES_MODE});
-        volumes.push(json!({"name": CERTIFICATES_VOLUME, "secret": secret}));
-        mounts.push(json!({"name": CERTIFICATES_VOLUME, "mountPath": pod::CERTIFICATES, "readOnly": true}));
+    let under_tls = member.spec.transport.client.listen != Listen::Plain;
+    let more =
+        under_tls.then(|| client_certificates(cluster)).into_iter().chain(store_volumes(&spec.store, false));
+    for (volume, mount) in more {
+        volumes.push(volume);
+        mounts.push(mount);
     }
-    let store = store_volumes(&spec.store, false);
-    volumes.extend(store.iter().map(|(volume, _)| volume.clone()));
-    mounts.extend(store.into_iter().map(|(_, mount)| mount));
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -141,6 +133,104 @@ fn own_part(
             "volumes": volumes,
         },
     })
+}
+
+/// The Deployment that records what happens to a cluster between backups. `listens` says how each of its members listens for
+/// clients; there has to be one.
+///
+/// # Errors
+/// When the podTemplate is not the template of a Pod.
+pub fn recorder(
+    cluster: &EtcdCluster,
+    policy: &BackupPolicy,
+    listens: &[Listen],
+    around: &Surroundings,
+) -> Result<Deployment, RenderError> {
+    let (name, namespace) = (cluster.name_any(), &around.namespace);
+    let plain = listens.iter().all(|listen| listen.has(Scheme::Http));
+    let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
+    let service = format!("{}.{namespace}.svc.{}", labels::client_service(&name), around.cluster_domain);
+    let args = [
+        "backup".to_owned(),
+        "record".to_owned(),
+        format!("--of={namespace}/{name}"),
+        format!("--to={}", url(&policy.store)),
+        format!("--member={scheme}://{service}:{CLIENT_PORT}"),
+    ];
+    let args: Vec<_> = args.iter().map(|word| literal(word)).collect();
+    let certificates = (!plain).then(|| client_certificates(&name));
+    let volumes = certificates.into_iter().chain(store_volumes(&policy.store, false));
+    let (volumes, mounts): (Vec<_>, Vec<_>) = volumes.unzip();
+    let marks = json!({
+        labels::RECORDS: name,
+        labels::APP_NAME: "etcd-backup",
+        labels::APP_INSTANCE: name,
+        labels::APP_MANAGED_BY: "quorate",
+    });
+    let mut pod = json!({
+        "metadata": {"labels": marks},
+        "spec": {
+            "nodeSelector": {"kubernetes.io/os": "linux"},
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "securityContext": user(),
+            "containers": [{
+                "name": labels::BACKUP_CONTAINER,
+                "image": around.member_image,
+                "args": args,
+                "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}},
+                "securityContext": confined(),
+                "terminationMessagePolicy": "FallbackToLogsOnError",
+                "volumeMounts": mounts,
+            }],
+            "volumes": volumes,
+        },
+    });
+    let unfit = |why| RenderError::Template {
+        template: Template::Backup,
+        object: format!("Deployment {}", labels::recorder(&name)),
+        why,
+    };
+    merge::merge(&mut pod, &json!({"spec": shared(cluster.spec.pod_template.as_ref())}));
+    if let Some(wanted) = &policy.pod_template {
+        template::check(wanted).map_err(unfit)?;
+        merge::merge(&mut pod, wanted);
+    }
+    let spec = json!({
+        "replicas": 1,
+        "selector": {"matchLabels": {labels::RECORDS: name}},
+        // A volume may be for one Pod only.
+        "strategy": {"type": "Recreate"},
+        // One that fails ends sooner.
+        "minReadySeconds": 90,
+        "template": pod,
+    });
+    let spec = serde_json::from_value(spec).map_err(|error| unfit(error.to_string()))?;
+    let mut deployment = Deployment {
+        metadata: meta::of_cluster(labels::recorder(&name), cluster),
+        spec: Some(spec),
+        ..Deployment::default()
+    };
+    deployment.labels_mut().insert(labels::RECORDS.to_owned(), name);
+    let made_from = meta::fingerprint(&deployment.spec);
+    meta::mark(&mut deployment.metadata, made_from);
+    Ok(deployment)
+}
+
+/// What the members' template says that is true of other Pods, too.
+fn shared(template: Option<&Value>) -> Map<String, Value> {
+    let spec = template.and_then(|template| template.get("spec"));
+    let part = |name: &&str| Some(((*name).to_owned(), spec?.get(*name)?.clone()));
+    SHARED.iter().filter_map(part).collect()
+}
+
+/// The volume with the certificate for clients, and its mount.
+fn client_certificates(cluster: &str) -> (Value, Value) {
+    let secret = json!({"secretName": labels::client_secret(cluster), "defaultMode": CERTIFICATES_MODE});
+    (
+        json!({"name": CERTIFICATES_VOLUME, "secret": secret}),
+        json!({"name": CERTIFICATES_VOLUME, "mountPath": pod::CERTIFICATES, "readOnly": true}),
+    )
 }
 
 /// A backup that a schedule asks for. It goes with its cluster, and what it put into the store stays.

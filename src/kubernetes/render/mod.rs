@@ -19,7 +19,7 @@ mod secret;
 mod service;
 mod template;
 
-pub use backup::{backup_pod, data_request, first_data, scheduled_backup, succeeds};
+pub use backup::{backup_pod, data_request, first_data, recorder, scheduled_backup, succeeds};
 pub use budget::budget;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, names_of_all};
 pub use claim::{claim, claims_go_with, transport_annotation};

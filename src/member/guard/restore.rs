@@ -14,11 +14,11 @@ use std::{
 use super::{protocol::Phase, run::Guard};
 use crate::{
     backup::{
-        self, FindError, Programs, Restored, SalvageError, Seed, Source, ToolError, data_in, find,
+        self, FetchError, FindError, Programs, Restored, SalvageError, Seed, Source, ToolError, data_in,
+        find,
         pod::SETTINGS,
         store::{Store, StoreError, environment, settings_in},
     },
-    etcd::snapshot::{SnapshotError, check_room},
     files::{self, FileError},
 };
 
@@ -33,7 +33,7 @@ enum RestoreError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Room(#[from] SnapshotError),
+    Fetch(#[from] FetchError),
     #[error(transparent)]
     Tool(#[from] ToolError),
     #[error(transparent)]
@@ -76,7 +76,7 @@ impl Guard {
                 (backup::salvage(&programs, data, &folder, &watch).await?.file, None)
             }
             _ => {
-                let (file, newest) = self.fetch(source, &folder).await?;
+                let (file, newest) = self.fetch(source, &programs, &folder).await?;
                 (file, Some(newest))
             }
         };
@@ -101,12 +101,18 @@ impl Guard {
     }
 
     /// Fetches a backup. Gives the file, and the highest revision that is known of the cluster that it is of.
-    async fn fetch(&self, source: &Source, folder: &Path) -> Result<(PathBuf, i64), RestoreError> {
+    async fn fetch(
+        &self,
+        source: &Source,
+        programs: &Programs,
+        folder: &Path,
+    ) -> Result<(PathBuf, i64), RestoreError> {
         let settings = [environment(), settings_in(SETTINGS.as_ref())?].concat();
         let store = Store::open(&source.url, &settings)?;
         let found = find(&store, source).await?;
-        check_room(folder, found.manifest.size)?;
-        let file = folder.join("snapshot.db");
+        if let Some(missing) = found.missing() {
+            tracing::warn!("{missing}");
+        }
         let address = store.address(&found.place);
         let shown = AtomicU64::new(u64::MAX);
         let watch = |what: &'static str, done: u64, total: u64| {
@@ -116,8 +122,11 @@ impl Guard {
                 self.state.show(Phase::Waiting, Some(text));
             }
         };
-        store.fetch(&found.place, &found.manifest, &file, &watch).await?;
-        Ok((file, found.newest))
+        let fetched = backup::fetch(&store, &found, programs, folder, &watch).await?;
+        if let Some(replayed) = fetched.replayed {
+            tracing::info!("what was recorded after the backup is added: the data is {replayed}");
+        }
+        Ok((fetched.file, found.newest))
     }
 }
 

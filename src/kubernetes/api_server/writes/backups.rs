@@ -1,16 +1,20 @@
-//! The Pods that make backups, and what is shown of those.
+//! The Pods that make backups and record changes, and what is shown of those.
 
-use k8s_openapi::api::core::v1;
+use k8s_openapi::api::{apps::v1::Deployment, core::v1};
 use kube::{
-    ResourceExt,
-    api::{DeleteParams, Patch, PatchParams},
+    Api, ResourceExt,
+    api::{DeleteParams, ListParams, Patch, PatchParams},
 };
 use serde_json::json;
 
 use super::{ApiWriter, OfMember, Result};
 use crate::{
     api::{EtcdBackup, EtcdBackupStatus},
-    kubernetes::{cache::partial_types::Pod, error::failed},
+    kubernetes::{
+        cache::partial_types::Pod,
+        error::failed,
+        labels::{MANAGER, RECORDS},
+    },
 };
 
 impl ApiWriter {
@@ -53,5 +57,36 @@ impl ApiWriter {
         let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());
         let shown = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
         shown.map(drop).map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
+    }
+
+    /// The Deployments that record changes, of a namespace or of all.
+    pub async fn recorders(&self, namespace: Option<&str>) -> Result<Vec<Deployment>> {
+        let api: Api<Deployment> = match namespace {
+            Some(namespace) => self.api(namespace),
+            None => Api::all(self.client.clone()),
+        };
+        let found = api.list(&ListParams::default().labels(RECORDS)).await;
+        found.map(|found| found.items).map_err(|source| failed::<Deployment>("list", "", source))
+    }
+
+    /// Makes a recorder, or changes it to what it should be.
+    pub async fn apply_recorder(&self, recorder: &Deployment) -> Result<()> {
+        let name = recorder.name_any();
+        let api: Api<Deployment> = self.api(&recorder.namespace().unwrap_or_default());
+        let applied = api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(recorder)).await;
+        applied.map(drop).map_err(|source| failed::<Deployment>("apply", &name, source))
+    }
+
+    /// Deletes a recorder; what it put into the store stays.
+    pub async fn delete_recorder(&self, recorder: &Deployment) -> Result<()> {
+        let name = recorder.name_any();
+        let api: Api<Deployment> = self.api(&recorder.namespace().unwrap_or_default());
+        match api.delete(&name, &DeleteParams::background()).await {
+            Ok(_) => Ok(()),
+            Err(source) => match failed::<Deployment>("delete", &name, source) {
+                error if error.not_found() => Ok(()),
+                error => Err(error),
+            },
+        }
     }
 }

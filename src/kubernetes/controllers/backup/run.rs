@@ -73,24 +73,29 @@ async fn make_scheduled(known: Store<EtcdBackup>, namespace: Option<String>, con
     }
     let clusters = &controller.shared.writer.stores.clusters;
     let mut complaint = Complaint::default();
+    let mut recorders = (true, Complaint::default());
     loop {
-        for key in
-            clusters.keys().iter().filter(|key| namespace.as_ref().is_none_or(|only| *only == key.namespace))
-        {
-            let Some(cluster) =
-                clusters.get(&key.namespace, &key.name).and_then(|one| one.object.clone().ok())
-            else {
-                continue;
-            };
+        let mut keys = clusters.keys();
+        keys.retain(|key| namespace.as_ref().is_none_or(|only| *only == key.namespace));
+        let all = keys.iter().filter_map(|key| clusters.get(&key.namespace, &key.name)?.object.clone().ok());
+        let all: Vec<_> = all.collect();
+        for cluster in &all {
+            let (of, name) = (cluster.namespace(), cluster.name_any());
             let mut made = known.state();
-            made.retain(|one| {
-                one.namespace().as_ref() == Some(&key.namespace) && is_scheduled(one, &key.name)
-            });
-            if let Err(error) = controller.schedule(&cluster, &made).await
+            made.retain(|one| one.namespace() == of && is_scheduled(one, &name));
+            if let Err(error) = controller.schedule(cluster, &made).await
                 && complaint.is_new(&error.to_string())
             {
-                warn!(cluster = %key, %error, "a backup that is due can't be made; it is tried again");
+                warn!(cluster = name, namespace = of, %error, "a backup that is due can't be made; it is tried again");
             }
+        }
+        let (any, complaint) = &mut recorders;
+        match controller.look_after_recorders(namespace.as_deref(), &all, any).await {
+            Ok(()) => _ = complaint.settle(),
+            Err(error) if complaint.is_new(&error.to_string()) => {
+                warn!(%error, "changes between backups can't be recorded; it is tried again");
+            }
+            Err(_) => {}
         }
         tokio::time::sleep(SCHEDULE_INTERVAL).await;
     }
