@@ -105,11 +105,17 @@ spec:
                     x-kubernetes-validations:
                     - message: a name has 1 to 253 characters; write that of an object
                       rule: size(self) > 0
+                  path:
+                    description: >-
+                      A folder on that volume or below that URL. For a restore also a file of
+                      `etcdctl snapshot save`.
+                    nullable: true
+                    type: string
                   secretName:
                     description: >-
                       A Secret of the same namespace with the settings of the object store, such as
                       AWS_ACCESS_KEY_ID, each under its name. When absent, the identity of the Pod is
-                      used.
+                      used. On one machine they are variables of the environment.
                     maxLength: 253
                     nullable: true
                     type: string
@@ -117,13 +123,13 @@ spec:
                     - message: a name has 1 to 253 characters; write that of an object
                       rule: size(self) > 0
                   url:
-                    description: "An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX."
+                    description: "An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. On one machine also a folder, file:///FOLDER."
                     maxLength: 1024
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
-                      rule: self.matches('^(s3|gs|az)://[^/ ]+(/[^ ]*)?$')
+                    - message: "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER"
+                      rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
                 type: object
                 x-kubernetes-validations:
                 - message: >-
@@ -194,7 +200,7 @@ spec:
                 nullable: true
                 type: string
               time:
-                description: When it was begun.
+                description: The time of its data.
                 nullable: true
                 type: string
               verified:

@@ -119,11 +119,17 @@ spec:
                         x-kubernetes-validations:
                         - message: a name has 1 to 253 characters; write that of an object
                           rule: size(self) > 0
+                      path:
+                        description: >-
+                          A folder on that volume or below that URL. For a restore also a file of
+                          `etcdctl snapshot save`.
+                        nullable: true
+                        type: string
                       secretName:
                         description: >-
                           A Secret of the same namespace with the settings of the object store, such as
                           AWS_ACCESS_KEY_ID, each under its name. When absent, the identity of the Pod is
-                          used.
+                          used. On one machine they are variables of the environment.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -131,13 +137,13 @@ spec:
                         - message: a name has 1 to 253 characters; write that of an object
                           rule: size(self) > 0
                       url:
-                        description: "An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX."
+                        description: "An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. On one machine also a folder, file:///FOLDER."
                         maxLength: 1024
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
-                          rule: self.matches('^(s3|gs|az)://[^/ ]+(/[^ ]*)?$')
+                        - message: "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER"
+                          rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
                     type: object
                     x-kubernetes-validations:
                     - message: >-
@@ -193,11 +199,17 @@ spec:
                             x-kubernetes-validations:
                             - message: a name has 1 to 253 characters; write that of an object
                               rule: size(self) > 0
+                          path:
+                            description: >-
+                              A folder on that volume or below that URL. For a restore also a file of
+                              `etcdctl snapshot save`.
+                            nullable: true
+                            type: string
                           secretName:
                             description: >-
                               A Secret of the same namespace with the settings of the object store, such as
                               AWS_ACCESS_KEY_ID, each under its name. When absent, the identity of the Pod is
-                              used.
+                              used. On one machine they are variables of the environment.
                             maxLength: 253
                             nullable: true
                             type: string
@@ -205,13 +217,13 @@ spec:
                             - message: a name has 1 to 253 characters; write that of an object
                               rule: size(self) > 0
                           url:
-                            description: "An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX."
+                            description: "An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. On one machine also a folder, file:///FOLDER."
                             maxLength: 1024
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
-                              rule: self.matches('^(s3|gs|az)://[^/ ]+(/[^ ]*)?$')
+                            - message: "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER"
+                              rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
                         type: object
                         x-kubernetes-validations:
                         - message: >-
@@ -829,6 +841,29 @@ spec:
             description: The status of an EtcdCluster.
             nullable: true
             properties:
+              backup:
+                description: The newest verified backup.
+                nullable: true
+                properties:
+                  bytes:
+                    default: 0
+                    description: Its size in bytes.
+                    format: int64
+                    type: integer
+                  place:
+                    default: ""
+                    description: Where it lies in the store.
+                    type: string
+                  revision:
+                    default: 0
+                    description: The revision of its data.
+                    format: int64
+                    type: integer
+                  time:
+                    default: ""
+                    description: The time of its data.
+                    type: string
+                type: object
               certificates:
                 description: The certificates; absent while no side is under TLS.
                 nullable: true
@@ -906,7 +941,7 @@ spec:
                 default: []
                 description: >-
                   Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady,
-                  QuorumLost and Paused.
+                  QuorumLost and Paused; with backups also BackedUp, Recording and Restored.
                 items:
                   description: A condition, in the shape Kubernetes gives it.
                   properties:
@@ -1046,6 +1081,11 @@ spec:
                 default: 0
                 description: How many of them serve.
                 format: int64
+                type: integer
+              revision:
+                description: The highest revision that a member told. A restore begins beyond it.
+                format: int64
+                nullable: true
                 type: integer
               selector:
                 default: ""

@@ -85,6 +85,11 @@ spec:
                 description: When clients were told last that they may come back to it.
                 nullable: true
                 type: string
+              seenRevision:
+                description: The highest revision that is known of the data which that backup replaces.
+                format: int64
+                nullable: true
+                type: integer
               serial:
                 description: "Which name of the cluster it bears: names are given out in order and never again."
                 format: int64

@@ -172,6 +172,28 @@ pub fn remove(path: &Path) -> Result<(), FileError> {
     }
 }
 
+/// Deletes a folder that may be gone already, with all that is in it.
+///
+/// # Errors
+/// When the file system refuses.
+pub fn remove_folder(folder: &Path) -> Result<(), FileError> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(FileError::io("deleting", folder, error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Makes an empty folder, in the place of whatever a crash left.
+///
+/// # Errors
+/// When the file system refuses.
+pub fn make_empty(folder: &Path) -> Result<(), FileError> {
+    remove_folder(folder)?;
+    fs::create_dir_all(folder).map_err(|error| FileError::io("creating", folder, error))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,8 @@ use std::{
 /// Folders and files that are pure; those that do not exist yet are skipped.
 const PURE: &[&str] = &[
     "src/backup/layout.rs",
+    "src/backup/log/segments.rs",
+    "src/backup/schedule.rs",
     "src/plan",
     "src/member/flags.rs",
     "src/member/guard/judge.rs",

@@ -1,20 +1,26 @@
 //! What a backup and a restore cost, beside the same by hand with etcd's own programs; and what recording costs.
+//!
+//! The store is a folder on the members' own disk, so a backup competes with their writes.
+//! Restores are of half the data, but for that of a guard, whose memory is measured.
 
 use std::{
     fs::{self, File},
+    ops::Range,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     thread::sleep,
     time::{Duration, Instant},
 };
 
-use etcd_client::Client;
+use etcd_client::{Client, MemberAddOptions};
+use quorate::{backup::Source, plan::ClusterState};
 
 use super::{
     budget::Budget,
     common::{
         SECONDS,
-        etcd::Binary,
+        etcd::{Binary, Etcd, http_status, wait_until},
+        guard::{Guard, admission},
         in_process::runtime,
         load::{Load, endpoints},
         up::Up,
@@ -30,6 +36,9 @@ use super::{
 
 /// How much a cluster holds, in keys of one MiB. `QUORATE_BENCH_MIB` says otherwise.
 const MIB: usize = 2048;
+const QUOTA: u64 = 8 << 30;
+/// How often each kind of backup is measured.
+const TURNS: usize = 3;
 /// How long changes are recorded.
 const RECORDED: Duration = Duration::from_secs(30);
 
@@ -43,55 +52,81 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         binary.version,
         machine::busy()
     ));
-    let mut up = Up::prepare(binary, 3);
-    up.write_manifest(&spec(binary));
+    let mut up = prepare(binary);
     up.run();
     up.wait_ready(3);
     let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
-    let (_, small) = back_up(&up, &store);
-    runtime().block_on(fill(&endpoints(&up.dir())[0], size));
+    let (store, half) = (folder.path().join("store"), folder.path().join("half"));
+    let (_, small) = back_up(&up, &store, &[]);
+    let small_guard = guard_memory(binary, &store);
+    runtime().block_on(fill(&endpoints(&up.dir())[0], 0..size / 2));
+    let said = up.succeed(&["backup", "--skip-verification", "--to", &text(&half)]);
+    let file = Path::new(said.split_whitespace().nth(1).unwrap()).join("snapshot.db");
+    runtime().block_on(fill(&endpoints(&up.dir())[0], size / 2..size));
     sleep(REST);
 
     let mut rows = Vec::new();
-    for _ in 0..3 {
+    for _ in 0..TURNS {
         let by_hand = save(&up, folder.path());
-        let (took, peak) = back_up(&up, &store);
-        let ratio = took.as_secs_f64() / by_hand.as_secs_f64();
-        rows.push(vec![s(by_hand), format!("{} ({ratio:.2}×)", s(took)), mib(peak), mib(peak - small)]);
+        let (took, _) = back_up(&up, &store, &["--skip-verification"]);
+        let (verified, peak) = back_up(&up, &store, &[]);
+        rows.push(vec![s(by_hand), beside(took, by_hand), beside(verified, by_hand), mib(peak), mib(small)]);
     }
-    let head = [
-        "`etcdctl snapshot save`, and a copy",
-        "`quorate backup`, not verified",
-        "VmHWM",
-        "more than with no data",
-    ];
-    report.table(&head, &rows);
+    report.table(
+        &[
+            "`etcdctl snapshot save`, and a copy",
+            "`quorate backup`",
+            "… and verified",
+            "VmHWM",
+            "… with no data",
+        ],
+        &rows,
+    );
 
     let mut rows = Rows::default();
-    rows.without_change(&up);
-    sleep(REST);
-    rows.add("a backup", under_load(&up, |up| _ = back_up(up, &store)));
-    sleep(REST);
-    rows.add("a backup, proven", under_load(&up, |up| _ = up.succeed(&["backup", "--to", &text(&store)])));
+    for _ in 0..TURNS {
+        rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path())));
+        for (name, flags) in [("a backup", &["--skip-verification"][..]), ("a verified backup", &[])] {
+            clear(&store);
+            sleep(REST);
+            rows.add(name, under_load(&up, |up| _ = back_up(up, &store, flags)));
+        }
+        sleep(REST);
+        rows.without_change(&up);
+    }
     rows.tell(report, &format!("etcd {}", binary.version));
     drop(up);
 
-    restore(report, binary, &store, &folder.path().join("by-hand.db"));
+    let row = vec![mib(guard_memory(binary, &store)), mib(small_guard)];
+    report.table(&["VmHWM of a guard that restores", "… with no data"], &[row]);
+    restore(report, binary, &half, &file);
     record(report, binary);
 }
 
-fn spec(binary: &Binary) -> String {
-    format!("{{size: 3, version: {}, etcd: {{quotaBackendBytes: 8589934592}}}}", binary.version)
+fn prepare(binary: &Binary) -> Up {
+    let up = Up::prepare(binary, 3);
+    up.write_manifest(&format!(
+        "{{size: 3, version: {}, etcd: {{quotaBackendBytes: {QUOTA}}}}}",
+        binary.version
+    ));
+    up
+}
+
+fn beside(took: Duration, by_hand: Duration) -> String {
+    format!("{} ({:.2}×)", s(took), took.as_secs_f64() / by_hand.as_secs_f64())
+}
+
+fn clear(store: &Path) {
+    quorate::files::remove_folder(store).unwrap();
 }
 
 fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-async fn fill(url: &str, size: usize) {
+async fn fill(url: &str, numbers: Range<usize>) {
     let mut client = Client::connect([url], None).await.unwrap();
-    for number in 0..size {
+    for number in numbers {
         // No two are alike, in case something on the way would notice.
         let value: Vec<_> =
             (0..1 << 17).flat_map(|at: u64| (at * 31 + number as u64).to_le_bytes()).collect();
@@ -117,11 +152,11 @@ fn save(up: &Up, folder: &Path) -> Duration {
 }
 
 /// How long a backup takes, and the most memory that the command has.
-fn back_up(up: &Up, store: &Path) -> (Duration, u64) {
-    let _ = fs::remove_dir_all(store);
+fn back_up(up: &Up, store: &Path, flags: &[&str]) -> (Duration, u64) {
+    clear(store);
     let began = Instant::now();
-    let mut command = up.prepared(&["backup", "--skip-verification", "--to", &text(store)]);
-    let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut command = up.prepared(&["backup", "--to", &text(store)]);
+    let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut peak = 0;
     loop {
         peak = peak.max(living_peak_kib(child.id()).unwrap_or_default());
@@ -139,79 +174,119 @@ fn bring_back(new: &Up, store: &str) -> String {
     new.succeed(&["restore", "--from", store, "--etcd", &etcd, "--port", &port])
 }
 
-fn restore(report: &mut Report, binary: &Binary, store: &Path, file: &Path) {
+/// The most memory of a guard whose member begins with a backup.
+fn guard_memory(binary: &Binary, store: &Path) -> u64 {
     let folder = tempfile::tempdir().unwrap();
+    let mut guard = Guard::prepare(binary, "a", folder.path());
+    guard.assignment.restores =
+        Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
+    guard.start();
+    guard.tell(&admission(ClusterState::New, std::slice::from_ref(&guard)));
+    wait_until("the member serves", SECONDS(600), || guard.ready());
+    peak_kib(guard.pid())
+}
+
+/// `etcdutl snapshot restore` for one member, and two more that join it as learners.
+fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, mut others @ ..] = ["a", "b", "c"].map(|name| Etcd::prepare(binary, name, folder.path()));
+    let flags = ["--unsafe-no-fsync=false", &format!("--quota-backend-bytes={QUOTA}")];
+    let serves = |one: &Etcd| {
+        wait_until("it serves", SECONDS(600), || {
+            http_status(&format!("{}/readyz", one.metrics_url)) == Some(200)
+        });
+    };
     let began = Instant::now();
-    for name in ["a", "b", "c"] {
-        let mut command = Command::new(binary.path.with_file_name("etcdutl"));
-        command.args(["snapshot", "restore", &text(file), "--data-dir", &text(&folder.path().join(name))]);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+    let mut command = Command::new(binary.path.with_file_name("etcdutl"));
+    command.args([
+        "snapshot",
+        "restore",
+        &text(file),
+        "--name=a",
+        "--data-dir",
+        &text(&first.folder.join("data")),
+    ]);
+    command.args([
+        "--initial-advertise-peer-urls",
+        &first.peer_url,
+        &format!("--initial-cluster=a={}", first.peer_url),
+    ]);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let mut peers = vec![first.peer()];
+    first.start("new", &peers, &flags);
+    serves(&first);
+    let runtime = runtime();
+    let mut client = runtime.block_on(Client::connect([&first.client_url], None)).unwrap();
+    for one in &mut others {
+        let mut id = None;
+        wait_until("it is added", SECONDS(60), || {
+            let added =
+                client.member_add([one.peer_url.clone()], Some(MemberAddOptions::new().with_is_learner()));
+            id = runtime.block_on(added).ok().map(|added| added.member().unwrap().id());
+            id.is_some()
+        });
+        peers.push(one.peer());
+        one.start("existing", &peers, &flags);
+        wait_until("it votes", SECONDS(600), || runtime.block_on(client.member_promote(id.unwrap())).is_ok());
+        serves(one);
     }
-    let by_hand = began.elapsed();
-    drop(folder);
-    let mut new = Up::prepare(binary, 3);
-    new.write_manifest(&spec(binary));
+    began.elapsed()
+}
+
+fn restore(report: &mut Report, binary: &Binary, store: &Path, file: &Path) {
+    let by_hand = restore_by_hand(binary, file);
+    let mut new = prepare(binary);
     let began = Instant::now();
     bring_back(&new, &text(store));
-    let restored = began.elapsed();
     new.run();
     new.wait("the first member serves", SECONDS(300), |status| status.ready_members >= 1);
     let serves = began.elapsed();
     new.wait("all serve", SECONDS(600), |status| status.ready_members == 3 && status.is("Ready"));
-    let row = vec![s(by_hand), s(restored), s(serves), s(began.elapsed())];
     let head = [
-        "`etcdutl snapshot restore` for three, one after the other",
-        "`quorate restore`",
-        "… until the first member serves",
-        "… until three are ready",
+        "`etcdutl snapshot restore` and joins",
+        "`quorate restore`, until a member serves",
+        "… until three voters do",
     ];
-    report.table(&head, &[row]);
+    report.table(&head, &[vec![s(by_hand), s(serves), beside(began.elapsed(), by_hand)]]);
 }
 
-/// A recorder, and what it costs a cluster that is written to.
+/// What `spec.backup.continuous` costs under 1,000 puts a second.
 fn record(report: &mut Report, binary: &Binary) {
     let up = Up::start(binary, 3);
     up.wait_ready(3);
-    let mut rows = Vec::new();
-    for rate in [200, 1000] {
-        let folder = tempfile::tempdir().unwrap();
-        let store = text(folder.path());
-        let run = |recorder: Option<&Child>| {
-            let load = Load::start(&up.dir(), rate);
-            let before = recorder.map_or(0.0, |one| cpu(one.id()));
-            sleep(RECORDED);
-            let used = recorder.map_or(0.0, |one| cpu(one.id())) - before;
-            let outcome = load.finish();
-            (outcome.longest_gap(), outcome.acknowledged(), used)
+    let folder = tempfile::tempdir().unwrap();
+    let store = text(folder.path());
+    let run = |name: &str| {
+        let used = || {
+            let members = up.processes().into_iter().map(|pid| cpu(pid.cast_unsigned()));
+            [cpu(up.pid()), members.sum()]
         };
-        let (quiet, ..) = run(None);
-        let mut command = up.prepared(&["backup", "--continuous", "--to", &store]);
-        let mut recorder = command.stderr(Stdio::null()).spawn().unwrap();
-        sleep(REST);
-        let (gap, puts, used) = run(Some(&recorder));
-        // The last changes wait for ten seconds.
-        sleep(Duration::from_secs(11));
-        let peak = peak_kib(recorder.id());
-        recorder.kill().unwrap();
-        recorder.wait().unwrap();
-        let began = Instant::now();
-        let said = bring_back(&Up::prepare(binary, 3), &store);
-        assert!(said.contains("what was recorded after it"), "{said}");
-        rows.push(vec![
-            rate.to_string(),
-            format!("{} / {}", ms(quiet), ms(gap)),
-            format!("{:.1} %", 100.0 * used / RECORDED.as_secs_f64()),
-            mib(peak),
-            format!("{} for {puts} changes", s(began.elapsed())),
-        ]);
-    }
+        let (load, before) = (Load::start(&up.dir(), 1000), used());
+        sleep(RECORDED);
+        let after = used();
+        let share = |at: usize| format!("{:.1} %", 100.0 * (after[at] - before[at]) / RECORDED.as_secs_f64());
+        let outcome = load.finish();
+        let (puts, gap) = (outcome.acknowledged().to_string(), ms(outcome.longest_gap()));
+        vec![name.to_owned(), puts, gap, share(0), share(1), mib(peak_kib(up.pid()))]
+    };
+    let without = run("not recorded");
+    let policy = format!("{{store: {{url: 'file://{store}'}}, schedule: 0 0 29 2 *, continuous: true}}");
+    up.write_manifest(&format!("{{size: 3, backup: {policy}}}"));
+    up.wait("changes are recorded", SECONDS(60), |status| status.is("Recording"));
     let head = [
-        "puts a second",
-        "longest gap without / with a recorder",
-        "CPU of the recorder, of one core",
-        "VmHWM",
-        "a restore with all that was recorded",
+        "1,000 puts a second",
+        "puts",
+        "longest gap",
+        "CPU of `up`, of one core",
+        "CPU of the members",
+        "VmHWM of `up`",
     ];
-    report.table(&head, &rows);
+    report.table(&head, &[without, run("recorded")]);
+    // The last changes wait for ten seconds.
+    sleep(SECONDS(11));
+    let began = Instant::now();
+    let said = bring_back(&Up::prepare(binary, 3), &store);
+    assert!(said.contains("what was recorded after it"), "{said}");
+    report.say(&format!("A restore with all that was recorded took {}.", s(began.elapsed())));
 }

@@ -7,6 +7,7 @@
 //! QUORATE_BENCH_RUNS=5                                   # runs of each change and fault; 1 if absent
 //! QUORATE_BENCH_REPORT=report.md                         # a file that gets the output too
 //! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # the etcd programs; `make bench` names one a version
+//! QUORATE_BENCH_PROGRAM=/path/quorate                    # the program to measure, such as that of the image
 //! QUORATE_BENCH_BESIDE=/path/quorate                     # another build, for the section `beside`: scripts/beside
 //! ```
 //!

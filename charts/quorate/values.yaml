@@ -156,6 +156,8 @@ metrics:
     enabled: false
     # -- Labels by which your Prometheus finds it.
     labels: {}
+    # -- From which age of a cluster's newest verified backup `EtcdBackupTooOld` fires; without it, 26.
+    backupMaxAgeHours:
   dashboard:
     # -- Make a ConfigMap of `files/dashboard.json`, which Grafana's sidecar finds by its label.
     enabled: false

@@ -8,7 +8,6 @@ use super::{rules, scalars, template::Template};
 use crate::plan::status::Condition;
 
 /// What is backed up, and where to.
-#[allow(clippy::duplicated_attributes, reason = "each column has a type, and some of them the same")]
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::duplicated_attributes, reason = "each column has a type and a path of its own")]
 #[kube(
@@ -85,12 +84,21 @@ pub struct BackupPolicy {
     pub pod_template: Option<serde_json::Value>,
 }
 
+impl BackupPolicy {
+    /// Each of them.
+    pub fn backup_of(&self, cluster: String) -> EtcdBackupSpec {
+        let Self { store, keep, pod_template, .. } = self.clone();
+        EtcdBackupSpec { cluster, store, skip_verification: false, keep, pod_template }
+    }
+}
+
 /// Where backups are kept: exactly one of url and claimName.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = rules::one_store())]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
-    /// An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+    /// An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. On one machine also a folder,
+    /// file:///FOLDER.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::URL_LENGTH))]
     #[x_kube(validation = rules::store_url())]
@@ -101,12 +109,26 @@ pub struct BackupStore {
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub claim_name: Option<String>,
+    /// A folder on that volume or below that URL. For a restore also a file of `etcdctl snapshot save`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
     /// A Secret of the same namespace with the settings of the object store, such as AWS_ACCESS_KEY_ID, each under its name. When
-    /// absent, the identity of the Pod is used.
+    /// absent, the identity of the Pod is used. On one machine they are variables of the environment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub secret_name: Option<String>,
+}
+
+impl BackupStore {
+    /// The store as a program names it, which has the volume of the claim at `mount`.
+    pub fn address(&self, mount: &str) -> String {
+        let base = self.url.as_deref().unwrap_or(mount);
+        match &self.path {
+            Some(path) => format!("{}/{}", base.trim_end_matches('/'), path.trim_matches('/')),
+            None => base.to_owned(),
+        }
+    }
 }
 
 /// The backup that a new cluster begins with.
@@ -157,7 +179,7 @@ pub struct EtcdBackupStatus {
     /// Its size for people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,
-    /// When it was begun.
+    /// The time of its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
     /// Whether it was restored for a test and found to hold what the cluster held.

@@ -70,6 +70,9 @@ pub struct EtcdMemberSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Open>")]
     pub restores: Option<BackupSource>,
+    /// The highest revision that is known of the data which that backup replaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_revision: Option<i64>,
     /// When it was told how it enters the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admitted: Option<String>,

@@ -214,8 +214,8 @@ pub(super) fn one_store() -> Rule {
 
 pub(super) fn store_url() -> Rule {
     rule(
-        "self.matches('^(s3|gs|az)://[^/ ]+(/[^ ]*)?$')",
-        "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX",
+        "self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')",
+        "this names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER",
     )
 }
 

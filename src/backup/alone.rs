@@ -1,6 +1,7 @@
 //! etcd's programs on a folder of one's own: `etcdutl`, and an etcd that nobody but its caller reaches.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     net::{Ipv4Addr, TcpListener},
     path::{Path, PathBuf},
@@ -19,7 +20,7 @@ use crate::{
     files::{self, FileError},
     pki::{Authority, PkiError, Request},
     plan::{
-        MemberName, Report,
+        MemberName,
         evidence::{shorten, telling_line},
     },
     programs,
@@ -199,13 +200,23 @@ impl Alone {
         &self.client
     }
 
-    /// What it says of itself, and whether authentication is on: then it does not say that to everybody.
+    /// Whether authentication is on: then etcd tells its hash to root only.
+    pub async fn has_authentication(&self) -> bool {
+        // Of a revision that it does not have, so that it hashes nothing.
+        self.stranger.hash_kv(i64::MAX).await.is_err_and(|failure| failure.is_forbidden())
+    }
+
+    /// Disarms all alarms, and names them. They are of members that are gone, and yet they refuse writes.
     ///
     /// # Errors
     /// When it does not answer.
-    pub async fn report(&self) -> Result<(Report, bool), ToolError> {
-        let refused = self.stranger.hash_kv(0).await.is_err_and(|failure| failure.is_forbidden());
-        Ok((self.client.report().await?, refused))
+    pub async fn disarm(&self) -> Result<BTreeSet<String>, Failure> {
+        let mut disarmed = BTreeSet::new();
+        for (member, alarm) in self.client.alarms().await? {
+            self.client.disarm(member, &alarm).await?;
+            disarmed.insert(alarm);
+        }
+        Ok(disarmed)
     }
 
     /// Ends it in order, so that its data is whole.
@@ -220,7 +231,7 @@ impl Alone {
         if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             let _ = self.child.kill().await;
         }
-        Ok(fs::remove_dir_all(&self.own).map_err(|error| FileError::io("deleting", &self.own, error))?)
+        Ok(files::remove_folder(&self.own)?)
     }
 }
 

@@ -22,6 +22,9 @@ pub struct Source {
     /// Up to when the data comes back, as far as it was recorded; all of it when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Until>,
+    /// The highest revision that is known of the data that it replaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen: Option<i64>,
 }
 
 /// Why there is no backup to restore.
@@ -43,56 +46,60 @@ pub struct Found {
     /// What is known of it.
     pub manifest: Manifest,
     /// The revision of the newest backup of the same cluster: clients may have seen it.
-    pub newest: i64,
-    /// Up to when the data comes back.
-    pub until: Option<Until>,
-    /// What was recorded between the backup and then.
+    pub newest: Option<i64>,
+    /// What was recorded between the backup and the moment that was asked for.
     pub chain: Chain,
+    /// What a person may expect and does not get, a sentence each.
+    pub missing: Vec<String>,
 }
 
-impl Found {
-    /// What is not known of the time before the moment that was asked for.
-    pub fn missing(&self) -> Option<String> {
-        let last = self.chain.segments.last();
-        let revision = last.map_or(self.manifest.revision, |last| last.last);
-        match (self.chain.gap?, last) {
-            (Gap::Until(next, time), _) => Some(format!(
-                "what happened between revision {revision} and {next}, which is of {time:.0} or before, was not recorded"
-            )),
-            (Gap::End, Some(last)) if self.until.is_some() => {
-                Some(format!("nothing was recorded after revision {revision}, which is of {:.0}", last.time))
-            }
-            (Gap::End, _) => None,
-        }
-    }
-}
-
-/// Finds the backup. Where nobody said whose, it is that of the cluster that begins with it, or of the only one that the store
-/// knows.
+/// Finds the newest backup that has nothing after the moment, and that no verification found bad.
 ///
 /// # Errors
 /// When the store can't be read, or has no such backup.
 pub async fn find(store: &Store, source: &Source) -> Result<Found, FindError> {
+    let none = |error| FindError::Choice(source.url.clone(), error);
     let mut places = store.list().await?;
-    if let Some(named) = source.cluster.as_deref().map(Owner::named) {
-        places.retain(|place| place.owner == named);
-    }
-    let missing = |error| FindError::Choice(source.url.clone(), error);
-    let newest = choose(&places, &Owner::named(&source.own), None).map_err(missing)?;
-    let newest = (newest.clone(), store.manifest(newest).await?);
-    places.retain(|place| place.owner == newest.0.owner);
-    let newest_revision = newest.1.revision;
-    let (place, manifest) = match source.at {
-        None => newest,
-        Some(Until::Time(time)) => {
-            let place = choose(&places, &newest.0.owner, Some(time)).map_err(missing)?;
-            (place.clone(), store.manifest(place).await?)
-        }
-        Some(Until::Revision(revision)) => {
-            let found = store.newest_up_to(&places, revision).await?;
-            found.ok_or_else(|| missing(ChoiceError::After(revision)))?
-        }
+    let named = source.cluster.as_deref().map(Owner::named);
+    let owner = choose(&places, named, Owner::named(&source.own)).map_err(none)?;
+    places.retain(|place| place.owner == owner);
+    let newest = match places.last() {
+        // That it is damaged is no reason against an older one.
+        Some(place) => store.manifest(place).await.ok().map(|manifest| manifest.highest_revision),
+        None => None,
     };
-    let chain = chain(store.log(place.life(), manifest.revision).await?, manifest.revision, source.at);
-    Ok(Found { place, manifest, newest: newest_revision, until: source.at, chain })
+    let later = |revision, time| source.at.is_some_and(|until| until.is_before(revision, time));
+    let mut missing = Vec::new();
+    for place in places.into_iter().rev().filter(|place| !later(0, place.time)) {
+        let manifest = store.manifest(&place).await?;
+        if later(manifest.highest_revision, place.time) {
+            continue;
+        }
+        if manifest.bad {
+            missing
+                .push(format!("the backup of {:.3} failed its verification and is passed over", place.time));
+            continue;
+        }
+        // Who names a backup by its time means that backup.
+        let named = source.at == Some(Until::Time(place.time));
+        let until = if named { Some(Until::Revision(manifest.revision)) } else { source.at };
+        let chain = chain(store.log(place.life(), manifest.revision).await?, manifest.revision, until);
+        missing.extend(unreached(&chain, &manifest, until));
+        return Ok(Found { place, manifest, newest, chain, missing });
+    }
+    Err(none(source.at.map_or(ChoiceError::Bad, ChoiceError::Later)))
+}
+
+/// What is not known of the time before the moment that was asked for.
+fn unreached(chain: &Chain, backup: &Manifest, until: Option<Until>) -> Option<String> {
+    let (revision, time) =
+        chain.segments.last().map_or((backup.revision, backup.time), |last| (last.last, last.time));
+    match chain.gap? {
+        Gap::Until(next, time) => Some(format!(
+            "what happened between revision {revision} and {next}, which is of {time:.3} or before, was not recorded"
+        )),
+        Gap::End => {
+            until.map(|_| format!("nothing was recorded after revision {revision}, which is of {time:.3}"))
+        }
+    }
 }

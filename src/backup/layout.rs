@@ -14,7 +14,6 @@ use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use super::log::SegmentName;
 use crate::plan::ClusterId;
 
 /// The format of the manifest.
@@ -61,7 +60,7 @@ pub struct Place {
     pub owner: Owner,
     /// Which life of the cluster.
     pub cluster_id: ClusterId,
-    /// When it was begun, in milliseconds.
+    /// [`Manifest::time`].
     pub time: Timestamp,
 }
 
@@ -79,7 +78,11 @@ impl Place {
 
     /// The place that a key of a store stands for, if it is that of a manifest.
     pub fn of(key: &str) -> Option<Self> {
-        let folder = key.strip_suffix(MANIFEST)?.strip_suffix('/')?;
+        Self::of_folder(key.strip_suffix(MANIFEST)?.strip_suffix('/')?)
+    }
+
+    /// The place that a folder stands for, whatever is in it.
+    pub fn of_folder(folder: &str) -> Option<Self> {
         let mut parts = folder.rsplit('/');
         let time = read_moment(parts.next()?)?;
         let cluster_id = ClusterId(u64::from_str_radix(parts.next()?, 16).ok()?);
@@ -176,31 +179,13 @@ impl fmt::Display for Until {
     }
 }
 
-/// The folders of a cluster's backups that may be deleted, by the keys of all objects there: those from before `oldest`, whole or
-/// not, of the very cluster that `proven` is of. That one stays, whatever its age, and with a log the newest of them: any moment
-/// since `oldest` is reached from there.
-pub fn expired(keys: &[String], proven: &Place, oldest: Timestamp) -> Vec<Place> {
-    let folders: BTreeSet<_> =
-        keys.iter().filter_map(|key| key.rsplit_once('/')).map(|(folder, _)| folder).collect();
-    let places = folders.iter().filter_map(|folder| Place::of(&format!("{folder}/{MANIFEST}")));
-    let same = |one: &Place| one.owner == proven.owner && one.cluster_id == proven.cluster_id;
-    let mut old: Vec<_> = places.filter(|one| same(one) && one.time < oldest).collect();
-    if keys.iter().any(|key| SegmentName::of(key).is_some_and(|one| one.life == proven.life())) {
-        let whole = |one: &&Place| keys.contains(&one.manifest());
-        let base = old.iter().filter(whole).max_by_key(|one| one.time).map(|one| one.folder.clone());
-        old.retain(|one| Some(&one.folder) != base.as_ref());
-    }
-    old.retain(|one| one.folder != proven.folder);
-    old
-}
-
 /// What is known of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     /// [`FORMAT`]; a higher one is of a later Quorate.
     pub format: u32,
-    /// When it was begun.
+    /// Just after the member began to send it, in milliseconds: no later write is in it.
     pub time: Timestamp,
     /// The SHA-256 of `snapshot.db`, in hex.
     pub sha256: String,
@@ -208,6 +193,8 @@ pub struct Manifest {
     pub size: u64,
     /// Every write up to this revision is in it. Once it was verified, it is the very revision of the data.
     pub revision: i64,
+    /// No write after this revision is in it. etcd does not tell the revision of a snapshot.
+    pub highest_revision: i64,
     /// What the cluster's data was at one of its revisions. Absent when no member told it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash_kv: Option<HashKv>,
@@ -221,6 +208,9 @@ pub struct Manifest {
     /// When it was restored for a test and found to hold what the cluster held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified: Option<Timestamp>,
+    /// Whether that test found other data, or a damaged file. Such a backup is never restored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bad: bool,
 }
 
 /// etcd's hash of all keys at a revision.
@@ -241,46 +231,37 @@ pub enum ChoiceError {
     /// There is none at all.
     #[error("there is no backup in it")]
     Empty,
+    /// There are none of that cluster.
+    #[error("there is no backup of {0} in it, only of {1}")]
+    Others(Owner, String),
     /// There are none that old.
-    #[error("its oldest backup is of {0}")]
-    Later(Timestamp),
-    /// All are of later revisions.
-    #[error("all its backups are of later revisions than {0}")]
-    After(i64),
+    #[error("it has no good backup of {0} or before; `quorate backup list` shows what it has")]
+    Later(Until),
+    /// None can be relied on.
+    #[error("all its backups failed their verification")]
+    Bad,
     /// Nobody said of which cluster.
     #[error(
-        "it has backups of several clusters ({0}): add the folder of one to the URL, as in URL/NAMESPACE/NAME"
+        "it has backups of several clusters ({0}): name one with --of, or in spec.bootstrap.from.cluster"
     )]
     Several(String),
 }
 
-/// The newest backup up to a moment: of this cluster where there are several.
+/// Whose backup is meant: that of the cluster that a person named, else the cluster's own, else that of the only one there is.
 ///
 /// # Errors
 /// When there is none, or it is not clear of which cluster.
-pub fn choose<'p>(
-    places: &'p [Place],
-    own: &Owner,
-    until: Option<Timestamp>,
-) -> Result<&'p Place, ChoiceError> {
+pub fn choose(places: &[Place], named: Option<Owner>, own: Owner) -> Result<Owner, ChoiceError> {
     let owners: BTreeSet<_> = places.iter().map(|place| &place.owner).collect();
-    let owner = match (owners.len(), owners.first()) {
-        (1, Some(only)) => *only,
-        _ if owners.contains(own) => own,
-        (0, _) => return Err(ChoiceError::Empty),
-        _ => {
-            let names: Vec<_> = owners.iter().map(ToString::to_string).collect();
-            return Err(ChoiceError::Several(names.join(", ")));
-        }
-    };
-    let of_owner = || places.iter().filter(|place| place.owner == *owner);
-    // A person who names one names its time as it is shown, in whole seconds.
-    let shown = |place: &Place| Timestamp::from_second(place.time.as_second()).unwrap_or(place.time);
-    let soon_enough = of_owner().filter(|place| until.is_none_or(|until| shown(place) <= until));
-    soon_enough.max_by_key(|place| place.time).ok_or_else(|| match of_owner().map(|place| place.time).min() {
-        Some(oldest) => ChoiceError::Later(oldest),
-        None => ChoiceError::Empty,
-    })
+    let names = || owners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match (owners.first(), named) {
+        (None, _) => Err(ChoiceError::Empty),
+        (_, Some(named)) if owners.contains(&named) => Ok(named),
+        (_, Some(named)) => Err(ChoiceError::Others(named, names())),
+        _ if owners.contains(&own) => Ok(own),
+        (Some(&only), None) if owners.len() == 1 => Ok(only.clone()),
+        _ => Err(ChoiceError::Several(names())),
+    }
 }
 
 #[cfg(test)]
@@ -340,51 +321,17 @@ mod tests {
     }
 
     #[test]
-    fn only_old_backups_of_the_same_cluster_are_deleted() {
-        let proven = place("prod", "demo", "2026-12-20T06:00:00Z");
-        let other = Owner { namespace: "prod".into(), name: "demo".into() };
-        let old = "2026-12-01T06:00:00Z".parse().unwrap();
-        let former = Place::new("a/b", other, ClusterId(7), old);
-        let places = [
-            (place("prod", "demo", "2026-12-01T06:00:00Z"), true),
-            (place("prod", "demo", "2026-12-15T06:00:00Z"), false),
-            (place("prod", "demo2", "2026-12-01T06:00:00Z"), false),
-            (place("test", "demo", "2026-12-01T06:00:00Z"), false),
-            (former, false),
-            (proven.clone(), false),
-        ];
-        let mut keys: Vec<_> = places.iter().map(|(one, _)| one.snapshot()).collect();
-        keys.extend(["a/b/prod/demo/cdf8/notes/manifest.json", "elsewhere"].map(str::to_owned));
-        let delete = |oldest: &str| expired(&keys, &proven, oldest.parse().unwrap());
-        let expected: Vec<_> = places.iter().filter(|(_, goes)| *goes).map(|(one, _)| one.clone()).collect();
-        assert_eq!(delete("2026-12-10T00:00:00Z"), expected);
-        assert_eq!(delete("2027-12-10T00:00:00Z").len(), 2, "the one that was proven stays");
-
-        let other = Place::new("a/b", proven.owner.clone(), proven.cluster_id, old);
-        let both = [&places[1].0, &other];
-        let mut keys: Vec<_> = both.map(Place::manifest).into();
-        let log = SegmentName { life: proven.life().into(), first: 2, last: 3, time: old };
-        keys.push(log.key());
-        let delete = |oldest: &str| expired(&keys, &proven, oldest.parse().unwrap());
-        assert_eq!(delete("2026-12-10T00:00:00Z"), [], "the log begins with it");
-        assert_eq!(delete("2026-12-16T00:00:00Z"), [other]);
-    }
-
-    #[test]
-    fn the_newest_is_chosen_and_never_one_of_another_cluster() {
-        let [old, new] = ["2026-12-20T06:00:00Z", "2026-12-20T07:00:00Z"];
-        let demo = Owner { namespace: String::new(), name: "demo".into() };
-        let (mine, others) = (place("", "demo", old), place("prod", "demo", new));
-        let both = [mine.clone(), others.clone()];
-        assert_eq!(choose(&both, &demo, None), Ok(&mine));
-        assert_eq!(choose(std::slice::from_ref(&others), &demo, None), Ok(&others), "the only one there is");
-        let stranger = Owner { namespace: String::new(), name: "other".into() };
-        assert_eq!(choose(&both, &stranger, None), Err(ChoiceError::Several("demo, prod/demo".into())));
-        assert_eq!(choose(&[], &demo, None), Err(ChoiceError::Empty));
-        let lives = [place("", "demo", new), mine.clone()];
-        assert_eq!(choose(&lives, &demo, None), Ok(&lives[0]));
-        let at = |text: &str| Some(text.parse::<Timestamp>().unwrap());
-        assert_eq!(choose(&lives, &demo, at("2026-12-20T06:59:59Z")), Ok(&mine));
-        assert_eq!(choose(&lives, &demo, at("2026-12-20T05:59:59Z")), Err(ChoiceError::Later(mine.time)));
+    fn it_is_never_guessed_whose_backup_is_meant() {
+        let both = [place("", "demo", "2026-12-20T06:00:00Z"), place("prod", "demo", "2026-12-20T07:00:00Z")];
+        let [demo, prod, other] = ["demo", "prod/demo", "other"].map(|name| move || Owner::named(name));
+        assert_eq!(choose(&both, None, demo()), Ok(demo()));
+        assert_eq!(choose(&both, Some(prod()), demo()), Ok(prod()));
+        assert_eq!(choose(&both[1..], None, demo()), Ok(prod()), "the only one there is");
+        assert_eq!(
+            choose(&both[1..], Some(demo()), demo()),
+            Err(ChoiceError::Others(demo(), "prod/demo".into()))
+        );
+        assert_eq!(choose(&both, None, other()), Err(ChoiceError::Several("demo, prod/demo".into())));
+        assert_eq!(choose(&[], None, demo()), Err(ChoiceError::Empty));
     }
 }

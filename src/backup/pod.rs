@@ -1,8 +1,9 @@
-//! What Pods that work with backups find, and what the one that makes a backup leaves behind.
+//! Where Pods that work with backups find what they need.
 
-use serde::{Deserialize, Serialize};
+use std::{path::Path, time::Duration};
 
-use super::layout::Manifest;
+use super::store::environment;
+use crate::files::{self, FileError};
 
 /// The settings of a store, each in a file of its name.
 pub const SETTINGS: &str = "/etc/quorate-store";
@@ -12,19 +13,22 @@ pub const VOLUME: &str = "/backups";
 pub const CERTIFICATES: &str = "/etc/quorate";
 /// Where a backup is tried out.
 pub const WORK: &str = "/work";
+/// After so long without success a recorder ends, with the reason as its termination message.
+pub const RECORDER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What became of a backup, as the last message of its container.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Outcome {
-    /// Where it lies, as people know it.
-    pub place: String,
-    /// What is known of it.
-    pub manifest: Manifest,
-    /// Why it can't be relied on, if it was tried out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unproven: Option<String>,
-    /// What became of older backups, if they were to be deleted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub older: Option<String>,
+/// The settings of the store: the environment, and after it the entries of its Secret.
+///
+/// # Errors
+/// When one can't be read.
+pub fn settings() -> Result<Vec<(String, String)>, FileError> {
+    let (folder, mut settings) = (Path::new(SETTINGS), environment());
+    for name in files::names(folder)? {
+        let path = folder.join(&name);
+        // The files themselves are in a folder that Kubernetes exchanges as a whole.
+        if path.is_file() {
+            let text = files::read(&path)?.unwrap_or_default();
+            settings.push((name, text.trim_end().to_owned()));
+        }
+    }
+    Ok(settings)
 }

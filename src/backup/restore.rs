@@ -1,10 +1,11 @@
 //! From a snapshot to the data of the first member of a new cluster.
 
 use std::{
-    fs::File,
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
 };
+
+use tokio::{fs::File, io::AsyncReadExt};
 
 use super::{Alone, Programs, ToolError};
 use crate::{
@@ -15,6 +16,8 @@ use crate::{
 /// How far revisions are moved on: further than a cluster comes in a week of 1,500 writes a second. Who watches, or remembers a
 /// revision, would otherwise take what comes for what it knows.
 const AHEAD: i64 = 1_000_000_000;
+/// How many leases are named: a cluster may have thousands.
+const LEASES_NAMED: usize = 10;
 
 /// Why a file is not restored.
 #[derive(Debug, thiserror::Error)]
@@ -52,12 +55,15 @@ pub struct Restored {
     pub member_id: MemberId,
     /// The revision it begins with.
     pub revision: i64,
-    /// The alarms that were raised in the snapshot, and are not any more.
-    pub disarmed: Vec<String>,
-    /// How many leases have their full time again.
-    pub leases: usize,
-    /// Whether etcd's authentication is on.
-    pub authentication: bool,
+    /// What a person has to know of it: a word, and a sentence about that.
+    pub notes: Vec<(&'static str, String)>,
+}
+
+impl Restored {
+    /// The notes in one line, for the condition `Restored`.
+    pub fn message(&self) -> String {
+        self.notes.iter().map(|(word, text)| format!("{word}: {text}")).collect::<Vec<_>>().join(". ")
+    }
 }
 
 /// Makes sure that a file is a whole snapshot. `etcdutl` finds not every flipped byte, and ends with a panic where the end is
@@ -65,13 +71,13 @@ pub struct Restored {
 ///
 /// # Errors
 /// When it is none.
-pub fn check(file: &Path) -> Result<(), SourceError> {
+pub async fn check(file: &Path) -> Result<(), SourceError> {
     let unreadable = |error| SourceError::Unreadable(file.to_owned(), error);
-    let mut bytes = File::open(file).map_err(unreadable)?;
+    let mut bytes = File::open(file).await.map_err(unreadable)?;
     let mut part = vec![0; 1 << 20];
     let mut sum = Sum::default();
     loop {
-        match bytes.read(&mut part).map_err(unreadable)? {
+        match bytes.read(&mut part).await.map_err(unreadable)? {
             0 if sum.fits() => return Ok(()),
             0 => return Err(SourceError::Damaged(file.to_owned())),
             read => sum.add(part.get(..read).unwrap_or_default()),
@@ -79,10 +85,10 @@ pub fn check(file: &Path) -> Result<(), SourceError> {
     }
 }
 
-/// The revision that a restored cluster begins with: beyond all that anybody may have seen. `known` are the highest revisions
-/// that were written down of its former lives.
-pub fn first_revision(snapshot: i64, known: &[i64]) -> i64 {
-    let highest = known.iter().copied().max().unwrap_or_default().max(snapshot);
+/// The revision that a restored cluster begins with: beyond all that anybody may have seen. `seen` is the highest revision
+/// that was written down of its former lives.
+fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
+    let highest = seen.unwrap_or_default().max(snapshot);
     highest.saturating_add(AHEAD.max(highest / 5))
 }
 
@@ -95,25 +101,57 @@ pub async fn restore(
     programs: &Programs,
     file: &Path,
     seed: &Seed<'_>,
-    known: &[i64],
+    seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
     let revision = revision(programs, file).await?;
-    unpack(programs, file, seed, Some(first_revision(revision, known) - revision)).await?;
+    unpack(programs, file, seed, Some(first_revision(revision, seen) - revision)).await?;
     let alone = Alone::start(programs, seed.name, seed.folder, &[]).await?;
-    let mut disarmed = Vec::new();
-    // Of members that are gone, and yet they refuse writes.
-    for (member, alarm) in alone.client().alarms().await? {
-        alone.client().disarm(member, &alarm).await?;
-        disarmed.push(alarm);
+    let Report { cluster_id, id, revision, .. } = alone.client().report().await?;
+    let mut notes = vec![("revision", format!("{revision}; clients that watch are told to read anew"))];
+    notes.extend(leases(alone.client().lease_ids().await?).map(|text| ("leases", text)));
+    let alarms = alone.disarm().await?.into_iter();
+    notes.extend(alarms.map(|alarm| ("alarm", format!("{alarm} came with the data and was disarmed"))));
+    if alone.has_authentication().await {
+        notes.push(("users", "authentication is on, with the users and passwords of the backup".to_owned()));
     }
-    let leases = alone.client().leases().await?;
-    let (Report { cluster_id, id, revision, .. }, authentication) = alone.report().await?;
     alone.end().await?;
-    Ok(Restored { cluster_id, member_id: id, revision, disarmed, leases, authentication })
+    Ok(Restored { cluster_id, member_id: id, revision, notes })
+}
+
+/// Which leases came back, in hex as etcdctl names them.
+fn leases(mut ids: Vec<i64>) -> Option<String> {
+    ids.sort_unstable();
+    let named: Vec<_> = ids.iter().take(LEASES_NAMED).map(|id| format!("{id:016x}")).collect();
+    let more = if ids.len() > LEASES_NAMED { "; `etcdctl lease list` has the rest" } else { "" };
+    (!ids.is_empty()).then(|| {
+        format!(
+            "{} came back with their full time ({}{more}); keys of those that nobody renews go when that is over",
+            ids.len(),
+            named.join(", ")
+        )
+    })
+}
+
+/// Starts an etcd on a copy of a snapshot, whose revisions stay what they are.
+pub(super) async fn start_copy(
+    programs: &Programs,
+    file: &Path,
+    folder: &Path,
+    flags: &[&str],
+) -> Result<Alone, ToolError> {
+    let name = MemberName("copy".into());
+    unpack(
+        programs,
+        file,
+        &Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder },
+        None,
+    )
+    .await?;
+    Alone::start(programs, &name, folder, flags).await
 }
 
 /// The revision of a snapshot.
-pub(super) async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
+async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
     let said = programs.etcdutl(&arguments).await?;
     let status: serde_json::Value = serde_json::from_str(&said).unwrap_or_default();
@@ -124,7 +162,7 @@ pub(super) async fn revision(programs: &Programs, file: &Path) -> Result<i64, To
 
 /// Unpacks a snapshot into the data of a seed. With `bump` revisions are moved on by that many, and all before them count as
 /// compacted, which ends the watches of clients that know older ones.
-pub(super) async fn unpack(
+async fn unpack(
     programs: &Programs,
     file: &Path,
     seed: &Seed<'_>,
@@ -151,9 +189,9 @@ mod tests {
 
     #[test]
     fn revisions_go_beyond_all_that_were_seen() {
-        assert_eq!(first_revision(5_000, &[]), 1_000_005_000);
+        assert_eq!(first_revision(5_000, None), 1_000_005_000);
         // Restored a second time from the same file.
-        assert_eq!(first_revision(5_000, &[1_000_005_000]), 2_000_005_000);
-        assert_eq!(first_revision(10_000_000_000, &[7]), 12_000_000_000);
+        assert_eq!(first_revision(5_000, Some(1_000_005_000)), 2_000_005_000);
+        assert_eq!(first_revision(10_000_000_000, Some(7)), 12_000_000_000);
     }
 }

@@ -9,10 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Alone, Programs, ToolError, Watch};
+use super::{Alone, OnProgress, Programs, ToolError};
 use crate::{
     etcd::snapshot::{SnapshotError, check_room},
-    files::FileError,
+    files::{self, FileError},
     plan::MemberName,
 };
 
@@ -59,7 +59,7 @@ pub async fn salvage(
     programs: &Programs,
     data: &Path,
     work: &Path,
-    watch: Watch<'_>,
+    on_progress: OnProgress<'_>,
 ) -> Result<Salvaged, SalvageError> {
     let path = database(data);
     let failed = |error| FileError::io("reading", &path, error);
@@ -73,20 +73,21 @@ pub async fn salvage(
     let member = data.join("member");
     let size = size(&member).map_err(|error| FileError::io("reading", &member, error))?;
     check_room(work, size)?;
-    watch("copying", 0, size);
+    on_progress("copying", 0, 0);
     let copy = work.join("salvaged");
     let (from, to) = (member, copy.join("data/member"));
     let copied = tokio::task::spawn_blocking(move || copy_all(&from, &to)).await;
     copied.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(failed)?;
     drop(locked);
-    watch("reading", size, size);
+    on_progress("reading", 0, 0);
     let alone =
         Alone::start(programs, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"]).await?;
     let file = work.join("salvaged.db");
+    // At once: a lease that runs out makes a revision that the member did not have.
+    let report = alone.client().report().await.map_err(ToolError::from)?;
     alone.client().save_snapshot(&file).await?;
-    let (report, _) = alone.report().await?;
     alone.end().await?;
-    fs::remove_dir_all(&copy).map_err(|error| FileError::io("deleting", &copy, error))?;
+    files::remove_folder(&copy)?;
     Ok(Salvaged { file, revision: report.revision })
 }
 

@@ -1,6 +1,9 @@
 //! Where backups are kept: an object store or a folder, named by a URL.
 
-use std::{error::Error, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet, error::Error, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc,
+    time::Duration,
+};
 
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
@@ -11,9 +14,9 @@ use object_store::{
 };
 
 use super::{
-    Watch,
+    OnProgress,
     connector::Connector,
-    layout::{FORMAT, Manifest, Place, expired},
+    layout::{FORMAT, Manifest, Place},
     log::{Segment, SegmentName},
 };
 use crate::{
@@ -31,7 +34,9 @@ const RANGE: u64 = 8 * 1024 * 1024;
 /// How many manifests are read at once.
 const READS: usize = 16;
 /// After this time without an end, a single request with all its retries is given up.
-const PATIENCE: Duration = Duration::from_secs(600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
+/// What stands before the keys of a store that is a folder.
+const DISK: &str = "/";
 
 /// Why a store does not do what it should.
 #[derive(Debug, thiserror::Error)]
@@ -67,9 +72,9 @@ pub enum StoreError {
         /// How that shows.
         why: String,
     },
-    /// The file for what is fetched can't be written.
-    #[error("writing {0} failed: {1}")]
-    Kept(String, #[source] io::Error),
+    /// A file on this machine can't be written or deleted.
+    #[error(transparent)]
+    File(#[from] FileError),
 }
 
 /// A store.
@@ -90,23 +95,6 @@ pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os().filter_map(texts).collect()
 }
 
-/// The settings in a folder, each in a file of its name, as Kubernetes mounts a Secret.
-///
-/// # Errors
-/// When one can't be read.
-pub fn settings_in(folder: &File) -> Result<Vec<(String, String)>, FileError> {
-    let mut settings = Vec::new();
-    for name in files::names(folder)? {
-        let path = folder.join(&name);
-        // The files themselves are in a folder that Kubernetes exchanges as a whole.
-        if path.is_file() {
-            let text = files::read(&path)?.unwrap_or_default();
-            settings.push((name, text.trim_end().to_owned()));
-        }
-    }
-    Ok(settings)
-}
-
 impl Store {
     /// Opens a store; nothing is asked yet. Each kind of store takes its own from the settings.
     ///
@@ -119,6 +107,12 @@ impl Store {
             None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
             None => ("file", url),
         };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if scheme != "file" && bucket.contains(':') {
+            // Without the URL, which may have a password.
+            let why = "keys and endpoints are settings, such as AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT, and no part of it".into();
+            return Err(StoreError::Settings { url: "the URL".into(), why });
+        }
         // object_store's builders are alike and have no trait in common.
         macro_rules! build {
             ($builder:ty, $prefix:literal) => {{
@@ -139,7 +133,6 @@ impl Store {
             "az" | "azure" | "abfs" | "abfss" => build!(MicrosoftAzureBuilder, "AZURE_"),
             _ => return Err(StoreError::Unknown(url.to_owned())),
         };
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
         Ok(Self { inner, prefix, base: format!("{scheme}://{bucket}/") })
     }
@@ -147,9 +140,12 @@ impl Store {
     /// Keys of a folder are whole paths, so that a place is known by them wherever the folder of the URL begins.
     fn folder(folder: &File) -> io::Result<Self> {
         let whole = std::path::absolute(folder)?;
+        // No key may have `..` in it, and the folder need not be there yet.
+        let resolved = |known: &File| Some(known.canonicalize().ok()?.join(whole.strip_prefix(known).ok()?));
+        let whole = whole.ancestors().find_map(resolved).unwrap_or(whole.clone());
         let prefix = Path::from_absolute_path(&whole).map_err(io::Error::other)?;
         let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
-        Ok(Self { inner, prefix, base: "/".to_owned() })
+        Ok(Self { inner, prefix, base: DISK.to_owned() })
     }
 
     /// What stands before the keys of new backups.
@@ -201,23 +197,8 @@ impl Store {
     }
 
     /// The manifests of these backups, in their order.
-    ///
-    /// # Errors
-    /// As [`Self::manifest`].
-    pub async fn manifests(&self, places: &[Place]) -> Result<Vec<Manifest>, StoreError> {
-        futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).try_collect().await
-    }
-
-    /// The newest of these backups, the oldest of which is the first, that has nothing after a revision.
-    pub(super) async fn newest_up_to(
-        &self,
-        places: &[Place],
-        revision: i64,
-    ) -> Result<Option<(Place, Manifest)>, StoreError> {
-        let read = async |place: &Place| Ok::<_, StoreError>((place.clone(), self.manifest(place).await?));
-        let read = futures::stream::iter(places.iter().rev()).map(read).buffered(READS);
-        let fit = read.try_filter(|(_, manifest)| std::future::ready(manifest.revision <= revision));
-        std::pin::pin!(fit).try_next().await
+    pub async fn manifests(&self, places: &[Place]) -> Vec<Result<Manifest, StoreError>> {
+        futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).collect().await
     }
 
     /// Writes a manifest: with it a backup is there. One that is there already is replaced only by what is known since.
@@ -229,49 +210,49 @@ impl Store {
         let damaged =
             |error: serde_json::Error| StoreError::Damaged { place: key.clone(), why: error.to_string() };
         let text = serde_json::to_vec_pretty(manifest).map_err(damaged)?;
-        let mode = if manifest.verified.is_some() { PutMode::Overwrite } else { PutMode::Create };
+        let mode =
+            if manifest.verified.is_some() || manifest.bad { PutMode::Overwrite } else { PutMode::Create };
         let options = PutOptions { mode, ..PutOptions::default() };
         let path = path(&key);
         let written = self.inner.put_opts(&path, text.into(), options);
         self.bounded("writing", &key, written).await.map(drop)
     }
 
-    /// Deletes the backups of the same cluster from before a time, except the one that was just proven. Answers how many.
-    ///
-    /// # Errors
-    /// When the store can't be listed or refuses.
-    pub async fn delete_older(&self, proven: &Place, oldest: Timestamp) -> Result<usize, StoreError> {
-        let life = proven.life();
-        let path_of_all = path(life);
-        let keys = self.inner.list(Some(&path_of_all)).map_ok(|object| object.location.to_string());
-        let keys: Vec<_> = self.bounded("listing", life, keys.try_collect()).await?;
-        let expired = expired(&keys, proven, oldest);
-        for place in &expired {
-            // The manifest first: half a backup must not look like one.
-            for key in [place.manifest(), place.snapshot()] {
-                if keys.contains(&key) {
-                    self.bounded("deleting", &key, self.inner.delete(&path(&key))).await?;
-                }
-            }
-        }
-        self.delete_log(&keys, &expired).await?;
-        Ok(expired.len())
+    /// The keys of all objects below a folder.
+    pub(super) async fn keys(&self, folder: &str) -> Result<BTreeSet<String>, StoreError> {
+        let keys = self.inner.list(Some(&path(folder))).map_ok(|object| object.location.to_string());
+        self.bounded("listing", folder, keys.try_collect()).await
     }
 
-    /// Deletes the segments that nobody needs now that these backups are gone.
-    async fn delete_log(&self, keys: &[String], expired: &[Place]) -> Result<(), StoreError> {
-        let mut kept: Vec<_> = keys.iter().filter_map(|key| Place::of(key)).collect();
-        kept.retain(|place| !expired.contains(place));
-        let names: Vec<_> = keys.iter().filter_map(|key| SegmentName::of(key)).collect();
-        let (Some(oldest), Some(one)) = (kept.iter().min_by_key(|place| place.time), names.first()) else {
+    /// Deletes objects below a folder, in any order.
+    pub(super) async fn delete(&self, folder: &str, keys: &[String]) -> Result<(), StoreError> {
+        let paths: Vec<_> = keys.iter().map(|key| Ok(path(key))).collect();
+        let deleted = self.inner.delete_stream(futures::stream::iter(paths).boxed());
+        self.bounded("deleting", folder, deleted.try_for_each(async |_| Ok(()))).await
+    }
+
+    /// Deletes what uploads left on a disk that were begun before a time and cut off. `object_store` writes them to `KEY#1`, and
+    /// neither lists nor deletes that. A bucket has its lifecycle rule for this.
+    pub(super) fn delete_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
+        if self.base != DISK {
             return Ok(());
-        };
-        let begin = self.manifest(oldest).await?.revision;
-        let old: Vec<_> =
-            names.iter().filter(|name| name.last <= begin).map(|name| Ok(path(&name.key()))).collect();
-        let deleted = self.inner.delete_stream(futures::stream::iter(old).boxed());
-        let all = deleted.try_for_each(async |_| Ok(()));
-        self.bounded("deleting", &SegmentName::folder(&one.life), all).await
+        }
+        let names = files::names(self.named(life).as_ref())?;
+        let places = names.iter().filter_map(|name| Place::of_folder(&format!("{life}/{name}")));
+        for place in places.filter(|place| place.time < before) {
+            for key in [place.snapshot(), place.manifest()] {
+                files::remove(format!("{}#1", self.named(&key)).as_ref())?;
+            }
+            // It stays if anything else is in it.
+            let _ = fs::remove_dir(self.address(&place));
+        }
+        Ok(())
+    }
+
+    /// The size of the object that the URL itself names, if it names one.
+    pub(super) async fn object_size(&self) -> Option<u64> {
+        let found = self.bounded("reading", self.prefix(), self.inner.head(&self.prefix)).await;
+        found.ok().map(|object| object.size).filter(|size| *size > 0)
     }
 
     /// The segments of a life of a cluster that have changes after a revision.
@@ -302,7 +283,7 @@ impl Store {
 
     /// Makes a folder on a disk. Other stores have none.
     fn make(&self, folder: &str) -> Result<(), StoreError> {
-        if self.base != "/" {
+        if self.base != DISK {
             return Ok(());
         }
         // They get all keys of a cluster, with the passwords of its users.
@@ -333,31 +314,46 @@ impl Store {
         place: &Place,
         manifest: &Manifest,
         file: &File,
-        watch: Watch<'_>,
+        on_progress: OnProgress<'_>,
     ) -> Result<(), StoreError> {
-        let kept = |error| StoreError::Kept(file.display().to_string(), error);
-        let (key, size) = (place.snapshot(), manifest.size);
-        let path = path(&key);
-        let mut written = snapshot::private(file).map_err(kept)?;
-        let mut sum = Sum::default();
-        let mut done = 0;
-        while done < size {
-            watch("fetching", done, size);
-            let range = done..size.min(done + RANGE);
-            let part = self.bounded("reading", &key, self.inner.get_range(&path, range.clone())).await?;
-            if part.len() as u64 != range.end - range.start {
-                let why = format!("it ends after {} of {size} bytes", done + part.len() as u64);
-                return Err(StoreError::Damaged { place: self.named(&key), why });
-            }
-            io::Write::write_all(&mut written, &part).map_err(kept)?;
-            sum.add(&part);
-            done = range.end;
-        }
-        if !sum.fits() || sum.of_all() != manifest.sha256 {
+        let key = place.snapshot();
+        if self.download(&key, manifest.size, file, on_progress).await? != manifest.sha256 {
             let why = "its SHA-256 is not the one in the manifest".to_owned();
             return Err(StoreError::Damaged { place: self.named(&key), why });
         }
         Ok(())
+    }
+
+    /// Fetches any snapshot, makes sure that it is whole, and gives its SHA-256.
+    pub(super) async fn download(
+        &self,
+        key: &str,
+        size: u64,
+        file: &File,
+        on_progress: OnProgress<'_>,
+    ) -> Result<String, StoreError> {
+        let kept = |error| FileError::io("writing", file, error);
+        let damaged = |why| Err(StoreError::Damaged { place: self.named(key), why });
+        let path = path(key);
+        let found = self.bounded("reading", key, self.inner.head(&path)).await?.size;
+        if found != size {
+            return damaged(format!("it has {found} bytes instead of {size}"));
+        }
+        let mut written = snapshot::private(file).map_err(kept)?;
+        let mut sum = Sum::default();
+        let mut done = 0;
+        while done < size {
+            on_progress("fetching", done, size);
+            let range = done..size.min(done + RANGE);
+            let part = self.bounded("reading", key, self.inner.get_range(&path, range.clone())).await?;
+            io::Write::write_all(&mut written, &part).map_err(kept)?;
+            sum.add(&part);
+            done = range.end;
+        }
+        if !sum.fits() {
+            return damaged("its last bytes are not the SHA-256 of the rest".to_owned());
+        }
+        Ok(sum.of_all())
     }
 
     async fn bounded<T>(
@@ -366,10 +362,10 @@ impl Store {
         key: &str,
         work: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, StoreError> {
-        match tokio::time::timeout(PATIENCE, work).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => Err(self.failed(doing, key, reason(&error))),
-            Err(_) => Err(self.failed(doing, key, format!("no end within {} s", PATIENCE.as_secs()))),
+            Err(_) => Err(self.failed(doing, key, format!("no end within {} s", REQUEST_TIMEOUT.as_secs()))),
         }
     }
 
@@ -377,7 +373,8 @@ impl Store {
         StoreError::Failed { doing, place: self.named(key), why }
     }
 
-    fn named(&self, key: &str) -> String {
+    /// A key as people know it.
+    pub(super) fn named(&self, key: &str) -> String {
         format!("{}{key}", self.base)
     }
 }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::{
-    Watch,
+    OnProgress,
     layout::{FORMAT, HashKv, Manifest, Owner, Place},
     store::{Store, StoreError},
 };
@@ -41,35 +41,36 @@ pub fn source<'m, M>(members: impl IntoIterator<Item = (M, &'m Report)>) -> Opti
 ///
 /// # Errors
 /// When the member or the store fails. What is left in the store then has no manifest, so it is no backup.
-pub async fn take(
+pub(super) async fn take(
     member: &MemberClient,
     store: &Store,
     owner: Owner,
-    now: Timestamp,
-    watch: Watch<'_>,
+    on_progress: OnProgress<'_>,
 ) -> Result<(Place, Manifest), BackupError> {
     // Read linearizably, so that the member has by now all that was acknowledged before.
     member.members().await?;
-    let report = member.report().await?;
-    let time = Timestamp::from_millisecond(now.as_millisecond()).unwrap_or(now);
-    let place = Place::new(store.prefix(), owner, report.cluster_id, time);
+    let before = member.report().await?.revision;
+    // First, so that the snapshot has the revision of the hash.
+    on_progress("hashing", 0, 0);
+    let hash_kv = member.current_hash_kv().await.ok();
+    let hash_kv = hash_kv.map(|(revision, (hash, compacted))| HashKv { revision, hash, compacted });
     let snapshot = member.snapshot().await?;
-    let size = snapshot.size();
-    // Beside the upload, which may take longer than it takes until this revision is compacted.
-    let (hash, sha256) =
-        tokio::join!(member.hash_kv(report.revision), upload(snapshot, store, &place, watch));
-    let hash_kv = hash.ok().map(|(hash, compacted)| HashKv { revision: report.revision, hash, compacted });
+    let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
+    let report = member.report().await?;
+    let place = Place::new(store.prefix(), owner, report.cluster_id, time);
     let manifest = Manifest {
         format: FORMAT,
         time,
-        sha256: sha256?,
-        size,
-        revision: report.revision,
+        size: snapshot.size(),
+        sha256: upload(snapshot, store, &place, on_progress).await?,
+        revision: before,
+        highest_revision: report.revision,
         hash_kv,
         etcd_version: report.version,
         cluster_id: report.cluster_id,
         authentication: None,
         verified: None,
+        bad: false,
     };
     store.publish(&place, &manifest).await?;
     Ok((place, manifest))
@@ -80,7 +81,7 @@ async fn upload(
     mut snapshot: Snapshot,
     store: &Store,
     place: &Place,
-    watch: Watch<'_>,
+    on_progress: OnProgress<'_>,
 ) -> Result<String, BackupError> {
     let size = snapshot.size();
     let mut upload = store.write(place, size).await?;
@@ -89,7 +90,7 @@ async fn upload(
         while let Some(part) = snapshot.part().await? {
             upload.write(part.blob()).await?;
             done += part.blob().len() as u64;
-            watch("uploading", done, size);
+            on_progress("uploading", done, size);
         }
         Ok::<_, BackupError>(())
     };

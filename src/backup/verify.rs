@@ -1,18 +1,21 @@
 //! Proving a backup: it is fetched again and restored, and an etcd on it has to hold what the cluster held.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use jiff::Timestamp;
 
 use super::{
-    Alone, Programs, ToolError, Watch,
+    OnProgress, Programs, ToolError,
     layout::{Manifest, Place},
-    restore::{Seed, unpack},
+    restore::start_copy,
     store::{Store, StoreError},
 };
 use crate::{
-    etcd::snapshot::{SnapshotError, check_room},
-    plan::MemberName,
+    etcd::{
+        Failure,
+        snapshot::{SnapshotError, check_room},
+    },
+    files::{self, FileError},
 };
 
 /// Why a backup is not verified.
@@ -27,6 +30,12 @@ pub enum VerifyError {
     /// It can't be restored, or etcd does not run with it.
     #[error(transparent)]
     Tool(#[from] ToolError),
+    /// The etcd on it does not answer.
+    #[error(transparent)]
+    Etcd(#[from] Failure),
+    /// The folder for it can't be made or deleted.
+    #[error(transparent)]
+    File(#[from] FileError),
     /// Nobody knows what it should hold.
     #[error(
         "no member told its HashKV while the backup was taken, so there is nothing to compare with; take another one"
@@ -40,8 +49,8 @@ pub enum VerifyError {
     Compacted(i64),
     /// It holds something else.
     #[error(
-        "it does not hold what the cluster held: at revision {revision} HashKV is {found:x} instead of {expected:x}. Do not rely \
-         on it; compare the members (`quorate status`) and take another one"
+        "it does not hold what the cluster held: at revision {revision} HashKV is {found:x} instead of {expected:x}. It will never \
+         be restored; compare the members (`quorate status`) and take another one"
     )]
     Differs {
         /// The revision that was compared.
@@ -53,44 +62,68 @@ pub enum VerifyError {
     },
 }
 
-/// Verifies a backup in the folder `scratch`, which is empty or absent and left for the caller to delete, and notes it in the
-/// manifest.
+/// Verifies a backup below the folder `scratch`, and notes the result in the manifest.
 ///
 /// # Errors
-/// When it can't be proven to hold what the cluster held. It stays where it is, not verified.
-pub async fn verify(
+/// When it can't be proven to hold what the cluster held. It stays in the store.
+pub(super) async fn verify(
     store: &Store,
     place: &Place,
-    manifest: Manifest,
+    manifest: &Manifest,
     programs: &Programs,
     scratch: &Path,
-    watch: Watch<'_>,
+    on_progress: OnProgress<'_>,
+) -> Result<Manifest, VerifyError> {
+    let folder = scratch.join("verified");
+    files::make_empty(&folder)?;
+    let compared = async {
+        check_room(&folder, manifest.size)?;
+        let file = folder.join("snapshot.db");
+        store.fetch(place, manifest, &file, on_progress).await?;
+        on_progress("verifying", 0, 0);
+        compare(manifest, programs, &file, &folder).await
+    }
+    .await;
+    match &compared {
+        Ok(verified) => store.publish(place, verified).await?,
+        Err(VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })) => {
+            store.publish(place, &Manifest { bad: true, ..manifest.clone() }).await?;
+        }
+        // A full disk or a store that is away says nothing against the backup.
+        Err(_) => {}
+    }
+    files::remove_folder(&folder)?;
+    compared
+}
+
+/// Runs an etcd on a snapshot, and gives the manifest with what that has shown.
+async fn compare(
+    manifest: &Manifest,
+    programs: &Programs,
+    file: &Path,
+    folder: &Path,
 ) -> Result<Manifest, VerifyError> {
     let expected = manifest.hash_kv.ok_or(VerifyError::Unknown)?;
-    fs::create_dir_all(scratch).map_err(|error| StoreError::Kept(scratch.display().to_string(), error))?;
-    check_room(scratch, manifest.size)?;
-    let file = scratch.join("snapshot.db");
-    store.fetch(place, &manifest, &file, watch).await?;
-    watch("verifying", manifest.size, manifest.size);
-    let name = MemberName("verified".into());
-    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "verified", folder: scratch };
-    unpack(programs, &file, &seed, None).await?;
-    let alone = Alone::start(programs, &name, scratch, &[]).await?;
-    let (found, compacted) = alone.client().hash_kv(expected.revision).await.map_err(ToolError::from)?;
-    let (report, authentication) = alone.report().await?;
-    alone.end().await?;
+    let alone = start_copy(programs, file, folder, &[]).await?;
+    // At once: a lease that runs out makes a revision that the snapshot does not have.
+    let revision = alone.client().report().await?.revision;
+    let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
     if compacted != expected.compacted {
-        return Err(VerifyError::Compacted(expected.compacted));
+        return Err(VerifyError::Compacted(compacted));
     }
+    if current != expected.revision {
+        (found, _) = alone.client().hash_kv(expected.revision).await?;
+    }
+    let authentication = alone.has_authentication().await;
+    alone.end().await?;
     if found != expected.hash {
         return Err(VerifyError::Differs { revision: expected.revision, found, expected: expected.hash });
     }
-    let verified = Manifest {
-        revision: report.revision,
+    Ok(Manifest {
+        revision,
+        highest_revision: revision,
         authentication: Some(authentication),
         verified: Some(Timestamp::now()),
-        ..manifest
-    };
-    store.publish(place, &verified).await?;
-    Ok(verified)
+        ..manifest.clone()
+    })
 }

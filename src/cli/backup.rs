@@ -3,58 +3,75 @@
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use indicatif::HumanBytes;
 use jiff::Timestamp;
 
 use super::{
-    ClusterArgs, Dir,
+    ClusterArgs,
     backup_pod::{self, MemberArgs, PodArgs},
     exit::{self, CommandError, ExitCode},
     kubernetes,
     progress::{Progress, stoppable},
-    record::record,
-    table, target,
+    store::{self, StoreArgs},
+    table,
 };
 use crate::{
+    api::{BackupPolicy, EtcdBackupSpec},
     backup::{
-        self, Programs,
-        layout::{Manifest, Owner, Place},
-        store::{Store, environment},
+        self, Job, OnProgress, Outcome, Programs,
+        layout::Owner,
+        schedule,
+        store::{Store, StoreError, environment},
     },
     engine::{Clients, look},
     etcd::{MemberClient, http::Http},
-    plan::{MemberName, Policy},
-    process::{ProcessPlatform, binaries::Binaries, folder::Folder, work::Work},
-    telemetry::metrics::Metrics,
+    files,
+    plan::{MemberName, Policy, status::amount},
+    process::{
+        ProcessPlatform, backups::BackupsFile, binaries::Binaries, folder::Folder, state::RecordFile,
+        work::Work,
+    },
+    telemetry::{logs::LogFormat, metrics::Metrics},
 };
 
 /// `quorate backup`.
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct BackupArgs {
     #[command(subcommand)]
     pub(super) command: Option<BackupCommand>,
     #[command(flatten)]
     pub(super) which: ClusterArgs,
-    /// Where to: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder.
-    #[arg(long, required_unless_present = "claim", value_name = "URL")]
-    pub(super) to: Option<String>,
-    /// Record what happens from now on, until this is stopped, so that the data comes back as it was at any moment. It goes on from
-    /// the newest backup.
-    #[arg(long, conflicts_with_all = ["skip_verification", "keep"])]
-    pub(super) continuous: bool,
+    /// Where to: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder; without it, the store of spec.backup.
+    #[arg(long = "to", value_name = "URL")]
+    pub(super) url: Option<String>,
     /// Do not prove the backup by a restore. It may then turn out to be worth nothing when it is needed.
     #[arg(long)]
     pub(super) skip_verification: bool,
     /// Delete other backups of this cluster that are older than this, such as 14d or 36h, once the new one is proven.
     #[arg(long, value_name = "TIME", value_parser = keep, conflicts_with = "skip_verification")]
     pub(super) keep: Option<String>,
-    /// The Secret with the settings of the store, such as AWS_ACCESS_KEY_ID.
-    #[arg(long, help_heading = target::HEADING, value_name = "NAME")]
-    pub(super) secret: Option<String>,
-    /// A claim on whose volume the backup is kept, in place of --to.
-    #[arg(long, help_heading = target::HEADING, value_name = "NAME", conflicts_with_all = ["to", "secret"])]
-    pub(super) claim: Option<String>,
+    #[command(flatten)]
+    pub(super) store: StoreArgs,
+}
+
+impl BackupArgs {
+    /// The backup that is asked for of a cluster. Into the store of `spec.backup` it goes with the identity of that.
+    pub(super) fn spec(
+        &self,
+        cluster: String,
+        policy: Option<&BackupPolicy>,
+    ) -> Result<EtcdBackupSpec, CommandError> {
+        let store = self.store.store(self.url.as_deref(), policy)?;
+        let pod_template =
+            policy.filter(|policy| policy.store == store).and_then(|policy| policy.pod_template.clone());
+        Ok(EtcdBackupSpec {
+            cluster,
+            store,
+            skip_verification: self.skip_verification,
+            keep: self.keep.clone(),
+            pod_template,
+        })
+    }
 }
 
 /// What else there is to do with backups.
@@ -76,82 +93,73 @@ pub enum BackupCommand {
 
 /// Reads how long backups are kept.
 pub(super) fn keep(text: &str) -> Result<String, &'static str> {
-    let known = backup::oldest(text, Timestamp::now()).map(|_| text.to_owned());
+    let known = schedule::oldest(text, Timestamp::now()).map(|_| text.to_owned());
     known.ok_or("write a number of hours or days, such as 36h or 14d")
 }
 
-/// Deletes older backups once one is proven, and says what became of them.
-pub(super) async fn delete_older(store: &Store, proven: &Place, keep: Option<&str>) -> Option<String> {
-    let keep = keep?;
-    let deleted = store.delete_older(proven, backup::oldest(keep, Timestamp::now())?).await;
-    Some(match deleted {
-        Ok(count) => format!("{count} older than {keep} deleted"),
-        Err(error) => format!("not deleted: {error}"),
-    })
-}
-
-pub(super) async fn run(args: BackupArgs) -> Result<(), CommandError> {
+pub(super) async fn run(args: BackupArgs, format: LogFormat) -> Result<(), CommandError> {
     match &args.command {
         Some(BackupCommand::List { from }) => list(from).await,
         Some(BackupCommand::Pod(args)) => backup_pod::run(args).await,
-        Some(BackupCommand::Record(args)) => backup_pod::record(args).await,
+        Some(BackupCommand::Record(args)) => backup_pod::record(args, format).await,
         None => match args.which.target.folder() {
-            None if args.continuous => {
-                Err(CommandError::failed("on Kubernetes the operator records: set spec.backup.continuous"))
-            }
             None => kubernetes::backup(&args).await,
-            Some(_) if args.secret.is_some() || args.claim.is_some() => {
-                Err(CommandError::failed("--secret and --claim are for Kubernetes: add -n NAMESPACE"))
-            }
-            Some(dir) if args.continuous => follow(dir, &args).await,
-            Some(dir) => stoppable(take(dir, &args)).await,
+            Some(dir) => stoppable(take(&Folder::new(&dir.dir), &args)).await,
         },
     }
 }
 
-/// The cluster of a folder, and the store.
-fn open(dir: &Dir, args: &BackupArgs) -> Result<(Folder, ProcessPlatform, Store), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    if !folder.record().exists() {
-        return Err(CommandError::no_cluster(&folder));
-    }
-    let store = Store::open(args.to.as_deref().unwrap_or_default(), &environment())?;
-    Ok((folder.clone(), ProcessPlatform::new(folder, Binaries::default(), 0), store))
-}
-
-async fn follow(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
-    let (_, platform, store) = open(dir, args)?;
-    let (_, owner, _) = source(&platform).await?;
-    record(&store, owner, async || source(&platform).await.map(|(_, _, member)| member), None).await
-}
-
-async fn take(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
-    let (folder, platform, store) = open(dir, args)?;
-    let (name, owner, member) = source(&platform).await?;
-    // Before anything is written: a backup that can't be verified is no surprise for its end.
-    let programs = match args.skip_verification {
-        true => None,
-        false => Some(programs(&platform, &name)?),
-    };
+async fn take(folder: &Folder, args: &BackupArgs) -> Result<(), CommandError> {
+    let record: RecordFile =
+        files::read_yaml(&folder.record())?.ok_or_else(|| CommandError::no_cluster(folder))?;
+    let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();
-    let watch = |what, done, total| progress.show(what, done, total);
-    let (place, mut manifest) = backup::take(&member, &store, owner, Timestamp::now(), &watch).await?;
-    if let Some(programs) = programs {
-        let work = Work::begin(folder.verifying())?;
-        let verified = backup::verify(&store, &place, manifest, &programs, work.folder(), &watch).await;
-        manifest = verified.map_err(|error| {
-            CommandError::failed(format!("{} is there and NOT VERIFIED: {error}", store.address(&place)))
-        })?;
-    }
+    let Outcome { place, manifest, older, .. } =
+        back_up(folder, &spec, &|what, done, total| progress.show(what, done, total)).await?;
     drop(progress);
-    let older = delete_older(&store, &place, args.keep.as_deref()).await;
-    let older = older.map(|older| format!("others    {older}\n")).unwrap_or_default();
-    exit::print(&format!("{}{older}", described(&store, &place, &manifest)))
+    let (size, time) = (amount(manifest.size.cast_signed()), format!("{:.3}", manifest.time));
+    let mut text = summary(&place, manifest.revision, &size, &time, manifest.verified.is_some());
+    text.extend(older.map(|older| format!("others    {older}\n")));
+    exit::print(&text)
 }
 
-/// The member to ask, and whose backup it is.
-async fn source(platform: &ProcessPlatform) -> Result<(MemberName, Owner, MemberClient), CommandError> {
-    let observed = platform.glance()?;
+/// Backs up the cluster of a folder, and leaves what became of it for the status. One that fails its verification is an error.
+pub(super) async fn back_up(
+    folder: &Folder,
+    spec: &EtcdBackupSpec,
+    on_progress: OnProgress<'_>,
+) -> Result<Outcome, CommandError> {
+    let work = Work::begin_in_turn(folder.verifying()).await?;
+    let outcome = async {
+        let store = &Store::open(&store::url(&spec.store)?, &environment())?;
+        let (name, member) = source(folder).await?;
+        // Before anything is written: a backup that can't be verified is no surprise for its end.
+        let programs = (!spec.skip_verification).then(|| programs(folder, &name)).transpose()?;
+        let job = Job {
+            store,
+            owner: Owner::named(&spec.cluster),
+            programs,
+            scratch: work.folder(),
+            keep: spec.keep.as_deref(),
+        };
+        job.run(&member, on_progress).await?.proven().map_err(CommandError::failed)
+    }
+    .await;
+    if let Err(error) =
+        BackupsFile::edit(folder, |file| file.note(outcome.as_ref().map_err(ToString::to_string)))
+    {
+        exit::note(&format!("the status will not show this backup: {error}"));
+    }
+    outcome
+}
+
+fn platform(folder: &Folder) -> ProcessPlatform {
+    ProcessPlatform::new(folder.clone(), Binaries::default(), 0)
+}
+
+/// The member to ask.
+pub(super) async fn source(folder: &Folder) -> Result<(MemberName, MemberClient), CommandError> {
+    let observed = platform(folder).glance()?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(observed, &mut clients, Policy::default(), None).await;
@@ -165,24 +173,17 @@ async fn source(platform: &ProcessPlatform) -> Result<(MemberName, Owner, Member
         );
         CommandError::new(ExitCode::NotFound, message)
     })?;
-    let owner = Owner { namespace: String::new(), name: world.cluster };
-    Ok((name, owner, MemberClient::new(endpoint, Http::with(credentials), None)))
+    Ok((name, MemberClient::new(endpoint, Http::with(credentials), None)))
 }
 
 /// Those of the very version that the member runs.
-fn programs(platform: &ProcessPlatform, name: &MemberName) -> Result<Programs, CommandError> {
-    let etcd = platform.program(name).ok_or_else(|| {
+fn programs(folder: &Folder, name: &MemberName) -> Result<Programs, CommandError> {
+    let etcd = platform(folder).program(name).ok_or_else(|| {
         CommandError::failed(format!("the process of {name} ended a moment ago; try it again"))
     })?;
     Programs::beside(&etcd).map_err(|error| {
         CommandError::failed(format!("{error}, or leave the proof out with --skip-verification"))
     })
-}
-
-fn described(store: &Store, place: &Place, manifest: &Manifest) -> String {
-    let size = HumanBytes(manifest.size).to_string();
-    let time = format!("{:.0}", manifest.time);
-    summary(&store.address(place), manifest.revision, &size, &time, manifest.verified.is_some())
 }
 
 /// A backup that is there, for a person.
@@ -199,19 +200,26 @@ async fn list(from: &str) -> Result<(), CommandError> {
     if places.is_empty() {
         return Err(CommandError::new(ExitCode::NotFound, format!("there is no backup in {from}")));
     }
-    let manifests = store.manifests(&places).await?;
-    let row = |(place, manifest): (&Place, &Manifest)| {
-        vec![
+    let mut rows = Vec::new();
+    for (place, manifest) in places.iter().zip(store.manifests(&places).await) {
+        let manifest = match manifest {
+            Err(error @ StoreError::Damaged { .. }) => {
+                exit::note(&error.to_string());
+                continue;
+            }
+            read => read?,
+        };
+        let verified = if manifest.bad { "FAILED" } else { manifest.verified.map_or("NO", |_| "yes") };
+        rows.push(vec![
             place.owner.to_string(),
-            format!("{:.0}", manifest.time),
+            format!("{:.3}", place.time),
             manifest.revision.to_string(),
-            HumanBytes(manifest.size).to_string(),
-            manifest.etcd_version.clone(),
-            if manifest.verified.is_some() { "yes" } else { "NO" }.to_owned(),
+            amount(manifest.size.cast_signed()),
+            manifest.etcd_version,
+            verified.to_owned(),
             store.address(place),
-        ]
-    };
-    let rows: Vec<_> = places.iter().zip(&manifests).map(row).collect();
+        ]);
+    }
     let header = ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "PLACE"];
     exit::print(&table::columns(&header, &rows))
 }

@@ -11,30 +11,32 @@ use std::{
 
 use clap::Args;
 use futures::future::join_all;
-use jiff::Timestamp;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{
-    backup::{delete_older, keep},
+    backup::keep,
     exit::CommandError,
     progress::{Progress, stoppable},
 };
 use crate::{
     backup::{
-        self, Programs,
+        self, Job, Outcome, Programs,
         layout::Owner,
-        pod::{CERTIFICATES, Outcome, SETTINGS, WORK},
-        store::{Store, environment, settings_in},
+        log::Recorder,
+        pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
+        store::Store,
     },
     etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
     files::{self, FileError},
     pki::SecretKey,
+    plan::backups::Recording,
+    shutdown::StopSignals,
+    telemetry::logs::{self, Above, LogFormat},
 };
 
 /// Where Kubernetes reads how a container ended.
 const LAST_MESSAGE: &str = "/dev/termination-log";
-
-/// After so long without success the kubelet starts the recording anew, which everybody sees.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Which cluster, and which store.
 #[derive(Debug, Args)]
@@ -48,6 +50,9 @@ pub struct MemberArgs {
     /// Where the backup is put.
     #[arg(long, value_name = "URL")]
     to: String,
+    /// The etcd binary, with etcdutl beside it.
+    #[arg(long, value_name = "PATH")]
+    etcd: PathBuf,
 }
 
 /// `quorate backup pod`.
@@ -55,9 +60,6 @@ pub struct MemberArgs {
 pub struct PodArgs {
     #[command(flatten)]
     of: MemberArgs,
-    /// The etcd binary, with etcdutl beside it.
-    #[arg(long, value_name = "PATH")]
-    etcd: PathBuf,
     /// Do not prove the backup by a restore.
     #[arg(long)]
     skip_verification: bool,
@@ -68,15 +70,12 @@ pub struct PodArgs {
 
 /// Makes a backup, and leaves what became of it as the last message of the container.
 pub(super) async fn run(args: &PodArgs) -> Result<(), CommandError> {
-    let outcome = stoppable(make(args)).await;
+    let outcome = stoppable(args.of.back_up(!args.skip_verification, args.keep.as_deref())).await;
     leave(&match &outcome {
         Ok(outcome) => serde_json::to_string(outcome)?,
         Err(error) => error.to_string(),
     })?;
-    match outcome?.unproven {
-        None => Ok(()),
-        Some(why) => Err(CommandError::failed(why)),
-    }
+    outcome?.proven().map(drop).map_err(CommandError::failed)
 }
 
 fn leave(message: &str) -> Result<(), FileError> {
@@ -86,21 +85,49 @@ fn leave(message: &str) -> Result<(), FileError> {
     open().map_err(|error| FileError::io("writing", LAST_MESSAGE.as_ref(), error))
 }
 
-/// Records a cluster until it is stopped.
-pub(super) async fn record(args: &MemberArgs) -> Result<(), CommandError> {
-    super::record::record(
-        &args.store()?,
-        Owner::named(&args.of),
-        async || args.member().await,
-        Some(PATIENCE),
-    )
-    .await
+/// Records a cluster until it is stopped, or has failed for too long.
+pub(super) async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
+    logs::init(format, Above(None));
+    let (store, state, mut signals) = (args.store()?, Mutex::default(), StopSignals::listen()?);
+    let recorder = Recorder::new(&store, Owner::named(&args.of));
+    let back_up = async || args.back_up(true, None).await?.proven().map_err(CommandError::failed);
+    let why = tokio::select! {
+        never = super::record::record(recorder, async || args.member().await, back_up, &state) => match never {},
+        () = signals.received() => return Ok(()),
+        why = lasting_failure(&state) => why,
+    };
+    leave(&why)?;
+    Err(CommandError::failed(why))
+}
+
+async fn lasting_failure(state: &Mutex<Option<Recording>>) -> String {
+    let mut well = Instant::now();
+    loop {
+        match &*state.lock() {
+            Some(Recording::Fails(why)) if well.elapsed() > RECORDER_TIMEOUT => return why.clone(),
+            Some(Recording::Fails(_)) => {}
+            _ => well = Instant::now(),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 impl MemberArgs {
     fn store(&self) -> Result<Store, CommandError> {
-        let settings = [environment(), settings_in(SETTINGS.as_ref())?].concat();
-        Ok(Store::open(&self.to, &settings)?)
+        Ok(Store::open(&self.to, &pod::settings()?)?)
+    }
+
+    async fn back_up(&self, verify: bool, keep: Option<&str>) -> Result<Outcome, CommandError> {
+        let programs = verify.then(|| Programs::beside(&self.etcd)).transpose()?;
+        let job = Job {
+            store: &self.store()?,
+            owner: Owner::named(&self.of),
+            programs,
+            scratch: WORK.as_ref(),
+            keep,
+        };
+        let progress = Progress::new();
+        Ok(job.run(&self.member().await?, &|what, done, total| progress.show(what, done, total)).await?)
     }
 
     /// The member that a backup is taken from. Certificates are read each time, since they are renewed.
@@ -120,28 +147,6 @@ impl MemberArgs {
             CommandError::failed(format!("no member serves{why}"))
         })
     }
-}
-
-async fn make(args: &PodArgs) -> Result<Outcome, CommandError> {
-    let (store, member) = (args.of.store()?, args.of.member().await?);
-    let progress = Progress::new();
-    let watch = |what, done, total| progress.show(what, done, total);
-    let (place, manifest) =
-        backup::take(&member, &store, Owner::named(&args.of.of), Timestamp::now(), &watch).await?;
-    let mut outcome = Outcome { place: store.address(&place), manifest, unproven: None, older: None };
-    if !args.skip_verification {
-        let programs = Programs::beside(&args.etcd)?;
-        let tried =
-            backup::verify(&store, &place, outcome.manifest.clone(), &programs, WORK.as_ref(), &watch).await;
-        match tried {
-            Ok(verified) => {
-                outcome.manifest = verified;
-                outcome.older = delete_older(&store, &place, args.keep.as_deref()).await;
-            }
-            Err(error) => outcome.unproven = Some(error.to_string()),
-        }
-    }
-    Ok(outcome)
 }
 
 /// Those in a folder as Kubernetes mounts a Secret of the type `kubernetes.io/tls`; none where there is no such folder.

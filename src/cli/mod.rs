@@ -2,6 +2,7 @@
 
 mod backup;
 mod backup_pod;
+mod backup_policy;
 mod down;
 mod etcdctl;
 mod exit;
@@ -19,6 +20,7 @@ mod requests;
 mod restore;
 mod scale;
 mod status;
+mod store;
 mod table;
 mod target;
 mod up;
@@ -324,7 +326,7 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             Some(dir) => requests::rotate_certificates(dir),
             None => kubernetes::rotate_certificates(&which.target, which.cluster.as_deref()).await,
         },
-        Command::Backup(args) => backup::run(args).await,
+        Command::Backup(args) => backup::run(args, cli.log_format).await,
         Command::Restore(args) => restore::run(args).await,
         Command::Recover(args) => recover::run(args).await,
         Command::Explain { which, output } => match which.target.folder() {

@@ -1,45 +1,45 @@
-//! How far a command is that takes its time: a line that changes on a terminal, else a line for each thing that is begun.
+//! How far a command is that takes its time: a line that changes on a terminal, else a line for each change.
 
 use std::{
     io::{IsTerminal, stderr},
     time::Duration,
 };
 
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
 use super::exit::{self, CommandError};
-use crate::shutdown::StopSignals;
+use crate::{backup::progress_text, shutdown::StopSignals};
 
 /// Shown on standard error as long as it lives.
 #[derive(Debug)]
 pub(super) struct Progress {
     line: Option<ProgressBar>,
-    said: Mutex<&'static str>,
+    said: Mutex<String>,
 }
 
 impl Progress {
     pub(super) fn new() -> Self {
         let line = stderr().is_terminal().then(|| {
-            let line = ProgressBar::new(0);
-            // A template that indicatif refuses would only cost the looks of a line.
-            if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}  {bytes}/{total_bytes}") {
-                line.set_style(style);
-            }
+            let line = ProgressBar::new_spinner();
             line.enable_steady_tick(Duration::from_millis(120));
             line
         });
-        Self { line, said: Mutex::new("") }
+        Self { line, said: Mutex::default() }
     }
 
-    /// Shows what is done, and how many bytes of how many are done.
+    /// Shows what is being done, and how much of how much is done.
     pub(super) fn show(&self, what: &'static str, done: u64, total: u64) {
-        if let Some(line) = &self.line {
-            line.set_length(total);
-            line.set_position(done);
-            line.set_message(what);
-        } else if std::mem::replace(&mut *self.said.lock(), what) != what {
-            exit::note(&format!("{what} {}", HumanBytes(total)));
+        self.say(progress_text(what, done, total));
+    }
+
+    /// Shows a text, unless it was the last one.
+    pub(super) fn say(&self, text: String) {
+        if std::mem::replace(&mut *self.said.lock(), text.clone()) != text {
+            match &self.line {
+                Some(line) => line.set_message(text),
+                None => exit::note(&text),
+            }
         }
     }
 }

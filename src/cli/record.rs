@@ -1,82 +1,64 @@
-//! `quorate backup --continuous`: what happens between backups gets into the store as well, until somebody stops it.
+//! `spec.backup.continuous`, in a Pod and in `quorate up`: a recorder is kept at work through whichever member serves.
 
 use std::{convert::Infallible, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tracing::{info, warn};
 
-use super::exit::{self, CommandError};
+use super::exit::CommandError;
 use crate::{
     backup::{
-        layout::Owner,
-        log::{Recorder, Told},
-        store::Store,
+        Outcome,
+        log::{RecordError, Recorder, Told},
     },
     etcd::MemberClient,
-    shutdown::StopSignals,
-    telemetry::complaint::Complaint,
+    plan::backups::Recording,
 };
 
 /// How long a member or store that fails is left alone.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long after a backup that failed the next one is made.
+const BACKUP_INTERVAL: Duration = Duration::from_secs(120);
 
-/// Records through whichever member `member` finds, until this program is told to stop. With `patience` it ends when nothing got
-/// into the store for so long, for whoever watches over the process.
+/// Records for ever, and says in `state` how that goes. `back_up` makes a backup for the log to begin with.
 pub(super) async fn record(
-    store: &Store,
-    owner: Owner,
-    member: impl AsyncFn() -> Result<MemberClient, CommandError>,
-    patience: Option<Duration>,
-) -> Result<(), CommandError> {
-    let mut signals = StopSignals::listen()?;
-    tokio::select! {
-        ended = go_on(Recorder::new(store, owner), member, patience) => match ended? {},
-        () = signals.received() => Ok(()),
-    }
-}
-
-async fn go_on(
     mut recorder: Recorder<'_>,
     member: impl AsyncFn() -> Result<MemberClient, CommandError>,
-    patience: Option<Duration>,
-) -> Result<Infallible, CommandError> {
-    let progress = Mutex::new((Instant::now(), Complaint::default(), false));
+    back_up: impl AsyncFn() -> Result<Outcome, CommandError>,
+    state: &Mutex<Option<Recording>>,
+) -> Infallible {
+    let is_new = |now: Recording| state.lock().replace(now.clone()) != Some(now);
     let tell = |told| match told {
-        Told::Missing(revision) => exit::note(&format!(
+        Told::Missing(revision) => warn!(
             "what happened after revision {revision} was compacted before it could be recorded; from there to the next backup no \
              moment can be brought back"
-        )),
-        Told::Backup(place) => exit::note(&format!("{place} is the backup that the log begins with")),
-        Told::Recorded(revision) => {
-            let (success, complaint, began) = &mut *progress.lock();
-            *success = Instant::now();
-            let first = !std::mem::replace(began, true);
-            if complaint.settle().is_some() || first {
-                exit::note(&format!("recording: everything up to revision {revision} is in the store"));
-            }
+        ),
+        Told::Recorded(revision) if is_new(Recording::Works) => {
+            info!("recording: everything up to revision {revision} is in the store");
         }
+        Told::Recorded(_) => {}
     };
+    is_new(Recording::Starts);
     loop {
-        let why = match member().await {
+        let (why, rest) = match member().await {
+            Err(error) => (error.to_string(), RETRY_INTERVAL),
             Ok(member) => match recorder.record(&member, &tell).await {
-                Ok(never) => match never {},
-                Err(error) => error.to_string(),
+                Err(RecordError::NoBackup) => {
+                    is_new(Recording::Starts);
+                    match back_up().await {
+                        Ok(Outcome { place, .. }) => {
+                            info!("{place} is the backup that the log begins with");
+                            continue;
+                        }
+                        Err(error) => (error.to_string(), BACKUP_INTERVAL),
+                    }
+                }
+                Err(error) => (error.to_string(), RETRY_INTERVAL),
             },
-            Err(error) => error.to_string(),
         };
-        let silent = {
-            let (success, complaint, _) = &mut *progress.lock();
-            if complaint.is_new(&why) {
-                exit::note(&format!("not recorded at the moment, and tried again: {why}"));
-            }
-            success.elapsed()
-        };
-        if patience.is_some_and(|patience| silent > patience) {
-            return Err(CommandError::failed(format!(
-                "nothing was recorded for {} s: {why}",
-                silent.as_secs()
-            )));
+        if is_new(Recording::Fails(why.clone())) {
+            warn!("changes are not recorded at the moment; it is tried again: {why}");
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(rest).await;
     }
 }

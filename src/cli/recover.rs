@@ -9,11 +9,11 @@ use super::{
     exit::{self, CommandError, ExitCode},
     kubernetes,
     progress::{Progress, stoppable},
-    restore::{Data, PlaceArgs, confirm, put},
+    restore::{PlaceArgs, confirm, print_next, put},
     up,
 };
 use crate::{
-    backup::{Salvaged, salvage},
+    backup::{Origin, Salvaged, salvage},
     engine::{Clients, look},
     plan::{Incarnation, MemberName, Membership, Policy, World, quorum},
     process::{ProcessPlatform, binaries::Binaries, folder::Folder, work::Work},
@@ -67,13 +67,15 @@ async fn recover(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
     let (programs, _) = args.place.programs(&record).await?;
     let work = Work::begin(folder.verifying())?;
     let progress = Progress::new();
-    let watch = |what, done, total| progress.show(what, done, total);
+    let on_progress = |what, done, total| progress.show(what, done, total);
     let mut saved: Vec<(MemberName, Salvaged)> = Vec::new();
     for name in survivors {
         let place = work.folder().join(&name.0);
         fs::create_dir_all(&place)?;
-        match stoppable(async { Ok(salvage(&programs, &folder.member(&name).data(), &place, &watch).await?) })
-            .await
+        match stoppable(async {
+            Ok(salvage(&programs, &folder.member(&name).data(), &place, &on_progress).await)
+        })
+        .await?
         {
             Ok(one) => saved.push((name, one)),
             Err(error) => exit::note(&format!("the data of {name} can't be used: {error}")),
@@ -96,7 +98,8 @@ async fn recover(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
         world.cluster
     );
     confirm(&what, args.yes)?;
-    put(&folder, &record, &Data::Survivor(name, best.file), &args.place).await
+    put(&folder, &record, &Origin::Survivor(name, best.file), &args.place).await?;
+    print_next(&folder)
 }
 
 /// The members that still have their data, and the others with the reason. Refuses where that is no case for this.

@@ -3,14 +3,15 @@
 use std::{io::IsTerminal, path::Path, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::watch};
 use tracing::{error, info};
 
 use super::{
-    UpArgs,
+    UpArgs, backup_policy,
     exit::{self, CommandError, ExitCode},
     live::LiveView,
     manifest,
+    restore::{self, PlaceArgs},
 };
 use crate::{
     api::{manifest::Manifest, validate},
@@ -42,12 +43,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     let folder = Folder::new(&args.dir.dir);
     let wanted = wanted(&folder, args.file.as_deref())?;
-    let from = wanted.1.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-    if from.is_some() && !folder.record().exists() {
-        let message = "spec.bootstrap.from is for Kubernetes, and without it the cluster would be empty: make it by `quorate \
-                       restore --from URL` with this manifest, then run `quorate up`";
-        return Err(CommandError::new(ExitCode::Refused, message));
-    }
     let (lock, record) = open(&folder, &wanted, args.file.as_deref())?;
     let (_, manifest) = wanted;
     let binaries = find_binaries(&args, &record).await?;
@@ -59,13 +54,24 @@ pub(super) async fn run(args: UpArgs, format: LogFormat) -> Result<(), CommandEr
         None => None,
     };
 
+    let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
+    if let Some(from) = from.filter(|_| record.record.cluster_id.is_none()) {
+        let origin = restore::find(from, &record.name).await?;
+        restore::put(&folder, &record, &origin, &PlaceArgs { etcd: args.etcd.clone(), port: args.port })
+            .await?;
+    }
+
     let view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);
     logs::init(format, Above(view.as_ref().map(LiveView::lines)));
     let published = files::read_yaml::<ClusterStatus>(&folder.status()).ok().flatten();
-    let platform = ProcessPlatform::new(folder, binaries, args.port);
+    let platform = ProcessPlatform::new(folder.clone(), binaries, args.port);
+    let recording = Arc::clone(&platform.recording);
     let engine = Engine::new(platform, Policy::default(), Arc::clone(&metrics), published);
     let health = Arc::new(Health::default());
-    let work = look_after(engine, lock, view, Arc::clone(&health));
+    let (serves, generation) = watch::channel(None);
+    let passes = look_after(engine, lock, view, Arc::clone(&health), serves);
+    let backups = Box::pin(backup_policy::follow(&folder, &manifest.name, generation, &recording));
+    let work = async { tokio::join!(passes, backups).0 };
     match listener {
         None => work.await,
         Some(listener) => tokio::select! {
@@ -155,6 +161,7 @@ async fn look_after(
     mut lock: Lock,
     mut view: Option<LiveView>,
     health: Arc<Health>,
+    serves: watch::Sender<Option<i64>>,
 ) -> Result<(), CommandError> {
     let mut signals = shutdown::StopSignals::listen()?;
     let mut available = false;
@@ -182,6 +189,9 @@ async fn look_after(
                 complaint.settle();
                 health.stage(Stage::Synced);
                 available = announce(&pass.status, engine.platform().folder(), available);
+                if available && *serves.borrow() != pass.status.observed_generation {
+                    serves.send_replace(pass.status.observed_generation);
+                }
                 if let Some(view) = &mut view {
                     view.show(&pass.status);
                 }
@@ -207,6 +217,8 @@ async fn look_after(
             () = signals.received() => break,
         }
     }
+    // Backups end before the members do.
+    drop(serves);
     if let Some(view) = &view {
         view.in_progress("stopping the members".into());
     }
@@ -279,8 +291,7 @@ mod tests {
         };
         let read = manifest::read(&text(5)).unwrap();
         let (name, uid, spec) = ("demo".to_owned(), "1".to_owned(), read.spec.clone());
-        let record =
-            RecordFile { name, uid, generation: 1, spec, first_revision: None, record: Record::default() };
+        let record = RecordFile { name, uid, generation: 1, spec, restored: None, record: Record::default() };
         files::write(&folder.manifest(), &text(3)).unwrap();
         for (file, size) in [(None, 3), (Some(Path::new("wanted.yaml")), 5)] {
             accept(&folder, record.clone(), &text(5), &read, file).unwrap();

@@ -111,6 +111,8 @@ pub async fn look(
         divergence,
         orphaned_volumes: observed.orphaned_volumes,
         successor,
+        backups: observed.backups,
+        restored: observed.restored,
         domain: observed.domain,
         policy,
     }

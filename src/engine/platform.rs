@@ -10,8 +10,8 @@ use crate::{
     etcd::{Credentials, Endpoint},
     plan::{
         Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
-        Snapshot, Step, Successor, Transport, certificates::Certificates, status::ClusterStatus,
-        transport::AuthorityId, version::Minor,
+        Snapshot, Step, Successor, Transport, backups::Backups, certificates::Certificates,
+        status::ClusterStatus, transport::AuthorityId, version::Minor,
     },
 };
 
@@ -38,6 +38,10 @@ pub struct Observed {
     pub orphaned_volumes: Vec<MemberName>,
     /// The cluster that is to take the place of this one, with other data.
     pub successor: Option<Successor>,
+    /// How its backups go; `None` while the platform does not know yet.
+    pub backups: Option<Backups>,
+    /// What came back, if its data is from a restore.
+    pub restored: Option<String>,
     /// By which members get addresses that are known before their places are; `None` where each place gets its own.
     pub domain: Option<PeerDomain>,
     /// How they are talked to.

@@ -46,6 +46,8 @@ impl Platform for Nowhere {
             snapshots: Vec::new(),
             orphaned_volumes: Vec::new(),
             successor: None,
+            backups: None,
+            restored: None,
             domain: None,
             credentials: Credentials::default(),
             endpoints: BTreeMap::new(),

@@ -153,15 +153,6 @@ impl MemberClient {
         .await
     }
 
-    /// How many leases there are.
-    ///
-    /// # Errors
-    /// When the call fails.
-    pub async fn leases(&self) -> Result<usize> {
-        let answer = self.grpc(Call::Leases, async move |mut etcd| etcd.lease.leases().await).await?;
-        Ok(answer.leases().len())
-    }
-
     /// The member list, read linearizably, and the cluster it is of.
     ///
     /// # Errors
@@ -237,6 +228,18 @@ impl MemberClient {
         let response =
             self.grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(revision).await).await?;
         Ok((response.hash(), response.compact_version()))
+    }
+
+    /// The member's revision, and what [`Self::hash_kv`] says of it. Asked by its number for the revision of its last compaction,
+    /// etcd would answer with the hash that it kept from before that compaction.
+    ///
+    /// # Errors
+    /// When the call fails.
+    pub async fn current_hash_kv(&self) -> Result<(i64, (u32, i64))> {
+        let response =
+            self.grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(0).await).await?;
+        let (.., revision) = self.identity(Call::HashKv, response.header())?;
+        Ok((revision, (response.hash(), response.compact_version())))
     }
 
     /// Enables a downgrade of the cluster to a minor version, or gives up the one that is enabled.

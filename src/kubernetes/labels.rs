@@ -39,7 +39,7 @@ pub const REPLACE: &str = "quorate.dev/replace-requested";
 /// Label of the Pod that makes a backup: the name of the EtcdCluster. It has none of a member's labels, by which clients and
 /// budgets find Pods.
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";
-/// Label of the Deployment that records the changes of a cluster, and of its Pod: the name of the EtcdCluster.
+/// Label of the Pod that records the changes of a cluster: the name of the EtcdCluster.
 pub const RECORDS: &str = "quorate.dev/records";
 /// Label of an EtcdBackup that the schedule of its cluster asked for.
 pub const SCHEDULED: &str = "quorate.dev/scheduled";
@@ -65,11 +65,6 @@ pub const INIT_CONTAINER: &str = "guard";
 /// The Service for clients: it points at members that serve.
 pub fn client_service(cluster: &str) -> String {
     cluster.to_owned()
-}
-
-/// The Deployment that records what happens to a cluster between backups.
-pub fn recorder(cluster: &str) -> String {
-    format!("{cluster}-recorder")
 }
 
 /// The headless Service by which members find each other.

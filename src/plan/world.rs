@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     answers::{MissingRole, Silence},
+    backups::Backups,
     certificates::{Certificates, Source},
     divergence::Divergence,
     evidence,
@@ -42,6 +43,10 @@ pub struct World {
     pub orphaned_volumes: Vec<MemberName>,
     /// The cluster that is to take the place of this one, with other data; `None` unless a person asked for it.
     pub successor: Option<Successor>,
+    /// How its backups go; `None` while the platform does not know yet.
+    pub backups: Option<Backups>,
+    /// What came back, if its data is from a restore.
+    pub restored: Option<String>,
     /// The member list of etcd.
     pub membership: Membership,
     /// The snapshots of the data that are kept for changes of the minor version.

@@ -2,7 +2,8 @@
 
 use super::folder::Folder;
 use crate::{
-    api::{EtcdClusterSpec, Tls},
+    api::{BackupPolicy, EtcdClusterSpec, Tls},
+    backup::schedule,
     plan::Side,
 };
 
@@ -25,6 +26,7 @@ pub(super) fn not_applied(spec: &EtcdClusterSpec, folder: &Folder) -> Vec<String
     } = spec;
     let members = folder.members();
     let given = |side| Tls::given(tls.as_ref(), side).is_some();
+    let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
     let no_secrets = "there are no Secrets; use Managed or Disabled";
     let storage_why = format!("the data lies in {}, on whatever file system that is", members.display());
     [
@@ -45,20 +47,26 @@ pub(super) fn not_applied(spec: &EtcdClusterSpec, folder: &Folder) -> Vec<String
             deletion_policy.as_deref().is_some_and(|policy| policy != "Retain"),
             "the data stays until `quorate down --wipe` deletes it",
         ),
-        ("backup", backup.is_some(), "let cron run `quorate backup --to URL --keep TIME`"),
+        (
+            "backup.store.claimName",
+            of_backup(|one| one.store.claim_name.is_some()),
+            "name a folder as url: file:///FOLDER",
+        ),
+        (
+            "backup.store.secretName",
+            of_backup(|one| one.store.secret_name.is_some()),
+            "the settings of the store are in the environment of `quorate up`",
+        ),
+        ("backup.podTemplate", of_backup(|one| one.pod_template.is_some()), "there are no Pods"),
         (
             "bootstrap.adopt",
             bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt),
             "there are no volumes; the members in the folder are taken up in any case",
         ),
-        (
-            "bootstrap.from",
-            bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.from.is_some()),
-            "`quorate restore` makes a cluster from a backup",
-        ),
     ]
     .into_iter()
     .filter(|(_, set, _)| *set)
     .map(|(field, _, why)| format!("spec.{field} is not applied on one machine: {why}"))
+    .chain(backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule)))
     .collect()
 }

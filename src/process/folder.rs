@@ -57,6 +57,11 @@ impl Folder {
         self.root.join("snapshots")
     }
 
+    /// How backups went.
+    pub fn backups(&self) -> PathBuf {
+        self.root.join("backups.yaml")
+    }
+
     /// Where a backup is tried out.
     pub fn verifying(&self) -> PathBuf {
         self.root.join(".verify")

@@ -49,7 +49,7 @@ pub(super) fn accept(
         let asked = Tls::asked(spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
         Source::of(asked, record.record.cluster_id.is_some(), &listen, &[])
     });
-    // `quorate restore` makes the first member.
+    // The first member is made before any pass.
     desired.restores = false;
     desired.not_applied = problems;
     desired.rotate = requests::rotation_requested(folder);
@@ -110,7 +110,7 @@ mod tests {
             uid: "1".into(),
             generation: 1,
             spec: spec.clone(),
-            first_revision: None,
+            restored: None,
             record: Record { cluster_id: formed.then_some(ClusterId(1)), ..Record::default() },
         };
         for (formed, version, expected) in [

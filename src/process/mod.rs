@@ -4,6 +4,7 @@
 //! are found again by pid and start time, or by the name in their command line, and the folder they were started in.
 
 mod applied;
+pub mod backups;
 pub mod binaries;
 mod certificates;
 mod child;
@@ -35,6 +36,7 @@ use tokio::sync::Notify;
 
 pub use self::error::ProcessError;
 use self::{
+    backups::BackupsFile,
     binaries::Binaries,
     folder::{Folder, MemberFolder},
     life::Life,
@@ -50,6 +52,7 @@ use crate::{
     pki::Authorities,
     plan::{
         Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport,
+        backups::{Backups, Recording},
         status::ClusterStatus,
         transport::{AuthorityId, Listen},
         version::Minor,
@@ -72,6 +75,8 @@ pub struct ProcessPlatform {
     snapshots: Arc<Snapshots>,
     certificates: OperatorCredentials,
     policy: Policy,
+    /// How changes are recorded, as whoever records them says.
+    pub recording: Arc<Mutex<Option<Recording>>>,
 }
 
 impl ProcessPlatform {
@@ -88,6 +93,7 @@ impl ProcessPlatform {
             snapshots,
             certificates: OperatorCredentials::default(),
             policy: Policy::default(),
+            recording: Arc::default(),
         }
     }
 
@@ -137,6 +143,7 @@ impl ProcessPlatform {
         let record = accepted.renewed.unwrap_or(record);
         let (incarnations, endpoints) = self.observe_members(&accepted.desired, Timestamp::now())?;
         let certificates = self.observe_certificates()?;
+        let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
@@ -149,6 +156,8 @@ impl ProcessPlatform {
             snapshots: self.snapshots.seen(),
             orphaned_volumes: Vec::new(),
             successor: None,
+            backups: Some(Backups { newest, failure, recording: self.recording.lock().clone() }),
+            restored: record.restored.map(|restored| restored.message),
             domain: None,
             endpoints,
             ready_by_kubelet: BTreeSet::new(),

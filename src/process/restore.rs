@@ -6,7 +6,7 @@
 //! replaced/TIME/    what was there before, for whoever wants it back
 //! ```
 
-use std::{fs, io, os::unix::fs::symlink, path::PathBuf};
+use std::{fs, os::unix::fs::symlink, path::PathBuf};
 
 use jiff::Timestamp;
 
@@ -14,7 +14,7 @@ use super::{
     ProcessError, ProcessPlatform,
     folder::Folder,
     observe::{readable_members, running},
-    state::RecordFile,
+    state::{RecordFile, Restore},
     work::Work,
 };
 use crate::{
@@ -94,7 +94,7 @@ impl ProcessPlatform {
         })?;
         let names = self.record_file()?.record;
         let record = RecordFile {
-            first_revision: Some(restored.revision),
+            restored: Some(Restore { revision: restored.revision, message: restored.message() }),
             record: Record { cluster_id: Some(restored.cluster_id), ..names },
             ..accepted.clone()
         };
@@ -148,12 +148,8 @@ pub fn finish(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
         files::rename(&former, &place)?;
         kept = Some(place);
     }
-    match fs::remove_dir_all(&restored) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(FileError::io("deleting", &restored, error))
-        }
-        _ => Ok(kept),
-    }
+    files::remove_folder(&restored)?;
+    Ok(kept)
 }
 
 #[cfg(test)]

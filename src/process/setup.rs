@@ -47,7 +47,7 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
         uid: uuid::Uuid::new_v4().to_string(),
         generation: 1,
         spec: manifest.spec.completed(Kept::of_new_cluster()),
-        first_revision: None,
+        restored: None,
         record: Record::default(),
     };
     files::write_yaml(&folder.record(), &record)?;
@@ -58,8 +58,7 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
 pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
     let place = folder.members();
     for name in files::names(&place)?.iter().filter(|name| name.starts_with('.')) {
-        let debris = place.join(name);
-        fs::remove_dir_all(&debris).map_err(|error| FileError::io("deleting", &debris, error))?;
+        files::remove_folder(&place.join(name))?;
     }
     Ok(())
 }
@@ -71,15 +70,10 @@ pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
 pub fn wipe(folder: &Folder) -> Result<(), FileError> {
     let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
     for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
-        match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(FileError::io("deleting", &path, error));
-            }
-            _ => {}
-        }
+        files::remove_folder(&path)?;
     }
     // The record goes last: as long as members are there it says whose they are.
-    for path in [folder.status(), folder.down_request(), folder.record()] {
+    for path in [folder.status(), folder.backups(), folder.down_request(), folder.record()] {
         files::remove(&path)?;
     }
     Ok(())

@@ -23,12 +23,21 @@ pub struct RecordFile {
     pub generation: i64,
     /// The spec that was accepted last. It stays in force while the manifest is invalid.
     pub spec: EtcdClusterSpec,
-    /// The revision that the cluster began with, if its data is from a backup: the next one begins beyond it.
+    /// The restore that the data is from, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_revision: Option<i64>,
+    pub restored: Option<Restore>,
     /// Formed or not, and the names given out.
     #[serde(flatten)]
     pub record: Record,
+}
+
+/// What is kept of a restore.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Restore {
+    /// The revision that the cluster began with: the next restore begins beyond it.
+    pub revision: i64,
+    /// What came back, for people.
+    pub message: String,
 }
 
 /// `members/<name>/member.yaml`: what is recorded of one incarnation.

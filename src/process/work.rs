@@ -17,6 +17,8 @@ use crate::files::FileError;
 
 /// How often is looked whether a killed process is gone; that takes milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often is looked whether another command is done.
+const TURN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The folder, empty at first, and deleted with this value unless the work is done.
 #[derive(Debug)]
@@ -46,6 +48,19 @@ impl Work {
         }
         clear(&folder).map_err(failed("clearing"))?;
         Ok(Self { folder, _place: place, done: false })
+    }
+
+    /// The same, once whoever is at work there is done.
+    ///
+    /// # Errors
+    /// When the file system refuses.
+    pub async fn begin_in_turn(folder: PathBuf) -> Result<Self, ProcessError> {
+        loop {
+            match Self::begin(folder.clone()) {
+                Err(ProcessError::AtWork(_)) => tokio::time::sleep(TURN_INTERVAL).await,
+                begun => return begun,
+            }
+        }
     }
 
     /// Leaves the folder as it is: what was to be done there is done.

@@ -122,6 +122,14 @@ impl Collector for Clusters {
         page.certificate("certificate_authority_expiry_timestamp_seconds", authority, |one| {
             &one.authority_expires
         })?;
+        page.cluster(
+            "backup_last_success_timestamp_seconds",
+            "The time of the newest verified backup",
+            |one| one.status.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second),
+        )?;
+        page.cluster("backup_last_success_size_bytes", "The size of the newest verified backup", |one| {
+            Some(one.status.backup.as_ref()?.bytes)
+        })?;
         page.member("member_ready", "1 while the member serves", |one| Some(i64::from(one.ready)))?;
         page.member("member_db_size_bytes", "The size of the member's database", |one| one.db_size)?;
         page.member("member_db_size_in_use_bytes", "The part of it in use", |one| one.db_size_in_use)

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use prometheus_client::{
     metrics::{
         counter::Counter,
@@ -30,13 +29,7 @@ pub struct OperatorMetrics {
     calls: Family<[(&'static str, String); 3], Counter>,
     call_times: Family<Labels<1>, Histogram, fn() -> Histogram>,
     events: Family<Labels<1>, Counter>,
-    backups: Family<ClusterLabels, Gauge>,
-    backup_sizes: Family<ClusterLabels, Gauge>,
-    recorders: Family<ClusterLabels, Gauge>,
 }
-
-/// Those of one cluster.
-type ClusterLabels = [(&'static str, String); 2];
 
 impl OperatorMetrics {
     pub(super) fn registered(all: &mut Registry) -> Self {
@@ -55,10 +48,6 @@ impl OperatorMetrics {
                 Family::new_with_constructor(durations),
             ),
             events: all.add("events", events),
-            backups: all
-                .add("backup_last_success_timestamp_seconds", "When the newest verified backup was begun"),
-            backup_sizes: all.add("backup_last_success_size_bytes", "The size of the newest verified backup"),
-            recorders: all.add("backup_recording", "1 while changes between backups are recorded, else 0"),
         }
     }
 
@@ -82,25 +71,6 @@ impl OperatorMetrics {
     pub fn called(&self, verb: &'static str, kind: String, code: String, took: Duration) {
         self.calls.get_or_create(&[("verb", verb.to_owned()), ("kind", kind), ("code", code)]).inc();
         self.call_times.get_or_create(&[("verb", verb)]).observe(took.as_secs_f64());
-    }
-
-    /// Takes notice of a backup that was verified. The newest one counts.
-    pub fn backed_up(&self, namespace: &str, cluster: &str, time: Timestamp, bytes: i64) {
-        let labels = [("etcd_namespace", namespace.to_owned()), ("etcd_cluster", cluster.to_owned())];
-        let newest = self.backups.get_or_create(&labels).clone();
-        if time.as_second() >= newest.get() {
-            newest.set(time.as_second());
-            self.backup_sizes.get_or_create(&labels).set(bytes);
-        }
-    }
-
-    /// Whether the changes of a cluster are recorded; nothing when nobody wants that.
-    pub fn records(&self, namespace: &str, cluster: &str, works: Option<bool>) {
-        let labels = [("etcd_namespace", namespace.to_owned()), ("etcd_cluster", cluster.to_owned())];
-        match works {
-            Some(works) => _ = self.recorders.get_or_create(&labels).set(i64::from(works)),
-            None => _ = self.recorders.remove(&labels),
-        }
     }
 
     /// Counts an event for people: `sent`, `failed` or `dropped`.

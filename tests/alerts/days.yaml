@@ -30,16 +30,16 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'The last backup of demo in prod is 1d 3h 0m 0s old'
-        description: 'No backup has succeeded for more than a day. What was written since would be lost with the cluster.'
+        description: 'No backup has succeeded for too long. What was written since would be lost with the cluster.'
         runbook_url: docs/runbooks/EtcdBackupTooOld.md
 - name: 'changes between backups: recorded, and not'
   interval: 1m
   input_series:
-  - {series: 'quorate_backup_recording{etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0x20'}
-  - {series: 'quorate_backup_recording{etcd_namespace="prod", etcd_cluster="fresh"}', values: '0 1x20'}
+  - {series: 'quorate_cluster_condition{condition="Recording", etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0x20'}
+  - {series: 'quorate_cluster_condition{condition="Recording", etcd_namespace="prod", etcd_cluster="fresh"}', values: '0 1x20'}
   alert_rule_test:
   - {eval_time: 10m, alertname: EtcdChangesNotRecorded}
-  - eval_time: 12m
+  - eval_time: 20m
     alertname: EtcdChangesNotRecorded
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
@@ -47,3 +47,18 @@ tests:
         summary: 'Changes of demo in prod are not recorded'
         description: 'spec.backup.continuous asks for it, and for ten minutes it has not worked. If the cluster were lost now, what was written since would be lost with it.'
         runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
+- name: a backup that failed, and one after which the next went well
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_condition{condition="BackedUp", etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0x20'}
+  - {series: 'quorate_cluster_condition{condition="BackedUp", etcd_namespace="prod", etcd_cluster="fresh"}', values: '0 1x20'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: EtcdBackupFailed}
+  - eval_time: 20m
+    alertname: EtcdBackupFailed
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'The last backup of demo in prod failed'
+        description: 'It did not get into the store, or it failed its verification. The condition BackedUp says why.'
+        runbook_url: docs/runbooks/EtcdBackupFailed.md

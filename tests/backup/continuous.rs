@@ -1,56 +1,37 @@
 //! Changes between backups: a cluster comes back as it was at any of its revisions.
 
-use std::{
-    fs::{self, File},
-    path::{Path, PathBuf},
-    process::Child,
-    time::Duration,
-};
+use std::{fs, path::Path, time::Duration};
 
-use etcd_client::{Client, CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp};
 use jiff::Timestamp;
 use quorate::{backup::log::SegmentName, plan::version::Minor};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use super::{manifests, restore, succeeds};
+use super::{ask, manifests, put, restore, restored, with};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{ends, says, wait_for},
     common::{
-        etcd::{binary, wait_until},
-        in_process::runtime,
+        etcd::{binary, http_status, wait_until},
         up::Up,
     },
-    formats::keys::{self, Key},
+    formats::keys,
 };
 
-/// `quorate backup --continuous`, which is killed with this value.
-struct Recording {
-    child: Child,
-    said: PathBuf,
-}
-
-impl Recording {
-    fn start(up: &Up, url: &str, said: &Path) -> Self {
-        let file = File::options().create(true).append(true).open(said).unwrap();
-        let mut command = up.prepared(&["backup", "--continuous", "--to", url]);
-        Self { child: command.stderr(file).spawn().unwrap(), said: said.to_owned() }
-    }
-
-    fn said(&self) -> String {
-        fs::read_to_string(&self.said).unwrap()
-    }
-
-    fn signal(&mut self, signal: Signal) -> Option<i32> {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-        self.child.wait().unwrap().code()
-    }
-}
-
-impl Drop for Recording {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// A cluster whose changes are recorded.
+fn recorded(minor: Minor, store: &Path) -> Up {
+    let mut up = Up::prepare(&binary(minor), 3);
+    with(
+        &up,
+        &format!(
+            "backup: {{store: {{url: 'file://{}'}}, schedule: 0 0 29 2 *, continuous: true}}",
+            store.display()
+        ),
+    );
+    up.run();
+    up.wait_ready(3);
+    wait_for(&up, "Recording", "True", &[]);
+    assert!(manifests(store)[0].1.verified.is_some(), "the log begins with a verified backup");
+    up
 }
 
 /// The segments below a folder.
@@ -69,12 +50,9 @@ fn wait_recorded(store: &Path, revision: i64) {
     });
 }
 
-async fn revision(client: &mut Client) -> i64 {
-    client.get("nothing", None).await.unwrap().header().unwrap().revision()
-}
-
-/// Whatever etcd writes into one revision: several keys, a range, and soon all keys of a lease that runs out.
-async fn write(client: &mut Client) {
+/// Whatever etcd writes into one revision: several keys, a range, and soon all keys of a lease that runs out. Gives the
+/// last revision before that.
+async fn write(client: &mut Client) -> i64 {
     for number in 0..300 {
         client.put(format!("key-{}", number % 200), format!("{number}"), None).await.unwrap();
     }
@@ -90,53 +68,43 @@ async fn write(client: &mut Client) {
         };
         client.txn(Txn::new().and_then((0..100).map(leased).collect::<Vec<_>>())).await.unwrap();
     }
+    client.put("last", "", None).await.unwrap().header().unwrap().revision()
 }
 
-/// What a cluster holds that is restored as of a moment.
-fn restored(up: &Up, url: &str, at: &str) -> (Vec<Key>, String) {
-    let mut new = Up::prepare(&up.binary, 3);
-    let said = succeeds(&restore(&new, url, &["--at", at]));
-    new.run();
-    new.wait_ready(3);
-    (runtime().block_on(async { keys::all(&mut keys::client(&new.dir()).await).await }), said)
+/// All keys, and the revision that they are of.
+fn now(up: &Up) -> (Vec<keys::Key>, i64) {
+    let all = ask(up, async |client| client.get("", Some(GetOptions::new().with_prefix())).await.unwrap());
+    (all.kvs().iter().map(Into::into).collect(), all.header().unwrap().revision())
 }
 
 fn any_moment(minor: Minor) {
-    let up = Up::start(&binary(minor), 3);
-    up.wait_ready(3);
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
-    let url = store.display().to_string();
-    let mut recording = Recording::start(&up, &url, &folder.path().join("said"));
-    wait_until("it records", Duration::from_secs(20), || recording.said().contains("recording: everything"));
-    says(&recording.said(), &["is the backup that the log begins with"]);
-
-    let now = || {
-        runtime().block_on(async {
-            let mut client = keys::client(&up.dir()).await;
-            (keys::all(&mut client).await, revision(&mut client).await)
-        })
-    };
-    runtime().block_on(async { write(&mut keys::client(&up.dir()).await).await });
-    let (with_lease, early) = now();
-    wait_until("the lease runs out", Duration::from_secs(20), || now().1 > early);
+    let store = tempfile::tempdir().unwrap();
+    let (up, url) = (recorded(minor, store.path()), store.path().display().to_string());
+    let early = ask(&up, write);
+    let options = GetOptions::new().with_prefix().with_revision(early);
+    let with_lease = ask(&up, async |client| client.get("", Some(options)).await.unwrap());
+    let with_lease: Vec<keys::Key> = with_lease.kvs().iter().map(Into::into).collect();
+    wait_until("the lease runs out", Duration::from_secs(20), || now(&up).1 > early);
     // The member that is watched ends, whichever of the two it is, and the next one tells what came since.
     for follower in up.followers() {
+        let process = up.member_pid(&follower);
         up.signal_member(&follower, Signal::KILL);
-        up.wait("it ended", Duration::from_secs(20), |status| status.ready_members < 3);
+        up.wait("it is started again", Duration::from_secs(20), |_| up.member_pid(&follower) != process);
+        let url = up.member(&follower).unwrap().client_url;
+        wait_until("it serves", Duration::from_secs(60), || {
+            http_status(&format!("{url}/readyz")) == Some(200)
+        });
         up.wait_ready(3);
-        runtime().block_on(async { write(&mut keys::client(&up.dir()).await).await });
+        put(&up, &follower);
     }
-    let (before, last) = now();
-    std::thread::sleep(Duration::from_millis(50));
+    let (before, last) = now(&up);
+    wait_recorded(store.path(), last);
     let moment = Timestamp::now().to_string();
-    std::thread::sleep(Duration::from_millis(50));
-    runtime().block_on(async {
-        let mut client = keys::client(&up.dir()).await;
-        client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap();
-    });
-    wait_recorded(&store, last + 1);
-    assert_eq!(recording.signal(Signal::TERM), Some(0));
+    std::thread::sleep(Duration::from_millis(5));
+    ask(&up, async |client| client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap());
+    // Of the same second, most of the time, and too late all the same.
+    up.succeed(&["backup", "--skip-verification"]);
+    wait_recorded(store.path(), last + 1);
 
     let (found, said) = restored(&up, &url, &moment);
     assert_eq!(found, before);
@@ -148,8 +116,6 @@ fn any_moment(minor: Minor) {
     let (found, said) = restored(&up, &url, &early.to_string());
     assert_eq!(found, with_lease);
     says(&said, &[&format!("as of revision {early}, ")]);
-    let (found, _) = restored(&up, &url, "latest");
-    assert_eq!(found, []);
 }
 
 #[test]
@@ -169,27 +135,16 @@ fn etcd_3_7_comes_back_as_it_was_at_any_moment() {
 
 #[test]
 fn what_was_not_recorded_is_said() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().join("store");
-    let (url, said) = (store.display().to_string(), folder.path().join("said"));
-    let put = |key: &str| {
-        runtime().block_on(async {
-            let mut client = keys::client(&up.dir()).await;
-            client.put(key, "", None).await.unwrap().header().unwrap().revision()
-        })
-    };
-    let mut recording = Recording::start(&up, &url, &said);
-    wait_until("it records", Duration::from_secs(20), || recording.said().contains("recording: everything"));
-    let first = put("recorded");
-    wait_recorded(&store, first);
+    let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
+    wait_recorded(&store, put(&up, "recorded"));
 
     // While nobody recorded, it may have happened at any time.
-    recording.signal(Signal::KILL);
+    up.kill();
     let between = Timestamp::now().to_string();
-    let late = put("late");
-    let mut recording = Recording::start(&up, &url, &said);
+    let late = put(&up, "late");
+    up.run();
     wait_recorded(&store, late);
     let (found, told) = restored(&up, &url, &between);
     assert_eq!(found.len(), 1);
@@ -197,23 +152,25 @@ fn what_was_not_recorded_is_said() {
     assert_eq!(restored(&up, &url, &late.to_string()).0.len(), 2);
 
     // What was compacted meanwhile is gone.
-    recording.signal(Signal::KILL);
-    let lost = put("lost");
-    let compacted = put("compacted");
-    runtime().block_on(async {
-        let mut client = keys::client(&up.dir()).await;
-        client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap();
+    up.kill();
+    let (lost, compacted) = (put(&up, "lost"), put(&up, "compacted"));
+    ask(&up, async |client| {
+        client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap()
     });
-    let recording = Recording::start(&up, &url, &said);
+    up.run();
     let missing = format!("what happened after revision {late} was compacted");
-    wait_until("it says so", Duration::from_secs(20), || recording.said().contains(&missing));
-    wait_until("there is another backup", Duration::from_secs(20), || manifests(&store).len() == 2);
-    let end = put("end");
+    up.wait("it says so", Duration::from_secs(40), |_| up.log().contains(&missing));
+    assert_eq!(manifests(&store).len(), 2, "the log goes on from another backup");
+    let end = put(&up, "end");
     wait_recorded(&store, end);
     let (found, told) = restored(&up, &url, &lost.to_string());
     assert_eq!(found.len(), 2);
     says(&told, &[&format!("what happened between revision {late} and {end}, "), "was not recorded"]);
     assert_eq!(restored(&up, &url, "latest").0.len(), 5);
+    says(
+        &ends(&restore(&up, &url, &["--at", "4711"]), 3),
+        &[&format!("nothing was recorded after revision {end}")],
+    );
 
     // A damaged segment ends it before anything is replaced.
     let segment = log(&store).into_iter().find(|segment| segment.last == end).unwrap();

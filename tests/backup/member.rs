@@ -34,7 +34,13 @@ fn a_member_begins_with_a_backup() {
     let url = store.display().to_string();
 
     let mut guard = Guard::prepare(&up.binary, "a", folder.path());
-    let source = Source { own: "prod/new".into(), url: url.clone(), cluster: None, at: None };
+    let source = Source {
+        own: "prod/new".into(),
+        url: url.clone(),
+        cluster: None,
+        at: None,
+        seen: Some(7_000_000_000),
+    };
     guard.assignment.restores = Some(source);
     let forming = admission(ClusterState::New, std::slice::from_ref(&guard));
     guard.start();
@@ -65,6 +71,8 @@ fn a_member_begins_with_a_backup() {
     };
     assert_eq!(held(&guard), before);
     assert!(!guard.volume.join(".restore").exists());
+    let restored = guard.state().unwrap().restored.unwrap();
+    crate::bad_input::says(&restored, &[&url, "revision: 8400000000", "leases: 1 came back"]);
 
     // What is written from now on stays, whatever the backup holds.
     guard.stop();

@@ -1,15 +1,20 @@
 //! Backups on one machine, with real etcd and real stores: what was there when one was taken is there again after a restore.
 
 mod continuous;
+mod crashes;
 mod member;
 mod recover;
 mod restore;
 mod retention;
+mod schedule;
 mod stores;
+mod verification;
 
 use std::{fs, path::Path};
 
-use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions, PutOptions};
+use etcd_client::{
+    AlarmAction, AlarmType, Client, CompactionOptions, DeleteOptions, LeaseGrantOptions, PutOptions,
+};
 use quorate::{
     backup::layout::{Manifest, Place},
     plan::version::Minor,
@@ -17,7 +22,7 @@ use quorate::{
 
 use crate::{
     bad_input::says,
-    common::{etcd::binary, in_process::runtime, up::Up},
+    common::{SECONDS, etcd::binary, in_process::runtime, up::Up},
     formats::keys,
 };
 
@@ -27,11 +32,36 @@ async fn fill(client: &mut Client) {
         client.put(format!("key-{}", number % 200), format!("{number}"), None).await.unwrap();
     }
     client.delete("key-1", Some(DeleteOptions::new().with_prefix())).await.unwrap();
-    let lease = client.lease_grant(4_000, None).await.unwrap().id();
+    let lease = client.lease_grant(4_000, Some(LeaseGrantOptions::new().with_id(0xabc))).await.unwrap().id();
     client.put("leased", "", Some(PutOptions::new().with_lease(lease))).await.unwrap();
 }
 
-/// The manifests below a folder, and where they lie.
+/// Asks a cluster something.
+fn ask<T>(up: &Up, question: impl AsyncFnOnce(&mut Client) -> T) -> T {
+    runtime().block_on(async { question(&mut keys::client(&up.dir()).await).await })
+}
+
+/// Writes a key, and gives its revision.
+fn put(up: &Up, key: &str) -> i64 {
+    ask(up, async |client| client.put(key, "", None).await.unwrap().header().unwrap().revision())
+}
+
+/// Gives a cluster of three a spec with these fields more.
+fn with(up: &Up, fields: &str) {
+    up.write_manifest(&format!("{{size: 3, version: {}, {fields}}}", up.binary.version));
+}
+
+/// What a new cluster holds that is restored as of a moment, and what `quorate restore` said.
+fn restored(up: &Up, from: &str, at: &str) -> (Vec<keys::Key>, String) {
+    let mut new = Up::prepare(&up.binary, 3);
+    new.environment.clone_from(&up.environment);
+    let said = succeeds(&restore(&new, from, &["--at", at]));
+    new.run();
+    new.wait("a member serves", SECONDS(90), |status| status.ready_members > 0);
+    (ask(&new, keys::all), said)
+}
+
+/// The manifests below a folder, and where they lie, the oldest first.
 fn manifests(store: &Path) -> Vec<(Place, Manifest)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path()) {
@@ -41,6 +71,7 @@ fn manifests(store: &Path) -> Vec<(Place, Manifest)> {
             found.push((place, serde_json::from_slice(&fs::read(&entry).unwrap()).unwrap()));
         }
     }
+    found.sort_by_key(|(place, _)| place.time);
     found
 }
 
@@ -62,6 +93,9 @@ fn comes_back(minor: Minor) {
     let before = runtime().block_on(async {
         let mut client = keys::client(&up.dir()).await;
         fill(&mut client).await;
+        // As a quiet cluster has it an hour later: of that revision, etcd remembers the hash from before the compaction.
+        let revision = client.get("nothing", None).await.unwrap().header().unwrap().revision();
+        client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
         client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await.unwrap();
         keys::all(&mut client).await
     });
@@ -83,9 +117,10 @@ fn comes_back(minor: Minor) {
 
     let mut new = Up::prepare(&binary(minor), 3);
     let said = succeeds(&restore(&new, &url, &[]));
-    says(&said, &["NOSPACE", "leases    1 came back", "quorate up"]);
+    says(&said, &["NOSPACE", "leases    1 came back", "0000000000000abc", "quorate up"]);
     new.run();
     new.wait_ready(3);
+    says(&new.succeed(&["backup", "--to", &format!("{url}/../other")]), &["verified  yes"]);
     runtime().block_on(async {
         let mut client = keys::client(&new.dir()).await;
         assert_eq!(keys::all(&mut client).await, before);

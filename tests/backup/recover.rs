@@ -8,8 +8,9 @@ use std::{
 };
 
 use quorate::plan::version::Minor;
+use rustix::process::Signal;
 
-use super::{fill, restore, succeeds};
+use super::{ask, fill, put, restore, succeeds, with};
 use crate::{
     bad_input::{ends, says},
     common::{
@@ -80,7 +81,7 @@ fn a_cluster_goes_on_with_what_its_last_member_has() {
     assert_eq!(processes_below(&up.dir()), [0; 0], "nobody is left");
     up.run();
     up.wait_ready(3);
-    assert!(runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await }) == before);
+    assert!(ask(&up, keys::all) == before);
 
     // The same folder, as that of any etcd, is what another cluster begins with.
     let kept = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
@@ -89,7 +90,7 @@ fn a_cluster_goes_on_with_what_its_last_member_has() {
     succeeds(&restore(&new, data.to_str().unwrap(), &[]));
     new.run();
     new.wait_ready(3);
-    assert!(runtime().block_on(async { keys::all(&mut keys::client(&new.dir()).await).await }) == before);
+    assert!(ask(&new, keys::all) == before);
 
     let survivor = up.names().remove(0);
     let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
@@ -98,4 +99,26 @@ fn a_cluster_goes_on_with_what_its_last_member_has() {
     let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
     says(&said, &["an etcd still runs on", &survivor, "end it first"]);
     assert!(Path::new(&new.dir()).join("members").exists());
+}
+
+#[test]
+fn writes_that_only_the_log_of_the_survivor_has_come_back() {
+    for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
+        let mut up = Up::prepare(&binary(minor), 3);
+        // The database lags by a minute instead of a tenth of a second.
+        with(&up, "etcd: {extraArgs: {backend-batch-interval: 60s}}");
+        up.run();
+        up.wait_ready(3);
+        up.kill();
+        (0..20).for_each(|number| _ = put(&up, &format!("key-{number:02}")));
+        let before = ask(&up, keys::all);
+        // With the next entry, the log says that those before it are committed.
+        put(&up, "last");
+        up.names().iter().for_each(|name| up.signal_member(name, Signal::KILL));
+        up.followers().iter().for_each(|name| up.delete_data(name));
+        succeeds(&recover(&up, &["--yes"]));
+        up.run();
+        up.wait_ready(3);
+        assert!(ask(&up, keys::all).starts_with(&before), "{minor}");
+    }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use quorate::plan::version::Minor;
 
-use super::{fill, manifests, restore, succeeds};
+use super::{ask, fill, manifests, restore, succeeds};
 use crate::{
     bad_input::{ends, says},
     common::{
@@ -39,14 +39,14 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     up.write_spec(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);
-    runtime().block_on(async { fill(&mut keys::client(&up.dir()).await).await });
+    ask(&up, fill);
     // The last one is `up` itself; `client` is whoever has the certificate for people.
     for user in ["root", "client", "quorate-operator"] {
         etcdctl(&up, &["user", "add", user, "--no-password"]);
         etcdctl(&up, &["user", "grant-role", user, "root"]);
     }
     etcdctl(&up, &["auth", "enable"]);
-    let before = runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await });
+    let before = ask(&up, keys::all);
     let store = tempfile::tempdir().unwrap();
     let url = store.path().display().to_string();
     up.succeed(&["backup", "--to", &url]);
@@ -63,7 +63,7 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     says(&said, &["authentication is on", "the former data is in"]);
     up.run();
     up.wait_ready(3);
-    assert_eq!(runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await }), before);
+    assert_eq!(ask(&up, keys::all), before);
     assert_ne!(up.status().cluster_id, id);
     let kept: Vec<_> = fs::read_dir(up.dir().join("replaced")).unwrap().collect();
     assert_eq!(folders(&kept[0].as_ref().unwrap().path()), members, "the former data is kept");
@@ -100,13 +100,13 @@ fn state(up: &Up) -> (Vec<String>, String) {
 fn a_bad_file_or_a_crash_leaves_the_old_data_whole() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    runtime().block_on(async { fill(&mut keys::client(&up.dir()).await).await });
+    ask(&up, fill);
     let elsewhere = tempfile::tempdir().unwrap();
     let place = |name: &str| elsewhere.path().join(name);
     let good = place("good.db");
     etcdctl(&up, &["snapshot", "save", good.to_str().unwrap()]);
     etcdctl(&up, &["put", "later", "than the snapshot"]);
-    let before = runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await });
+    let before = ask(&up, keys::all);
     assert_eq!(up.interrupt(), Some(0));
     let old = state(&up);
 
@@ -132,7 +132,7 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_whole() {
     }
     up.run();
     up.wait_ready(3);
-    assert_eq!(runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await }), before);
+    assert_eq!(ask(&up, keys::all), before);
     up.kill();
 
     // `up` was killed: its members run on until there is something to take their place.
@@ -141,7 +141,7 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_whole() {
     assert_eq!(processes_below(&up.dir().join(".restore")), [0; 0]);
     up.run();
     up.wait_ready(3);
-    let after = runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await });
+    let after = ask(&up, keys::all);
     assert_eq!(after.len() + 1, before.len(), "all but what came later");
 }
 

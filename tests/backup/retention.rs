@@ -2,44 +2,70 @@
 
 use std::{fs, path::Path};
 
-use quorate::plan::version::Minor;
+use quorate::{
+    backup::{layout::Place, log::SegmentName},
+    plan::version::Minor,
+};
 
-use super::manifests;
+use super::{manifests, put};
 use crate::{
     bad_input::{ends, says},
     common::{etcd::binary, up::Up},
 };
 
-/// A folder of a time long ago.
-const OLD: &str = "2020-01-01T00-00-00.000Z";
+/// Copies a backup to a folder, and gives the copy's data.
+fn copy(place: &Place, to: &str) -> String {
+    fs::create_dir_all(to).unwrap();
+    for file in fs::read_dir(&place.folder).unwrap().map(|file| file.unwrap()) {
+        fs::copy(file.path(), Path::new(to).join(file.file_name())).unwrap();
+    }
+    format!("{to}/snapshot.db")
+}
+
+/// A copy of a backup as of a day long ago.
+pub fn aged(place: &Place, day: u8) -> Place {
+    let folder = format!("{}/2020-01-{day:02}T00-00-00.000Z", place.life());
+    copy(place, &folder);
+    Place::of_folder(&folder).unwrap()
+}
 
 #[test]
 fn a_proven_backup_lets_older_ones_of_its_cluster_go() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
+    let revision = put(&up, "key");
     let store = tempfile::tempdir().unwrap();
-    let url = store.path().display().to_string();
-    up.succeed(&["backup", "--to", &url, "--skip-verification"]);
+    let url = store.path().to_str().unwrap();
+    let there = |path: &String| Path::new(path).exists();
+    up.succeed(&["backup", "--to", url, "--skip-verification"]);
     let (young, _) = manifests(store.path()).remove(0);
-    let young = Path::new("/").join(young.folder);
-    let life = young.parent().unwrap();
-    // What another life of the cluster left, and another cluster; an upload that was cut off; and what is no backup at all.
-    let others = [life.with_file_name("abc").join(OLD), store.path().join("_/demo2/abc").join(OLD)];
-    let (old, part, strange) = (life.join(OLD), life.join(OLD.replace("01-01", "01-02")), life.join("notes"));
-    for folder in others.iter().chain([&old, &part, &strange]) {
-        fs::create_dir_all(folder).unwrap();
-        for file in fs::read_dir(&young).unwrap().map(|file| file.unwrap()) {
-            fs::copy(file.path(), folder.join(file.file_name())).unwrap();
-        }
-    }
-    fs::remove_file(part.join("manifest.json")).unwrap();
+    let old = aged(&young, 1);
+    // What another life of the cluster left, and another cluster; and what is no backup at all.
+    let others = [
+        old.folder.replace(&old.cluster_id.to_string(), "abc"),
+        old.folder.replace("/demo/", "/demo2/"),
+        format!("{}/notes", old.life()),
+    ];
+    let others = others.map(|folder| copy(&young, &folder));
 
-    let keep = |time| ["backup", "--to", &url, "--keep", time].map(str::to_owned);
-    let said = ends(&up.command(&keep("2w").each_ref().map(String::as_str)), 2);
-    says(&said, &["a number of hours or days, such as 36h or 14d"]);
-    let said = up.succeed(&keep("14d").each_ref().map(String::as_str));
-    says(&said, &["verified  yes", "others    2 older than 14d deleted"]);
-    assert!(!old.exists() && !part.exists(), "also the folders");
-    assert!(others.iter().chain([&young, &strange]).all(|folder| folder.join("snapshot.db").exists()));
-    assert_eq!(manifests(life).len(), 2, "the young one and the new one");
+    says(
+        &ends(&up.command(&["backup", "--to", url, "--keep", "2w"]), 2),
+        &["a number of hours or days, such as 36h or 14d"],
+    );
+    let back_up = || up.succeed(&["backup", "--to", url, "--keep", "14d"]);
+    says(&back_up(), &["verified  yes", "others    1 older than 14d deleted"]);
+    assert!(!there(&old.folder) && others.iter().all(there) && there(&young.manifest()));
+
+    // A log keeps the last verified backup before the time, and what was recorded since that.
+    let (verified, _) = manifests(store.path()).pop().unwrap();
+    let backups = [aged(&verified, 1), aged(&verified, 2), aged(&young, 3)].map(|place| place.manifest());
+    fs::create_dir(SegmentName::folder(old.life())).unwrap();
+    let log = [revision, revision + 1]
+        .map(|last| SegmentName { life: old.life().into(), first: last, last, time: old.time }.key());
+    log.iter().for_each(|segment| fs::write(segment, "").unwrap());
+    back_up();
+    assert_eq!(
+        (backups.each_ref().map(there), log.each_ref().map(there)),
+        ([false, true, true], [false, true])
+    );
 }

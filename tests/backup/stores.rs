@@ -3,9 +3,10 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::TcpStream,
+    net::{Shutdown, TcpListener, TcpStream},
     path::Path,
     process::{Child, Command, Stdio},
+    thread,
     time::Duration,
 };
 
@@ -17,13 +18,14 @@ use quorate::{
 };
 use ring::hmac;
 
-use super::{fill, manifests, restore, succeeds};
+use super::{ask, fill, manifests, restore, restored};
 use crate::{
-    bad_input::{Mounted, ends, says},
+    bad_input::{Mounted, ends, lives, says, wait_for},
     chart::tree::tool,
     common::{
         etcd::{binary, wait_until},
         in_process::runtime,
+        load::{Load, RATE},
         ports::free_port,
         up::Up,
     },
@@ -157,12 +159,10 @@ fn object_stores_keep_backups() {
         let said = up.succeed(&["backup", "--to", url]);
         says(&said, &[&format!("{url}/_/demo/"), "verified  yes"]);
         says(&up.succeed(&["backup", "list", "--from", url]), &["demo", "yes", url]);
-        let mut new = Up::prepare(&up.binary, 3);
-        new.environment = cloud.settings();
-        succeeds(&restore(&new, url, &[]));
-        new.run();
-        new.wait_ready(3);
-        assert!(runtime().block_on(async { keys::all(&mut keys::client(&new.dir()).await).await }) == before);
+        assert!(restored(&up, url, "latest").0 == before);
+        // As any file of `etcdctl snapshot save`.
+        let file = format!("{}/snapshot.db", said.split_whitespace().nth(1).unwrap());
+        says(&ends(&restore(&up, &file, &["--at", "7"]), 1), &[&file, "has the data of one moment"]);
         says(
             &ends(&up.command(&["backup", "--to", missing]), 1),
             &[missing, "does not exist", "make the bucket"],
@@ -173,6 +173,66 @@ fn object_stores_keep_backups() {
     let said = ends(&up.command(&["backup", "--to", "s3://backups"]), 1);
     says(&said, &["s3://backups", "refused"]);
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
+}
+
+/// Serves each connection to a new port in a thread, and gives the setting that leads there.
+fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let serve = serve.clone();
+            thread::spawn(move || serve(client));
+        }
+    });
+    ("AWS_ENDPOINT".into(), url)
+}
+
+/// Passes on 80 KiB a second.
+fn trickle(mut from: &TcpStream, mut to: &TcpStream) {
+    let mut part = [0; 8192];
+    while let Ok(count @ 1..) = from.read(&mut part) {
+        thread::sleep(Duration::from_millis(100));
+        let _ = to.write_all(&part[..count]);
+    }
+    let _ = to.shutdown(Shutdown::Write);
+}
+
+#[test]
+fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
+    let buckets = tempfile::tempdir().unwrap();
+    let Some(cloud) = Cloud::versitygw(buckets.path()) else { return };
+    let mut up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+    ask(&up, fill);
+    let (members, load) = (lives(&up), Load::start(&up.dir(), RATE));
+    up.environment = cloud.settings();
+
+    // Neither server knows tokens that expire; this is what S3 answers.
+    up.environment.push(endpoint(|mut client| {
+        let _ = client.read(&mut [0; 8192]);
+        let body = "<Error><Code>ExpiredToken</Code><Message>The provided token has expired.</Message>\
+                    <Token-0>a-secret-token</Token-0></Error>";
+        let _ = write!(client, "HTTP/1.1 400 Bad Request\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    }));
+    let said = ends(&up.command(&["backup", "--to", "s3://backups"]), 1);
+    let status = wait_for(&up, "BackedUp", "False", &["s3://backups", "token has expired"]);
+    assert!(!format!("{said}{status:?}").contains("a-secret-token"), "{said}");
+
+    let address = cloud.url.replace("http://", "");
+    up.environment.push(endpoint(move |client| {
+        let server = TcpStream::connect(&address).unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| trickle(&client, &server));
+            trickle(&server, &client);
+        });
+    }));
+    says(&ends(&up.command(&["backup", "--to", "s3://backups"]), 0), &["uploading (100 %)", "verifying"]);
+    let place = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap().place;
+    let outcome = load.finish();
+    assert_eq!((outcome.failed, outcome.lost, lives(&up)), (0, 0, members));
+    up.environment = cloud.settings();
+    assert!(restored(&up, &format!("{place}/snapshot.db"), "latest").0.len() >= 90);
 }
 
 #[test]
@@ -216,13 +276,15 @@ fn what_names_no_store_is_refused() {
     for url in ["", "ftp://host/x", "http://host/x"] {
         assert!(matches!(Store::open(url, &[]), Err(StoreError::Unknown(_))), "{url}");
     }
+    let said = Store::open("s3://key:a-secret@backups", &[]).unwrap_err().to_string();
+    assert!(said.contains("AWS_SECRET_ACCESS_KEY") && !said.contains("a-secret"), "{said}");
 }
 
 #[test]
 fn a_folder_that_is_full_read_only_or_damaged_is_told() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    runtime().block_on(async { fill(&mut keys::client(&up.dir()).await).await });
+    ask(&up, fill);
     let store = tempfile::tempdir().unwrap();
     let url = store.path().display().to_string();
     if let Some(mounted) = Mounted::new(store.path(), "size=16k") {

@@ -64,13 +64,13 @@ fn manifest_of(name: &str, spec: &str) -> String {
 }
 
 /// The message of a condition.
-fn message(status: &ClusterStatus, kind: &str) -> String {
+pub fn message(status: &ClusterStatus, kind: &str) -> String {
     status.condition(kind).map(|one| one.message.clone()).unwrap_or_default()
 }
 
 /// Waits until a condition has a status, and a message with all of these words.
 #[track_caller]
-fn wait_for(up: &Up, kind: &str, status: &str, words: &[&str]) -> ClusterStatus {
+pub fn wait_for(up: &Up, kind: &str, status: &str, words: &[&str]) -> ClusterStatus {
     up.wait(&format!("{kind} {status} with {words:?}"), STATUS_TIMEOUT, |now| {
         let message = message(now, kind);
         now.condition(kind).is_some_and(|one| one.status == status)
@@ -85,6 +85,6 @@ fn ids(status: &ClusterStatus) -> Vec<(String, Option<String>)> {
 }
 
 /// The members and their processes: what must not change when nothing is to be touched.
-fn lives(up: &Up) -> Vec<(String, Option<i32>)> {
+pub fn lives(up: &Up) -> Vec<(String, Option<i32>)> {
     folders(&up.dir()).into_iter().map(|name| (name.clone(), up.member_pid(&name))).collect()
 }

@@ -43,6 +43,8 @@ fn alerts_and_dashboard_are_the_files_to_the_letter() {
     let rule = only(&all, "PrometheusRule");
     assert!(rules["groups"].as_array().is_some_and(|groups| !groups.is_empty()));
     assert_eq!(rule["spec"], rules);
+    let weekly = render(&helm, &[on[0], "metrics.prometheusRule.backupMaxAgeHours=170"]).unwrap();
+    assert!(only(&weekly, "PrometheusRule").to_string().contains("success_timestamp_seconds) > 170 * 3600"));
     let map = only(&all, "ConfigMap");
     assert_eq!(map["metadata"]["labels"]["grafana_dashboard"], "1");
     let shown: Value = serde_json::from_str(map["data"]["quorate.json"].as_str().unwrap()).unwrap();

@@ -481,7 +481,9 @@ fn backups(cases: &mut Vec<Case>) {
     for (store, verdict) in [
         ("{url: \"s3://backups\"}", Accepted),
         ("{url: \"gs://backups/a/b\", secretName: keys}", Accepted),
-        ("{claimName: backups}", Accepted),
+        ("{claimName: backups, path: a/b}", Accepted),
+        ("{url: \"file:///mnt/backups\"}", Accepted),
+        ("{url: \"file://backups\"}", Refused(no_store)),
         ("{}", Refused("exactly one of url, for an object store, and claimName")),
         (
             "{url: \"az://a\", claimName: b}",
@@ -505,6 +507,7 @@ fn backups(cases: &mut Vec<Case>) {
     for cluster in ["demo", "prod/", "a/b/c", "a/b c"] {
         from(&format!("cluster: {cluster}"), Refused("write NAMESPACE/NAME"));
     }
+    from("at: \"4711\"", Accepted);
     from("at: 2026-12-19T10:00:00Z", Accepted);
     from("at: 2026-12-19T10:00:00.5+01:00", Accepted);
     for at in ["yesterday", "2026-12-19", "2026-12-19T10:00:00"] {

@@ -19,7 +19,7 @@ use super::{
     MILLIS, SECONDS,
     etcd::{Binary, http_status, wait_until},
     ports::free_port,
-    up::processes_below,
+    up::{processes_below, program},
 };
 
 /// One member with its guard.
@@ -73,7 +73,7 @@ impl Guard {
     pub fn start(&mut self) {
         let log = File::options().create(true).append(true).open(self.log_path()).unwrap();
         let listen = |url: &str| url.replace("localhost", "127.0.0.1");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        let mut child = Command::new(program())
             .args(["member", "run", "--listen", &self.address])
             .args(["--client-listen", &listen(&self.assignment.client_url)])
             .args(["--peer-listen", &listen(&self.assignment.peer_url)])
@@ -93,6 +93,11 @@ impl Guard {
             self.state().is_some() || child.try_wait().unwrap().is_some()
         });
         self.child = Some(child);
+    }
+
+    /// The pid of the guard.
+    pub fn pid(&self) -> u32 {
+        self.child.as_ref().expect("the guard runs").id()
     }
 
     fn log_path(&self) -> PathBuf {

@@ -46,7 +46,7 @@ impl Up {
     pub fn prepare(binary: &Binary, size: u8) -> Self {
         let ports = PortRange::claim();
         let up = Self {
-            program: env!("CARGO_BIN_EXE_quorate").into(),
+            program: program(),
             binary: binary.clone(),
             others: Vec::new(),
             port: ports.first,
@@ -257,13 +257,19 @@ impl Drop for Up {
     }
 }
 
+/// The `quorate` that cargo built, unless a benchmark is given another one, such as that of the image.
+pub fn program() -> PathBuf {
+    std::env::var_os("QUORATE_BENCH_PROGRAM")
+        .map_or_else(|| env!("CARGO_BIN_EXE_quorate").into(), PathBuf::from)
+}
+
 /// Runs quorate with arguments, on a folder if one is given.
 pub fn command(arguments: &[&str], dir: Option<&Path>) -> Output {
     prepared(arguments, dir).output().unwrap()
 }
 
 fn prepared(arguments: &[&str], dir: Option<&Path>) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = Command::new(program());
     command.args(arguments).env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD");
     if let Some(dir) = dir {
         command.env("QUORATE_DIR", dir);

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use jiff::Timestamp;
 use quorate::{
     etcd::{Call, Class},
     plan::{
         ClusterSize, Desired, EtcdOptions,
+        backups::VerifiedBackup,
         status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
     },
     registrator, telemetry,
@@ -102,6 +102,7 @@ fn status(leader: &str) -> ClusterStatus {
         leader: Some(leader.into()),
         members: vec![member],
         certificates: Some(CertificatesStatus { peer: Some(side.clone()), client: Some(side) }),
+        backup: Some(VerifiedBackup { time: "2027-01-01T00:00:00Z".into(), ..VerifiedBackup::default() }),
         conditions: vec![condition],
         ..ClusterStatus::default()
     }
@@ -150,8 +151,6 @@ pub fn of_the_operator() -> Families {
     drop(operator.waiting("clusters"));
     operator.called("get", "pods".into(), "200".into(), Duration::ZERO);
     operator.event("sent");
-    operator.backed_up("default", "demo", Timestamp::UNIX_EPOCH, 1);
-    operator.records("default", "demo", Some(true));
     read(&metrics.render().unwrap())
 }
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use kube::{ResourceExt, api::ListParams};
-use quorate::{api::EtcdBackup, plan::status::ClusterStatus};
+use quorate::api::EtcdBackup;
 use serde_json::Value;
 
 use crate::{
@@ -37,6 +37,14 @@ metadata: {name: nowhere}
 spec: {cluster: demo, store: {url: s3://backups/x, secretName: away}}
 ";
 
+/// One of a schedule that fails at once.
+const UNFIT: &str = "
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdBackup
+metadata: {name: unfit-NUMBER, labels: {quorate.dev/scheduled: 'true'}}
+spec: {cluster: demo, store: {claimName: backups}, podTemplate: {spec: {nodeSelektor: {}}}}
+";
+
 #[test]
 fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let namespace = TestNamespace::new("quorate-backup");
@@ -47,12 +55,15 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     namespace.apply_spec("demo", &format!("size: 3\n{policy}"));
     namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
-    kubectl.must(&["apply", "--filename", "-"], AWAY);
+    // One more than a schedule keeps of those that failed.
+    for number in 0..4 {
+        kubectl.must(&["apply", "--filename", "-"], &UNFIT.replace("NUMBER", &number.to_string()));
+    }
 
-    let said = namespace.quorate(&["backup", "demo", "--claim", "backups"]);
+    let said = namespace.quorate(&["backup", "demo"]);
     let place = format!("/backups/{}/demo/", kubectl.name());
     assert!(said.contains("verified  yes") && said.contains(&place), "{said}");
-    let log = || kubectl.run(&["logs", "deployment/demo-recorder"], "").out;
+    let log = || kubectl.run(&["logs", "--selector=quorate.dev/records=demo", "--container=backup"], "").out;
     until("changes are recorded", SECONDS(120), log, |log| log.contains("recording: everything"));
     assert_eq!(etcdctl(&namespace, &["put", "before", "between"]), "OK");
     let found = etcdctl(&namespace, &["get", "before", "--write-out=json"]);
@@ -68,6 +79,8 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     println!("three members have the data of the backup after {:.1} s", took.as_secs_f64());
     let status = namespace.status("second");
     assert_ne!(status.cluster_id, namespace.status("demo").cluster_id);
+    let restored = &status.condition("Restored").unwrap().message;
+    assert!(restored.contains(&format!("revision {revision}")), "{restored}");
     for member in &status.members {
         let exec = [
             "exec",
@@ -82,23 +95,19 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
         assert_eq!(kubectl.must(&exec, "").trim(), "between", "{}", member.name);
     }
 
+    kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
+
     // The cluster itself goes back to the backup, and serves until its other data do.
     let time = said.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
     let (before, took) = (namespace.status("demo"), Instant::now());
-    namespace.quorate(&["restore", "demo", "--claim", "backups", "--at", time, "--yes"]);
+    let restored = namespace.quorate(&["restore", "demo", "--at", time, "--yes"]);
     println!("the data of three members was replaced after {:.1} s", took.elapsed().as_secs_f64());
+    assert!(restored.contains(&format!("restored: {place}")), "{restored}");
     assert_ne!(namespace.status("demo").cluster_id, before.cluster_id);
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
     assert_eq!(kubectl.must(&left, "").lines().count(), 3, "the former volumes are set aside");
 
-    let failed = |backup: &Option<EtcdBackup>| {
-        backup.as_ref().and_then(|one| one.status.as_ref()).is_some_and(|status| status.is("Failed"))
-    };
-    let look = || namespace.wait_for(namespace.api::<EtcdBackup>().get_opt("nowhere")).unwrap();
-    let backup = until("the store that is away was told", SECONDS(240), look, failed).unwrap();
-    let message = &backup.status.unwrap().conditions[0].message;
-    assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
     let all =
         || namespace.wait_for(namespace.api::<EtcdBackup>().list(&ListParams::default())).unwrap().items;
     let proven = |all: &Vec<EtcdBackup>| {
@@ -106,6 +115,20 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
         all.iter().any(|one| one.labels().contains_key("quorate.dev/scheduled") && proven(one))
     };
     until("the schedule made a backup that was proven", SECONDS(240), all, proven);
-    let ready = |status: &ClusterStatus| status.ready_members;
-    assert_eq!(ready(&namespace.status("demo")), 3, "the cluster was not disturbed");
+    assert!(all().iter().filter(|one| one.name_any().starts_with("unfit")).count() <= 3);
+    namespace.wait("demo", "backed up and recorded", SECONDS(60), |status| {
+        status.is("BackedUp") && status.is("Recording") && status.backup.is_some()
+    });
+
+    namespace.apply_spec("demo", "size: 3");
+    let recorders = || kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "");
+    until("the recorder is gone", SECONDS(120), recorders, String::is_empty);
+    let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
+    until("no backup runs", SECONDS(120), all, |all| all.iter().all(over));
+    kubectl.must(&["apply", "--filename", "-"], AWAY);
+    namespace.wait("demo", "a store that is away is told", SECONDS(60), |status| !status.is("BackedUp"));
+    let status = namespace.status("demo");
+    let message = &status.condition("BackedUp").unwrap().message;
+    assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
+    assert!(status.is("Ready") && status.condition("Recording").is_none(), "{status:?}");
 }

@@ -1,5 +1,8 @@
 //! An operator that dies again and again in the middle of its work, and never remembers anything.
 
+use quorate::kubernetes::labels::REPLACE_DATA;
+use serde_json::json;
+
 use crate::{
     common::SECONDS,
     crash_loop::CrashLoop,
@@ -61,4 +64,24 @@ fn the_operator_is_killed_before_its_second_write_and_answers_get_lost() {
     };
     // One that was replaced beside those.
     through(&scenario, script, replace, 6);
+}
+
+#[test]
+fn the_operator_is_killed_after_each_write_of_a_recovery() {
+    let scenario = Scenario::new("quorate-kill-restore");
+    let operator = scenario.operator(Script::default());
+    let before = scenario.settled(3, SECONDS(120));
+    scenario.write();
+    let from = json!({"store": {"claimName": scenario.namespace.leader()}});
+    drop(operator);
+    // As `quorate restore` and `quorate recover` ask. From here on: the intent, the seed, the record, the learners.
+    let request = format!("{REPLACE_DATA}={}", json!({"asked": "now", "from": from}));
+    scenario.namespace.kubectl.must(&["annotate", "etcd", "demo", &request], "");
+    scenario.expect_another_cluster();
+    let mut crash_loop = CrashLoop::new(&scenario, |_| Script::dying(1, true));
+    let id = |observed: &Observation| observed.cluster.as_ref()?.status.as_ref()?.cluster_id.clone();
+    let after = crash_loop.until("recover", |observed| id(observed) != id(&before) && observed.ready(3));
+    scenario.nothing_lost();
+    assert!(after.members.is_disjoint(&before.members) && after.members.len() == 3, "{after:#?}");
+    assert!(after.claims.is_superset(&before.claims), "the former volumes stay\n{after:#?}");
 }

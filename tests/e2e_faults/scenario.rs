@@ -26,6 +26,8 @@ pub const TLS: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Mana
 #[derive(Debug, Default)]
 struct Seen {
     cluster_id: Option<u64>,
+    /// That of the cluster whose data is replaced.
+    former: Option<u64>,
     member_ids: BTreeSet<u64>,
     keys: usize,
 }
@@ -84,6 +86,9 @@ impl Scenario {
         let etcd = observed.etcd.as_ref().map(|etcd| etcd.cluster);
         for id in [observed.recorded(), etcd.filter(|_| observed.recorded().is_some())].into_iter().flatten()
         {
+            if seen.former == Some(id) {
+                continue;
+            }
             let first = *seen.cluster_id.get_or_insert(id);
             assert_eq!(id, first, "the cluster has another ID: {id:x}, and it was {first:x}\n{observed:#?}");
         }
@@ -91,6 +96,12 @@ impl Scenario {
             seen.member_ids.extend(etcd.members.iter().map(|(id, _, _)| id));
         }
         observed
+    }
+
+    /// Lets the cluster get another ID, once.
+    pub fn expect_another_cluster(&self) {
+        let mut seen = self.seen.lock().unwrap();
+        seen.former = seen.cluster_id.take();
     }
 
     /// How many members etcd has had since it formed.

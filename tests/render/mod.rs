@@ -92,3 +92,23 @@ fn the_guard_is_told_who_it_is() {
     assert_eq!((told.version.to_string(), told.started), ("3.5.35".into(), true));
     assert_eq!(told.options.extra_args["max-txn-ops"], "$(POD_IP)");
 }
+
+#[test]
+fn no_template_takes_the_pod_of_a_backup_out_of_its_namespace() {
+    let template = "{metadata: {name: a, namespace: other, labels: {a: b}}, spec: {serviceAccountName: s3}}";
+    let cluster = cluster(&format!(
+        "{{size: 3, backup: {{store: {{claimName: a}}, schedule: x, podTemplate: {template}}}}}"
+    ));
+    let (policy, members) = (cluster.spec.backup.as_ref().unwrap(), [&member("{size: 3}")]);
+    let backup = render::scheduled_backup(&cluster, policy, jiff::Timestamp::UNIX_EPOCH);
+    for pod in [
+        render::backup_pod(&backup, &members, &around()),
+        render::recorder(&cluster, policy, &members, &around()),
+    ] {
+        let Pod { metadata, spec, .. } = pod.unwrap().unwrap();
+        assert_eq!(metadata.namespace.as_deref(), Some("tests"));
+        assert_ne!(metadata.name.as_deref(), Some("a"));
+        assert_eq!(metadata.labels.unwrap()["a"], "b");
+        assert_eq!(spec.unwrap().service_account_name.as_deref(), Some("s3"));
+    }
+}

@@ -139,6 +139,8 @@ impl Model {
         let world = World {
             orphaned_volumes: Vec::new(),
             successor: None,
+            backups: None,
+            restored: None,
             snapshots: self.shown_snapshots(),
             cluster: "demo".into(),
             uid: "uid".into(),

@@ -110,10 +110,18 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'The last backup of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }} old'
-      description: 'No backup has succeeded for more than a day. What was written since would be lost with the cluster.'
+      description: 'No backup has succeeded for too long. What was written since would be lost with the cluster.'
       runbook_url: docs/runbooks/EtcdBackupTooOld.md
+  - alert: EtcdBackupFailed
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="BackedUp"}) == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The last backup of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} failed'
+      description: 'It did not get into the store, or it failed its verification. The condition BackedUp says why.'
+      runbook_url: docs/runbooks/EtcdBackupFailed.md
   - alert: EtcdChangesNotRecorded
-    expr: max by (etcd_namespace, etcd_cluster) (quorate_backup_recording) == 0
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Recording"}) == 0
     for: 10m
     labels: {severity: warning}
     annotations:

@@ -4,5 +4,6 @@ kind: PrometheusRule
 metadata:
   {{- include "quorate.metadata" (dict "root" . "labels" .Values.metrics.prometheusRule.labels) | nindent 2 }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | nindent 2 }}
+  {{- $age := printf "> %d * 3600" (int (.Values.metrics.prometheusRule.backupMaxAgeHours | default 26)) }}
+  {{- .Files.Get "files/rules.yaml" | replace "> 26 * 3600" $age | nindent 2 }}
 {{- end }}

@@ -36,10 +36,6 @@ What the operator does, and nothing else: tests/e2e_rights compares it with the 
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# Of clusters with `backup.continuous`.
-- apiGroups: [apps]
-  resources: [deployments]
-  verbs: [list, create, patch, delete]
 # By name: it lists and watches none.
 - apiGroups: [""]
   resources: [secrets]

@@ -82,7 +82,7 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
         problems.add(
             format!("{root}.store.url"),
             format!(
-                "{url:?} names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+                "{url:?} names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER"
             ),
         );
     }
@@ -97,7 +97,7 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
 }
 
 fn is_store(url: &str) -> bool {
-    let rest = ["s3://", "gs://", "az://"].iter().find_map(|scheme| url.strip_prefix(scheme));
+    let rest = ["s3://", "gs://", "az://", "file:///"].iter().find_map(|scheme| url.strip_prefix(scheme));
     url.len() <= rules::URL_LENGTH
         && !url.contains(' ')
         && rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))

@@ -11,7 +11,6 @@ use crate::{
     backup::{
         layout::{Owner, life},
         store::{Store, StoreError},
-        take::{BackupError, take},
     },
     etcd::{Change, Failure, HistoryError, MemberClient, News},
     plan::ClusterId,
@@ -23,6 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(300);
 /// How many bytes wait at the most, but for a single revision.
 const SIZE: usize = 4 * 1024 * 1024;
+/// What a change takes in memory beside its key and value.
+const OVERHEAD: usize = 128;
 /// How many leases are asked for at once.
 const READS: usize = 16;
 
@@ -35,9 +36,9 @@ pub enum RecordError {
     /// It does not tell the changes any more.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// There is no backup for the log to begin with.
-    #[error(transparent)]
-    Backup(#[from] BackupError),
+    /// The caller has to make a backup first.
+    #[error("there is no backup for the log to begin with")]
+    NoBackup,
     /// The store does not take it.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -51,8 +52,6 @@ pub enum RecordError {
 pub enum Told {
     /// Changes are missing after a revision: the cluster compacted them before they were recorded. It goes on from a new backup.
     Missing(i64),
-    /// A backup was made for the log to begin with.
-    Backup(String),
     /// Everything up to this revision is in the store.
     Recorded(i64),
 }
@@ -88,21 +87,14 @@ impl<'r> Recorder<'r> {
                 // The log may end before the newest backup, and the cluster may still know what came between.
                 None => self.stored(cluster_id, 1).await?,
             };
-            let done = match stored {
-                Some(done) => done,
-                None => self.begin(member, tell).await?,
-            };
+            let done = stored.ok_or(RecordError::NoBackup)?;
             self.done = Some((cluster_id, done));
             match self.follow(member, (cluster_id, done), tell).await {
                 Err(RecordError::History(HistoryError::Compacted(_))) => {
                     let done = self.done.map_or(done, |(_, done)| done);
-                    tell(Told::Missing(done));
                     let newer = self.stored(cluster_id, 0).await?.filter(|newer| *newer > done);
-                    let done = match newer {
-                        Some(newer) => newer,
-                        None => self.begin(member, tell).await?,
-                    };
-                    self.done = Some((cluster_id, done));
+                    self.done = Some((cluster_id, newer.ok_or(RecordError::NoBackup)?));
+                    tell(Told::Missing(done));
                 }
                 ended => return ended,
             }
@@ -112,19 +104,20 @@ impl<'r> Recorder<'r> {
     /// The revision up to which a backup and the log behind it lead: the newest one, or that many before it.
     async fn stored(&self, cluster_id: ClusterId, before: usize) -> Result<Option<i64>, StoreError> {
         let life = life(self.store.prefix(), &self.owner, cluster_id);
-        let places = self.store.list_below(&life).await?;
-        let Some(place) = places.iter().rev().take(before + 1).next_back() else { return Ok(None) };
-        let revision = self.store.manifest(place).await?.revision;
+        let mut usable = Vec::new();
+        for place in self.store.list_below(&life).await?.iter().rev() {
+            match self.store.manifest(place).await {
+                Ok(manifest) if !manifest.bad => usable.push(manifest.revision),
+                Ok(_) | Err(StoreError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+            if usable.len() > before {
+                break;
+            }
+        }
+        let Some(revision) = usable.pop() else { return Ok(None) };
         let chain = chain(self.store.log(&life, revision).await?, revision, None);
         Ok(Some(chain.segments.last().map_or(revision, |last| last.last)))
-    }
-
-    /// Takes a backup for the log to begin with.
-    async fn begin(&self, member: &MemberClient, tell: &(dyn Fn(Told) + Sync)) -> Result<i64, BackupError> {
-        let (place, manifest) =
-            take(member, self.store, self.owner.clone(), Timestamp::now(), &|_, _, _| {}).await?;
-        tell(Told::Backup(self.store.address(&place)));
-        Ok(manifest.revision)
     }
 
     async fn follow(
@@ -209,7 +202,7 @@ impl Waiting {
         if revision <= self.done {
             return Ok(());
         }
-        self.bytes += change.key.len() + change.value.as_ref().map_or(0, Vec::len);
+        self.bytes += OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Vec::len);
         let (last, time) = self.revisions.last().map_or((self.done, 0), |last| (last.revision, last.time));
         match self.revisions.last_mut() {
             Some(open) if open.revision == revision => open.changes.push(change),
@@ -227,7 +220,6 @@ impl Waiting {
     fn take_whole(&mut self) -> Vec<Revision> {
         let open = self.revisions.pop();
         let whole = self.take_all();
-        self.bytes = 0;
         self.revisions.extend(open);
         whole
     }
@@ -257,7 +249,7 @@ mod tests {
         };
         assert_eq!(numbers(&waiting.take_whole()), [(5, 2, 10), (6, 1, 10)]);
         waiting.add(7, change(), at(13), false).unwrap();
-        assert_eq!((waiting.done, waiting.bytes), (6, 8));
+        assert_eq!((waiting.done, waiting.bytes), (6, OVERHEAD + 8));
         assert_eq!(numbers(&waiting.take_all()), [(7, 2, 12)]);
         waiting.add(7, change(), at(13), false).unwrap();
         assert!(waiting.take_all().is_empty() && waiting.done == 7);

@@ -1,6 +1,6 @@
 //! Replaying: an etcd of one's own does again what was recorded after a backup.
 
-use std::{collections::BTreeMap, convert::Infallible, fmt, fs, path::Path, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, fmt, path::Path, time::Duration};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
@@ -10,14 +10,13 @@ use tokio::time::Instant;
 use super::{Segment, SegmentName};
 use crate::{
     backup::{
-        Alone, Programs, ToolError, Watch,
+        OnProgress, Programs, ToolError,
         layout::Until,
-        restore::{Seed, revision, unpack},
+        restore::start_copy,
         store::{Store, StoreError},
     },
     etcd::{Failure, MemberClient, snapshot::SnapshotError},
-    files::FileError,
-    plan::MemberName,
+    files::{self, FileError},
 };
 
 /// A revision may be larger than etcd takes from its clients: a lease that runs out deletes all its keys in one. What is written
@@ -94,38 +93,34 @@ pub async fn replay(
     until: Option<Until>,
     programs: &Programs,
     (file, work): (&Path, &Path),
-    watch: Watch<'_>,
+    on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
-    let begin = revision(programs, file).await?;
+    let alone = start_copy(programs, file, work, &FLAGS).await?;
+    let begin = alone.client().report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None, unsure: None };
-    let name = MemberName("replayed".into());
-    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "replayed", folder: work };
-    unpack(programs, file, &seed, None).await?;
-    let alone = Alone::start(programs, &name, work, &FLAGS).await?;
-    // NOSPACE would refuse every write.
-    for (member, alarm) in alone.client().alarms().await? {
-        alone.client().disarm(member, &alarm).await?;
-    }
+    alone.disarm().await?;
     let leases = Leases::of(alone.client()).await?;
     let last = segments.last().map_or(begin, |last| last.last);
     let total = u64::try_from(last - begin).unwrap_or_default();
     let replayed = async {
         for name in segments {
             let segment = store.segment(name).await?;
-            watch("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
+            on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
             if !add(segment, until, &leases, &mut reached).await? {
                 break;
             }
         }
+        // The leases are still held.
+        files::remove(file)?;
+        alone.client().save_snapshot(file).await?;
         Ok::<_, ReplayError>(())
     };
     tokio::select! {
         replayed = replayed => replayed?,
         failed = leases.renew() => match failed? {},
     }
-    alone.client().save_snapshot(file).await?;
     alone.end().await?;
-    fs::remove_dir_all(work).map_err(|error| FileError::io("deleting", work, error))?;
+    files::remove_folder(work)?;
     Ok(reached)
 }
 

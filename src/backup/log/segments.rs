@@ -79,9 +79,14 @@ pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Cha
     all.sort_by_key(|one| (one.first, one.last));
     let mut covered = after;
     let mut segments = Vec::new();
+    let done = |segments: &[SegmentName]| match (until, segments.last()) {
+        (Some(until), Some(last)) => reaches(last, until),
+        (Some(Until::Revision(revision)), None) => revision <= after,
+        _ => false,
+    };
     for one in all {
-        if until.is_some_and(|until| segments.last().is_some_and(|last| reaches(last, until))) {
-            return Chain { segments, gap: None };
+        if done(&segments) {
+            break;
         }
         if one.first > covered + 1 {
             return Chain { segments, gap: Some(Gap::Until(one.first, one.time)) };
@@ -92,12 +97,7 @@ pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Cha
             segments.push(one);
         }
     }
-    let whole = until.is_some_and(|until| match (until, segments.last()) {
-        (Until::Revision(revision), None) => revision <= after,
-        (until, Some(last)) => reaches(last, until),
-        _ => false,
-    });
-    Chain { segments, gap: (!whole).then_some(Gap::End) }
+    Chain { gap: (!done(&segments)).then_some(Gap::End), segments }
 }
 
 /// Whether a segment has all that there is up to a moment.
@@ -148,6 +148,7 @@ mod tests {
         assert_eq!(chained(1, time(20)), (vec![10, 12, 20], gap), "the next change may be of then");
         assert_eq!(chained(29, None), (vec![40], Some(Gap::End)));
         assert_eq!(chained(29, time(39)), (vec![40], None));
+        assert_eq!(chained(25, Some(Until::Revision(25))), (vec![], None));
         assert_eq!(chained(50, None), (vec![], Some(Gap::End)));
         assert_eq!(chained(50, Some(Until::Revision(50))), (vec![], None));
     }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::Value;
 
-use super::server::{Cluster, Server};
+use super::server::{Cluster, Server, backup_policy};
 use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
     cli::{
@@ -15,7 +15,7 @@ use crate::{
         recover::{LOSS, RecoverArgs},
         restore::{RestoreArgs, confirm},
     },
-    plan::status::MemberStatus,
+    plan::status::{MemberStatus, backups::RESTORED},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -24,20 +24,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandError> {
     let server = Server::of(&args.which.target).await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
-    let store = BackupStore {
-        url: args.from.clone(),
-        claim_name: args.claim.clone(),
-        secret_name: args.secret.clone(),
-    };
-    let from = BackupSource { store, cluster: None, at: args.at.0.map(|time| time.to_string()) };
+    let from = args
+        .source(&format!("{}/{}", server.namespace, cluster.name_any()), backup_policy(&cluster).as_ref())?;
     let problems = validate::check_source(&from);
     if !problems.is_empty() {
         return Err(CommandError::refused(&problems));
     }
-    let place = args.from.as_deref().or(args.claim.as_deref()).unwrap_or_default();
+    let place =
+        from.store.address(&format!("claim {}", from.store.claim_name.as_deref().unwrap_or_default()));
+    let former = if in_empty_dirs(&cluster) {
+        "its data, which is in emptyDir volumes, is DELETED"
+    } else {
+        "its volumes are set aside, not deleted"
+    };
     let what = format!(
         "the data of EtcdCluster {} in namespace {} will be replaced by that of {place}. The cluster serves what it has until a \
-         new member serves the other data; then its volumes are set aside, not deleted",
+         new member serves the other data; then {former}",
         cluster.name_any(),
         server.namespace
     );
@@ -56,7 +58,7 @@ pub(in crate::cli) async fn recover(args: &RecoverArgs) -> Result<(), CommandErr
             format!("EtcdCluster {name} serves: a quorum is there; take a backup (`quorate backup`)");
         return Err(CommandError::new(ExitCode::Refused, message));
     }
-    if cluster.spec.pointer("/storage/emptyDir").is_some_and(|dir| !dir.is_null()) {
+    if in_empty_dirs(&cluster) {
         let message = format!(
             "the members of {name} keep their data in emptyDir volumes, which nobody else can read: take `etcdctl snapshot save` \
              from one that runs, or restore a backup"
@@ -75,6 +77,10 @@ pub(in crate::cli) async fn recover(args: &RecoverArgs) -> Result<(), CommandErr
     confirm(&what, args.yes)?;
     let store = BackupStore { claim_name: Some(survivor.name.clone()), ..BackupStore::default() };
     replace(&server, &cluster, BackupSource { store, ..BackupSource::default() }).await
+}
+
+fn in_empty_dirs(cluster: &Cluster) -> bool {
+    cluster.spec.pointer("/storage/emptyDir").is_some_and(|dir| !dir.is_null())
 }
 
 /// The member that was named, or the one that knows most by what it says.
@@ -111,6 +117,9 @@ async fn replace(server: &Server, cluster: &Cluster, from: BackupSource) -> Resu
         let paused = now.spec.get("paused").and_then(Value::as_bool) == Some(true);
         let status = now.status.unwrap_or_default();
         if status.cluster_id != before && status.is("Ready") {
+            if let Some(restored) = status.condition(RESTORED) {
+                exit::print(&format!("{}\n", restored.message))?;
+            }
             return exit::print(&format!(
                 "cluster   {name} has the data, and the new ID {}\nbefore    the former volumes: kubectl get pvc -n {} -l \
                  quorate.dev/former-data-of={name}; delete them when you are sure\n",

@@ -10,7 +10,7 @@ use k8s_openapi::{
 };
 use kube::{
     Api, Client, Config, Resource, ResourceExt,
-    api::{ListParams, Patch, PatchParams, PostParams},
+    api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     config::{KubeConfigOptions, Kubeconfig},
     core::{ApiResource, Object},
 };
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::fault;
 use crate::{
-    api::{DataRequest, EtcdBackup, EtcdCluster, EtcdMember},
+    api::{BackupPolicy, DataRequest, EtcdBackup, EtcdCluster, EtcdMember},
     cli::{
         Target,
         exit::{CommandError, ExitCode},
@@ -32,6 +32,11 @@ use crate::{
 
 /// An EtcdCluster whose spec may be anything: its status is worth reading above all when the spec is no good.
 pub(super) type Cluster = Object<Value, ClusterStatus>;
+
+/// Its `spec.backup`.
+pub(super) fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {
+    serde_json::from_value(cluster.spec.get("backup")?.clone()).ok()
+}
 
 /// The API server and the namespace that are meant.
 pub(super) struct Server {
@@ -167,6 +172,13 @@ impl Server {
     pub(super) async fn pod(&self, name: &str) -> Result<Option<Pod>, CommandError> {
         let what = format!("reading Pod {name} in namespace {}", self.namespace);
         self.api::<Pod>().get_opt(name).await.map_err(self.failed(&what))
+    }
+
+    /// What a container logged last; nothing before it runs, and for those who may not read logs.
+    pub(super) async fn last_line(&self, pod: &str, container: &str) -> Option<String> {
+        let last =
+            LogParams { container: Some(container.to_owned()), tail_lines: Some(1), ..LogParams::default() };
+        self.api::<Pod>().logs(pod, &last).await.ok()?.lines().next().map(str::to_owned)
     }
 
     /// Makes an EtcdBackup.

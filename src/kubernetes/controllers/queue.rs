@@ -43,7 +43,9 @@ impl WorkQueue {
             Watched::OfMember => self.enqueue_member(identity.key()),
             Watched::OfCluster => {}
         }
-        self.notify(identity);
+        if let Some(cluster) = &identity.cluster {
+            self.wake(&Key::new(&identity.namespace, cluster));
+        }
     }
 
     /// Enqueues a member.
@@ -60,10 +62,9 @@ impl WorkQueue {
         });
     }
 
-    fn notify(&self, identity: &Identity) {
-        let Some(cluster) = &identity.cluster else { return };
-        let key = Key::new(&identity.namespace, cluster);
-        if let Some(pass) = self.passes.lock().get(&key) {
+    /// Has the task of a cluster make a pass.
+    pub fn wake(&self, cluster: &Key) {
+        if let Some(pass) = self.passes.lock().get(cluster) {
             pass.notify_one();
         }
     }

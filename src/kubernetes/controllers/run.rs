@@ -95,6 +95,7 @@ pub async fn run(context: Context) -> Result<(), RunError> {
         cluster_domain: context.cluster_domain,
         members_due,
         setbacks: Mutex::default(),
+        backups: Mutex::default(),
     });
     let mut spawn = |name: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
         let guard = health.task(name);
@@ -107,7 +108,7 @@ pub async fn run(context: Context) -> Result<(), RunError> {
     spawn("events", Box::pin(sender.run()));
     let controller = Arc::new(MemberController::new(Arc::clone(&shared), Arc::clone(&queue)));
     spawn("members", Box::pin(member::run::run(controller, Arc::clone(&metrics), members, workers)));
-    let backups = BackupController { shared: Arc::clone(&shared), metrics: Arc::clone(&metrics) };
+    let backups = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
     spawn("backups", Box::pin(backup::run::run(backups, client, context.namespaces)));
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };
     spawn("clusters", Box::pin(cluster::run(controller, clusters, workers)));

@@ -8,7 +8,10 @@ use crate::{
     engine::Outcome,
     plan::{
         Decision, OperationKind, Step,
-        status::{ClusterStatus, Condition},
+        status::{
+            ClusterStatus, Condition,
+            backups::{BACKED_UP, RECORDING, RESTORED},
+        },
     },
 };
 
@@ -16,6 +19,18 @@ use crate::{
 const MEMBERS_UNHEALTHY: &str = "MembersUnhealthy";
 /// The reason of conditions when the cluster could not be looked at.
 const NOT_OBSERVED: &str = "NotObserved";
+/// The conditions whose changes are told.
+const CONDITIONS: [&str; 9] = [
+    "QuorumLost",
+    "Available",
+    "Degraded",
+    "CertificatesReady",
+    "SpecApplied",
+    "Paused",
+    BACKED_UP,
+    RECORDING,
+    RESTORED,
+];
 
 /// How serious an event is: the `type` of an Event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -79,7 +94,7 @@ impl Told {
         }
         let mut events: Vec<_> = self.act(decision, outcomes).into_iter().collect();
         events.extend(self.failure(outcomes));
-        for kind in ["QuorumLost", "Available", "Degraded", "CertificatesReady", "SpecApplied", "Paused"] {
+        for kind in CONDITIONS {
             let before = previous.and_then(|status| status.condition(kind));
             let told = status.condition(kind).and_then(|now| self.condition(before, now, decision));
             // The loss of the quorum shows in three conditions, and is told once.
@@ -199,11 +214,11 @@ impl Told {
                 Kind::Warning
             }
             ("Degraded", "False") if std::mem::take(&mut self.degraded) => Kind::Normal,
-            ("CertificatesReady", "False") => Kind::Warning,
-            ("CertificatesReady", "True") if was("False") => Kind::Normal,
-            ("SpecApplied", "False") => Kind::Warning,
-            ("SpecApplied", "True") if was("False") => Kind::Normal,
-            ("Paused", "True") => Kind::Normal,
+            ("CertificatesReady" | "SpecApplied" | BACKED_UP | RECORDING, "False") => Kind::Warning,
+            ("CertificatesReady" | "SpecApplied" | BACKED_UP | RECORDING, "True") if was("False") => {
+                Kind::Normal
+            }
+            ("Paused" | RESTORED, "True") => Kind::Normal,
             ("Paused", "False") if was("True") => Kind::Normal,
             _ => return None,
         };

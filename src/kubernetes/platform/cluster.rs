@@ -17,7 +17,7 @@ use crate::{
         render::Surroundings,
         resources::update_in_place::InPlaceUpdates,
     },
-    plan::{MemberName, status::ClusterStatus},
+    plan::{MemberName, backups::Backups, status::ClusterStatus},
 };
 
 /// What all clusters share.
@@ -36,6 +36,8 @@ pub struct Shared {
     pub members_due: mpsc::UnboundedSender<Key>,
     /// What kept the objects of a member from being made, last.
     pub setbacks: Mutex<BTreeMap<Key, String>>,
+    /// How the backups of each cluster go, once the backup controller has looked.
+    pub backups: Mutex<BTreeMap<Key, Backups>>,
 }
 
 impl Shared {

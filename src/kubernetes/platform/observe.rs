@@ -10,7 +10,10 @@ use crate::{
     api::EtcdCluster,
     engine::Observed,
     kubernetes::{
-        cache::cached::{ClaimView, MemberView},
+        cache::{
+            cached::{ClaimView, MemberView},
+            store::Key,
+        },
         error::KubernetesError,
         labels, render,
     },
@@ -49,6 +52,7 @@ impl KubernetesPlatform {
         let name = |one: &ObservedMember| one.incarnation.name.clone();
         let endpoints = looks.iter().filter_map(|one| Some((name(one), one.endpoint.clone()?))).collect();
         let snapshots = looks.iter().flat_map(|one| one.snapshots.clone()).collect();
+        let restored = looks.iter().find_map(|one| one.restored.clone());
         let ready_by_kubelet = looks.iter().filter(|one| one.ready).map(name).collect();
         let first_starts = looks.iter().filter(|one| one.first_start).map(name).collect();
         let mut incarnations: Vec<_> = looks.into_iter().map(|one| one.incarnation).collect();
@@ -84,6 +88,13 @@ impl KubernetesPlatform {
             snapshots,
             orphaned_volumes: orphaned.into_iter().collect(),
             successor,
+            backups: self
+                .shared
+                .backups
+                .lock()
+                .get(&Key::new(&self.objects.namespace, &self.objects.name))
+                .cloned(),
+            restored,
             domain: Some(domain),
             endpoints,
             ready_by_kubelet,

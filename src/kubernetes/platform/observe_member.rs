@@ -36,6 +36,8 @@ pub(crate) struct ObservedMember {
     pub(crate) endpoint: Option<Endpoint>,
     /// The snapshots on its volume.
     pub(crate) snapshots: Vec<Snapshot>,
+    /// What came back, if the cluster began with its data.
+    pub(crate) restored: Option<String>,
     /// Whether the kubelet says that it serves.
     pub(crate) ready: bool,
     /// Whether etcd was started on its volume, and no record says so yet.
@@ -136,8 +138,9 @@ impl KubernetesPlatform {
             peer_url: url(&address, transport.peer.listen, PEER_PORT, PEER_TLS_PORT),
             metrics_url: Some(guards::url(Scheme::Http, &address, METRICS_PORT)),
         });
-        let snapshots = guard.map(|guard| guard.snapshots).unwrap_or_default();
-        ObservedMember { incarnation, endpoint, snapshots, ready, first_start }
+        let (snapshots, restored) =
+            guard.map(|guard| (guard.snapshots, formed.and(guard.restored))).unwrap_or_default();
+        ObservedMember { incarnation, endpoint, snapshots, restored, ready, first_start }
     }
 
     /// Whether the Pods of all that form a cluster with this member have addresses.

@@ -1,7 +1,7 @@
 //! The Pods that make backups and record changes, and how any Pod gets at the backups of a store.
 
 use jiff::Timestamp;
-use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::{Map, Value, json};
 
@@ -14,10 +14,7 @@ use super::{
     template,
 };
 use crate::{
-    api::{
-        BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup, EtcdBackupSpec, EtcdCluster,
-        EtcdMember,
-    },
+    api::{BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup, EtcdCluster, EtcdMember},
     backup::{self, pod},
     kubernetes::{
         error::{RenderError, Template},
@@ -34,7 +31,7 @@ const ETCD: &str = "/usr/local/bin/etcd";
 /// What the members' template says of where Pods may run and whose images they may have is true of this one, too.
 const SHARED: [&str; 4] = ["imagePullSecrets", "nodeSelector", "securityContext", "tolerations"];
 
-/// The Pod that makes a backup through the members of a cluster, which there has to be one of.
+/// The Pod that makes a backup through one of these members; `None` without any.
 ///
 /// # Errors
 /// When the podTemplate is not the template of a Pod.
@@ -42,49 +39,94 @@ pub fn backup_pod(
     backup: &EtcdBackup,
     members: &[&EtcdMember],
     around: &Surroundings,
-) -> Result<Option<Pod>, RenderError> {
-    let Some(member) = members.first() else { return Ok(None) };
-    let unfit = |why| RenderError::Template {
-        template: Template::Backup,
-        object: format!("Pod {}", backup.name_any()),
-        why,
-    };
-    let mut pod = own_part(backup, member, members, around);
-    merge::merge(&mut pod, &json!({ "spec": shared(member.spec.pod_template.as_ref()) }));
-    if let Some(wanted) = &backup.spec.pod_template {
-        template::check(wanted).map_err(unfit)?;
-        merge::merge(&mut pod, wanted);
-    }
-    let mut pod: Pod = serde_json::from_value(pod).map_err(|error| unfit(error.to_string()))?;
-    pod.metadata.owner_references = Some(vec![meta::owner(backup)]);
-    Ok(Some(pod))
-}
-
-fn own_part(
-    backup: &EtcdBackup,
-    member: &EtcdMember,
-    members: &[&EtcdMember],
-    around: &Surroundings,
-) -> Value {
+) -> Option<Result<Pod, RenderError>> {
     let spec = &backup.spec;
-    let (namespace, cluster) = (&around.namespace, &spec.cluster);
-    let peers = peer_domain(cluster, namespace, &around.cluster_domain);
-    let etcd = program(member).unwrap_or(ETCD);
-    let mut command = vec![
-        format!("{POD_FOLDER}/quorate"),
-        "backup".to_owned(),
-        "pod".to_owned(),
-        format!("--of={namespace}/{cluster}"),
-        format!("--to={}", url(&spec.store)),
-        format!("--etcd={etcd}"),
-    ];
-    command.extend(members.iter().filter_map(|one| {
+    let peers = peer_domain(&spec.cluster, &around.namespace, &around.cluster_domain);
+    let mut arguments = vec!["pod".to_owned()];
+    arguments.extend(members.iter().filter_map(|one| {
         let urls = client_urls(&one.name_any(), &peers, one.spec.transport.client.listen);
         urls.first().map(|url| format!("--member={url}"))
     }));
-    command.extend(spec.keep.as_ref().map(|keep| format!("--keep={keep}")));
-    command.extend(spec.skip_verification.then(|| "--skip-verification".to_owned()));
-    let command: Vec<_> = command.iter().map(|word| literal(word)).collect();
+    arguments.extend(spec.keep.as_ref().map(|keep| format!("--keep={keep}")));
+    arguments.extend(spec.skip_verification.then(|| "--skip-verification".to_owned()));
+    let own = json!({
+        "metadata": {
+            "name": backup.name_any(),
+            "labels": {labels::BACKUP_OF: spec.cluster},
+            "ownerReferences": [meta::owner(backup)],
+        },
+        "spec": {"restartPolicy": "Never"},
+    });
+    let common = common_part(arguments, &spec.store, members, around)?;
+    Some(merged(common, spec.pod_template.as_ref(), &own, format!("Pod {}", backup.name_any())))
+}
+
+/// The Pod that records what happens to a cluster between backups; `None` without members. It talks to the Service, so it
+/// outlives each of them.
+///
+/// # Errors
+/// When the podTemplate is not the template of a Pod.
+pub fn recorder(
+    cluster: &EtcdCluster,
+    policy: &BackupPolicy,
+    members: &[&EtcdMember],
+    around: &Surroundings,
+) -> Option<Result<Pod, RenderError>> {
+    let name = cluster.name_any();
+    let plain = members.iter().all(|one| one.spec.transport.client.listen.has(Scheme::Http));
+    let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
+    let service =
+        format!("{}.{}.svc.{}", labels::client_service(&name), around.namespace, around.cluster_domain);
+    let arguments = vec!["record".to_owned(), format!("--member={scheme}://{service}:{CLIENT_PORT}")];
+    let common = common_part(arguments, &policy.store, members, around)?;
+    let made_from = meta::fingerprint(&(&common, &policy.pod_template));
+    let own = json!({
+        "metadata": {
+            // The next one need not wait until one on a lost node is gone: two that record at once do no harm.
+            "generateName": format!("{name}-recorder-"),
+            "labels": {labels::RECORDS: name},
+            "annotations": {labels::FINGERPRINT: made_from, labels::SAFE_TO_EVICT: "true"},
+            "ownerReferences": [meta::owner(cluster)],
+        },
+        "spec": {"restartPolicy": "Always"},
+    });
+    Some(merged(common, policy.pod_template.as_ref(), &own, format!("the recorder of {name}")))
+}
+
+/// A Pod with a person's template over it, and over that what no template changes.
+fn merged(mut pod: Value, wanted: Option<&Value>, own: &Value, object: String) -> Result<Pod, RenderError> {
+    let unfit = |why| RenderError::Template { template: Template::Backup, object: object.clone(), why };
+    if let Some(wanted) = wanted {
+        template::check(wanted).map_err(unfit)?;
+        // Of the metadata only these: another namespace would be one in which the person may have no rights.
+        let part = |pointer| {
+            wanted.pointer(pointer).cloned().filter(|part| !part.is_null()).unwrap_or_else(|| json!({}))
+        };
+        let metadata =
+            json!({"labels": part("/metadata/labels"), "annotations": part("/metadata/annotations")});
+        merge::merge(&mut pod, &json!({"metadata": metadata, "spec": part("/spec")}));
+    }
+    merge::merge(&mut pod, own);
+    serde_json::from_value(pod).map_err(|error| unfit(error.to_string()))
+}
+
+/// A Pod that runs `quorate backup` in the image of etcd, which has the programs that verify a backup.
+fn common_part(
+    arguments: Vec<String>,
+    store: &BackupStore,
+    members: &[&EtcdMember],
+    around: &Surroundings,
+) -> Option<Value> {
+    // During an upgrade, the newer etcd reads the data of both.
+    let member = members.iter().max_by_key(|one| (one.spec.version, one.spec.serial))?;
+    let (namespace, cluster) = (&around.namespace, &member.spec.cluster);
+    let command =
+        [format!("{POD_FOLDER}/quorate"), "backup".to_owned()].into_iter().chain(arguments).chain([
+            format!("--of={namespace}/{cluster}"),
+            format!("--to={}", store.address(pod::VOLUME)),
+            format!("--etcd={}", program(member).unwrap_or(ETCD)),
+        ]);
+    let command: Vec<_> = command.map(|word| literal(&word)).collect();
     let mut volumes = vec![
         json!({"name": PROGRAM, "emptyDir": {"sizeLimit": "64Mi"}}),
         json!({"name": WORK, "emptyDir": {}}),
@@ -93,21 +135,18 @@ fn own_part(
         json!({"name": PROGRAM, "mountPath": POD_FOLDER}),
         json!({"name": WORK, "mountPath": pod::WORK}),
     ];
-    let under_tls = member.spec.transport.client.listen != Listen::Plain;
-    let more =
-        under_tls.then(|| client_certificates(cluster)).into_iter().chain(store_volumes(&spec.store, false));
+    let under_tls = members.iter().any(|one| one.spec.transport.client.listen != Listen::Plain);
+    let more = under_tls.then(|| client_certificates(cluster)).into_iter().chain(store_volumes(store, false));
     for (volume, mount) in more {
         volumes.push(volume);
         mounts.push(mount);
     }
-    json!({
+    let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
-            "name": backup.name_any(),
             "namespace": namespace,
             "labels": {
-                labels::BACKUP_OF: cluster,
                 labels::APP_NAME: "etcd-backup",
                 labels::APP_INSTANCE: cluster,
                 labels::APP_MANAGED_BY: "quorate",
@@ -115,7 +154,6 @@ fn own_part(
         },
         "spec": {
             "nodeSelector": {"kubernetes.io/os": "linux"},
-            "restartPolicy": "Never",
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "securityContext": user(),
@@ -132,89 +170,9 @@ fn own_part(
             }],
             "volumes": volumes,
         },
-    })
-}
-
-/// The Deployment that records what happens to a cluster between backups. `listens` says how each of its members listens for
-/// clients; there has to be one.
-///
-/// # Errors
-/// When the podTemplate is not the template of a Pod.
-pub fn recorder(
-    cluster: &EtcdCluster,
-    policy: &BackupPolicy,
-    listens: &[Listen],
-    around: &Surroundings,
-) -> Result<Deployment, RenderError> {
-    let (name, namespace) = (cluster.name_any(), &around.namespace);
-    let plain = listens.iter().all(|listen| listen.has(Scheme::Http));
-    let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
-    let service = format!("{}.{namespace}.svc.{}", labels::client_service(&name), around.cluster_domain);
-    let args = [
-        "backup".to_owned(),
-        "record".to_owned(),
-        format!("--of={namespace}/{name}"),
-        format!("--to={}", url(&policy.store)),
-        format!("--member={scheme}://{service}:{CLIENT_PORT}"),
-    ];
-    let args: Vec<_> = args.iter().map(|word| literal(word)).collect();
-    let certificates = (!plain).then(|| client_certificates(&name));
-    let volumes = certificates.into_iter().chain(store_volumes(&policy.store, false));
-    let (volumes, mounts): (Vec<_>, Vec<_>) = volumes.unzip();
-    let marks = json!({
-        labels::RECORDS: name,
-        labels::APP_NAME: "etcd-backup",
-        labels::APP_INSTANCE: name,
-        labels::APP_MANAGED_BY: "quorate",
     });
-    let mut pod = json!({
-        "metadata": {"labels": marks},
-        "spec": {
-            "nodeSelector": {"kubernetes.io/os": "linux"},
-            "automountServiceAccountToken": false,
-            "enableServiceLinks": false,
-            "securityContext": user(),
-            "containers": [{
-                "name": labels::BACKUP_CONTAINER,
-                "image": around.member_image,
-                "args": args,
-                "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}},
-                "securityContext": confined(),
-                "terminationMessagePolicy": "FallbackToLogsOnError",
-                "volumeMounts": mounts,
-            }],
-            "volumes": volumes,
-        },
-    });
-    let unfit = |why| RenderError::Template {
-        template: Template::Backup,
-        object: format!("Deployment {}", labels::recorder(&name)),
-        why,
-    };
-    merge::merge(&mut pod, &json!({"spec": shared(cluster.spec.pod_template.as_ref())}));
-    if let Some(wanted) = &policy.pod_template {
-        template::check(wanted).map_err(unfit)?;
-        merge::merge(&mut pod, wanted);
-    }
-    let spec = json!({
-        "replicas": 1,
-        "selector": {"matchLabels": {labels::RECORDS: name}},
-        // A volume may be for one Pod only.
-        "strategy": {"type": "Recreate"},
-        // One that fails ends sooner.
-        "minReadySeconds": 90,
-        "template": pod,
-    });
-    let spec = serde_json::from_value(spec).map_err(|error| unfit(error.to_string()))?;
-    let mut deployment = Deployment {
-        metadata: meta::of_cluster(labels::recorder(&name), cluster),
-        spec: Some(spec),
-        ..Deployment::default()
-    };
-    deployment.labels_mut().insert(labels::RECORDS.to_owned(), name);
-    let made_from = meta::fingerprint(&deployment.spec);
-    meta::mark(&mut deployment.metadata, made_from);
-    Ok(deployment)
+    merge::merge(&mut pod, &json!({"spec": shared(member.spec.pod_template.as_ref())}));
+    Some(pod)
 }
 
 /// What the members' template says that is true of other Pods, too.
@@ -236,13 +194,7 @@ fn client_certificates(cluster: &str) -> (Value, Value) {
 /// A backup that a schedule asks for. It goes with its cluster, and what it put into the store stays.
 pub fn scheduled_backup(cluster: &EtcdCluster, policy: &BackupPolicy, due: Timestamp) -> EtcdBackup {
     let name = cluster.name_any();
-    let spec = EtcdBackupSpec {
-        cluster: name.clone(),
-        store: policy.store.clone(),
-        skip_verification: false,
-        keep: policy.keep.clone(),
-        pod_template: policy.pod_template.clone(),
-    };
+    let spec = policy.backup_of(name.clone());
     // The same for the same moment: whoever asks for it twice gets one.
     let mut backup = EtcdBackup::new(&format!("{name}-{}", due.strftime("%Y%m%d-%H%M")), spec);
     backup.metadata = meta::of_cluster(backup.name_any(), cluster);
@@ -267,11 +219,6 @@ pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
     asked.is_some() && member.annotations().get(labels::REPLACE_DATA) == asked
 }
 
-/// The store, as the program in a Pod names it.
-fn url(store: &BackupStore) -> String {
-    store.url.clone().unwrap_or_else(|| pod::VOLUME.to_owned())
-}
-
 /// The volumes through which a Pod gets at a store, each with its mount.
 pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value, Value)> {
     let claim = store.claim_name.as_ref().map(|name| {
@@ -289,11 +236,13 @@ pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value,
 }
 
 /// What the guard of a member that begins with a backup is told of it.
-pub(super) fn source(source: &BackupSource, own: String) -> backup::Source {
-    backup::Source {
-        own,
-        url: url(&source.store),
+pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
+    let source = member.spec.restores.as_ref()?;
+    Some(backup::Source {
+        own: format!("{}/{}", member.namespace().unwrap_or_default(), member.spec.cluster),
+        url: source.store.address(pod::VOLUME),
         cluster: source.cluster.clone(),
         at: source.at.as_ref().and_then(|at| at.parse().ok()),
-    }
+        seen: member.spec.seen_revision,
+    })
 }

@@ -28,6 +28,7 @@ pub fn member_spec(
 ) -> EtcdMember {
     // Only who forms the cluster has no data yet.
     let forms = admission.as_ref().is_some_and(|told| told.state == ClusterState::New);
+    let restores = first_data(cluster).filter(|_| forms);
     let spec = EtcdMemberSpec {
         cluster: cluster.name_any(),
         cluster_uid: meta::uid(cluster),
@@ -40,7 +41,8 @@ pub fn member_spec(
         storage: cluster.spec.storage.clone(),
         deletion_policy: cluster.spec.deletion_policy.clone(),
         pod_template: cluster.spec.pod_template.clone(),
-        restores: first_data(cluster).filter(|_| forms),
+        seen_revision: restores.as_ref().and(cluster.status.as_ref()).and_then(|status| status.revision),
+        restores,
         admission,
         admitted: None,
         draining: None,

@@ -66,10 +66,8 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let variables = variables.map(|name| {
         format!("spec.etcd.extraEnv.{name} is not applied: the guard is told by it; use another name")
     });
-    let schedule = spec.backup.iter().filter_map(|policy| {
-        let why = crate::backup::schedule(&policy.schedule).err()?;
-        Some(format!("spec.backup.schedule is not applied: {why}"))
-    });
+    let schedule =
+        spec.backup.as_ref().and_then(|policy| crate::backup::schedule::not_applied(&policy.schedule));
     pods.chain(services).chain(variables).chain(schedule).collect()
 }
 

@@ -292,10 +292,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
         name,
         peers,
         started,
-        restores: member.spec.restores.as_ref().filter(|_| !started).map(|source| {
-            let own = format!("{}/{}", member.namespace().unwrap_or_default(), member.spec.cluster);
-            backup::source(source, own)
-        }),
+        restores: backup::source(member).filter(|_| !started),
         alone: member.annotations().contains_key(labels::ALONE),
     }
 }

@@ -44,6 +44,11 @@ impl Markers {
         self.volume.join(".restore")
     }
 
+    /// The file that says what came back with that data.
+    pub fn restored(&self) -> PathBuf {
+        self.volume.join("restored.txt")
+    }
+
     fn volume_mark(&self) -> PathBuf {
         self.volume.join("quorate.json")
     }

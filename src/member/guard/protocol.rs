@@ -149,6 +149,9 @@ pub struct GuardState {
     /// The snapshots of the data on this member's volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<Snapshot>,
+    /// What came back, if the member began with a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<String>,
 }
 
 /// What a guard does.

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     etcd::Credentials,
-    files::FileError,
+    files::{self, FileError},
     member::Snapshots,
     plan::{Admission, Peer},
 };
@@ -172,6 +172,7 @@ impl SharedState {
             since: now.since,
             told: now.admission.clone().filter(|_| now.word),
             snapshots: self.snapshots.seen(),
+            restored: files::read(&self.markers.restored()).ok().flatten(),
         }
     }
 

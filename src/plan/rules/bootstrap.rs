@@ -221,6 +221,8 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
     // Counted from the last start: a member that can't start for a reason of its surroundings is no failed attempt.
     if let Some(last) = starts.as_ref().and_then(|starts| starts.iter().max())
         && elapsed(*last, now) >= limit
+        // A member with restored data elects nobody but itself, and reads its database for as long as that takes.
+        && !world.desired.restores
     {
         let seconds = limit.as_secs();
         return match unreached(world) {

@@ -21,7 +21,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         let steps = found(world, world.domain.as_ref()?);
         return Some(act(steps, "a new member gets the data that a person asked for"));
     };
-    if let Some(why) = &member.misplaced {
+    if let Some(why) = member.misplaced.clone().or_else(|| member.data_fault()) {
         let steps = vec![Step::Discard { name: member.name.clone() }];
         return Some(act(steps, format!("{}: {why}; it is made anew", member.name)));
     }

@@ -42,9 +42,18 @@ pub(super) struct Fact {
 }
 
 impl Fact {
-    fn new(kind: &'static str, holds: bool, reason: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn new(
+        kind: &'static str,
+        holds: bool,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
         let status = if holds { "True" } else { "False" };
         Self { kind, status, reason, message: message.into() }
+    }
+
+    pub(super) fn unknown(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { kind, status: "Unknown", reason, message: message.into() }
     }
 
     /// The time changes only with the status, so that one can read since when.
@@ -377,7 +386,7 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
     match outage::kind(&outage::voters(world, hearsay)) {
         Outage::DataLost => Fact::new("QuorumLost", true, "MajorityDataLost", message),
         Outage::Down => Fact::new("QuorumLost", true, "MajorityDown", message),
-        Outage::NoLeader => Fact { kind: "QuorumLost", status: "Unknown", reason: "NoLeader", message },
+        Outage::NoLeader => Fact::unknown("QuorumLost", "NoLeader", message),
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! No decision ever depends on it.
 
+pub mod backups;
 mod conditions;
 pub mod notable;
 
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Process, Side, World,
+    backups::VerifiedBackup,
     certificates::Source,
     changes::{recipe, start},
     rules::authorities,
@@ -44,6 +46,9 @@ pub struct ClusterStatus {
     /// The raft term.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub term: Option<i64>,
+    /// The highest revision that a member told. A restore begins beyond it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
     /// The size of the largest database among the members, such as `1.2Gi`; empty while none is known.
     pub db: String,
     /// The members, by name.
@@ -51,10 +56,14 @@ pub struct ClusterStatus {
     /// The certificates; absent while no side is under TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificatesStatus>,
+    /// The newest verified backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<VerifiedBackup>,
     /// The work in progress; absent when there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
-    /// Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and Paused.
+    /// Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and Paused; with backups also BackedUp,
+    /// Recording and Restored.
     pub conditions: Vec<Condition>,
     /// Selects what belongs to the cluster, for the scale subresource.
     pub selector: String,
@@ -190,7 +199,7 @@ impl ClusterStatus {
     }
 }
 
-/// Writes the status of one look. `previous` only keeps the times at which conditions changed.
+/// Writes the status of one look. `previous` keeps the times at which conditions changed, and what no member tells any more.
 pub fn describe(
     world: &World,
     decision: &Decision,
@@ -210,8 +219,8 @@ pub fn describe(
         .chain(view.unlisted().map(existing))
         .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    let newest =
-        world.incarnations.iter().filter_map(|one| one.report.as_ref()).max_by_key(|report| report.term);
+    let reports = || world.incarnations.iter().filter_map(|one| one.report.as_ref());
+    let newest = reports().max_by_key(|report| report.term);
     let ready = members.iter().filter(|one| one.ready).count();
     let mut status = ClusterStatus {
         observed_generation: generation,
@@ -226,6 +235,11 @@ pub fn describe(
         updated_members: count(world.incarnations.iter().filter(|one| updated(world, one)).count()),
         leader: members.iter().find(|one| one.role == "leader").map(|one| one.name.clone()),
         term: newest.map(|report| report.term.cast_signed()).filter(|term| *term > 0),
+        revision: reports()
+            .map(|report| report.revision)
+            .chain(previous.and_then(|status| status.revision))
+            .max(),
+        backup: None,
         db: members.iter().filter_map(|one| one.db_size).max().map(amount).unwrap_or_default(),
         members,
         certificates: certificates(&view),
@@ -242,6 +256,7 @@ pub fn describe(
         .into_iter()
         .map(|fact| fact.into_condition(generation, previous, now))
         .collect();
+    backups::add(&mut status, world, previous, now);
     status
 }
 

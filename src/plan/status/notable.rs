@@ -22,6 +22,7 @@ pub fn due_after(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> D
 fn without_sizes(status: &ClusterStatus) -> ClusterStatus {
     let mut status = status.clone();
     status.db.clear();
+    status.revision = None;
     for member in &mut status.members {
         member.db_size = None;
         member.db_size_in_use = None;

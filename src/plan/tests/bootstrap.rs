@@ -48,6 +48,7 @@ fn an_attempt_that_fails_is_thrown_away_whole() {
     let all = "Discard 1, Discard 2, Discard 3";
     check([
         ("not in time", running(&[1, 2], 20), all),
+        ("restored data is being read", running(&[], 200).with(|w| w.desired.restores = true), "wait"),
         ("a folder was emptied", running(&[1, 2, 3], 5).emptied(2), all),
         ("emptied, and it does not answer", running(&[1, 3], 5).dead(2).emptied(2), all),
         ("the version was edited", running(&[1, 2], 5).with(newer), all),

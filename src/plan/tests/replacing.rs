@@ -35,6 +35,7 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
         world.successor.as_mut().unwrap().waits_for_volume = true;
     };
     let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
+    let emptied = next(true).map(|one| Incarnation { data: Data { started: true, present: false }, ..one });
     check([
         ("it is made first", asked(cluster(3, 3), None), "Reserve 4"),
         ("the others serve meanwhile", asked(cluster(3, 3), next(false)), "wait"),
@@ -43,6 +44,7 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
         ("the last of them", asked(cluster(1, 3), next(true)), "Discard 1"),
         ("it is the cluster then", asked(cluster(3, 3), next(true)).no_quorum().with(gone), "RecordFormed"),
         ("it is made otherwise", asked(cluster(3, 3), misplaced), "Discard 4"),
+        ("it lost the data", asked(cluster(3, 3), emptied), "Discard 4"),
         ("without a quorum, too", asked(cluster(3, 3).no_quorum(), None), "Reserve 4"),
         (
             "one of them has the data",

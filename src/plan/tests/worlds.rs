@@ -134,6 +134,8 @@ pub fn none(size: i64) -> World {
         divergence: None,
         orphaned_volumes: Vec::new(),
         successor: None,
+        backups: None,
+        restored: None,
         domain: None,
         policy: Policy::default(),
     }

@@ -150,10 +150,6 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# Of clusters with `backup.continuous`.
-- apiGroups: [apps]
-  resources: [deployments]
-  verbs: [list, create, patch, delete]
 # By name: it lists and watches none.
 - apiGroups: [""]
   resources: [secrets]

@@ -1,20 +1,19 @@
 //! The Pods that make backups and record changes, and what is shown of those.
 
-use k8s_openapi::api::{apps::v1::Deployment, core::v1};
+use std::fmt::Debug;
+
+use k8s_openapi::{NamespaceResourceScope, api::core::v1};
 use kube::{
-    Api, ResourceExt,
+    Api, Resource, ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams},
 };
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::{ApiWriter, OfMember, Result};
 use crate::{
     api::{EtcdBackup, EtcdBackupStatus},
-    kubernetes::{
-        cache::partial_types::Pod,
-        error::failed,
-        labels::{MANAGER, RECORDS},
-    },
+    kubernetes::{cache::partial_types::Pod, error::failed, labels::RECORDS},
 };
 
 impl ApiWriter {
@@ -37,16 +36,20 @@ impl ApiWriter {
         }
     }
 
-    /// Deletes an EtcdBackup; what it put into the store stays.
-    pub async fn delete_backup(&self, backup: &EtcdBackup) -> Result<()> {
-        let name = backup.name_any();
-        let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());
-        match api.delete(&name, &DeleteParams::background()).await {
-            Ok(_) => Ok(()),
-            Err(source) => match failed::<EtcdBackup>("delete", &name, source) {
-                error if error.not_found() => Ok(()),
-                error => Err(error),
-            },
+    /// Deletes an EtcdBackup, or one of these Pods; what it put into the store stays.
+    pub async fn delete_of_backups<K>(&self, object: &K) -> Result<()>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
+    {
+        let name = object.name_any();
+        let api = self.api::<K>(&object.namespace().unwrap_or_default());
+        match api
+            .delete(&name, &DeleteParams::background())
+            .await
+            .map_err(|source| failed::<K>("delete", &name, source))
+        {
+            Err(error) if !error.not_found() => Err(error),
+            _ => Ok(()),
         }
     }
 
@@ -59,34 +62,14 @@ impl ApiWriter {
         shown.map(drop).map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
     }
 
-    /// The Deployments that record changes, of a namespace or of all.
-    pub async fn recorders(&self, namespace: Option<&str>) -> Result<Vec<Deployment>> {
-        let api: Api<Deployment> = match namespace {
+    /// The Pods that record changes, of a namespace or of all.
+    pub async fn recorders(&self, namespace: Option<&str>) -> Result<Vec<Pod>> {
+        let api: Api<Pod> = match namespace {
             Some(namespace) => self.api(namespace),
             None => Api::all(self.client.clone()),
         };
-        let found = api.list(&ListParams::default().labels(RECORDS)).await;
-        found.map(|found| found.items).map_err(|source| failed::<Deployment>("list", "", source))
-    }
-
-    /// Makes a recorder, or changes it to what it should be.
-    pub async fn apply_recorder(&self, recorder: &Deployment) -> Result<()> {
-        let name = recorder.name_any();
-        let api: Api<Deployment> = self.api(&recorder.namespace().unwrap_or_default());
-        let applied = api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(recorder)).await;
-        applied.map(drop).map_err(|source| failed::<Deployment>("apply", &name, source))
-    }
-
-    /// Deletes a recorder; what it put into the store stays.
-    pub async fn delete_recorder(&self, recorder: &Deployment) -> Result<()> {
-        let name = recorder.name_any();
-        let api: Api<Deployment> = self.api(&recorder.namespace().unwrap_or_default());
-        match api.delete(&name, &DeleteParams::background()).await {
-            Ok(_) => Ok(()),
-            Err(source) => match failed::<Deployment>("delete", &name, source) {
-                error if error.not_found() => Ok(()),
-                error => Err(error),
-            },
-        }
+        // From the API server's cache: it would read all Pods from its etcd otherwise.
+        let found = api.list(&ListParams::default().labels(RECORDS).match_any()).await;
+        found.map(|found| found.items).map_err(|source| failed::<Pod>("list", "", source))
     }
 }

@@ -1,7 +1,7 @@
-//! The backup controller: a Pod for each EtcdBackup, what became of it, those that schedules ask for, and the recorders between
-//! them.
+//! The backup controller: a Pod for each EtcdBackup (`pod`), and what `spec.backup` of each cluster asks for (`policy`).
 
-mod recorders;
+mod pod;
+mod policy;
 pub mod run;
-pub mod schedule;
-pub mod status;
+mod schedule;
+mod status;

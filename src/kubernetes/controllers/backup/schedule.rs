@@ -7,21 +7,16 @@ use kube::ResourceExt;
 
 use crate::{
     api::{BackupPolicy, EtcdBackup},
-    backup::schedule,
+    backup::schedule::next,
     kubernetes::labels,
 };
 
 /// How many EtcdBackups of a schedule stay that went well, and how many that failed.
 const HISTORY: usize = 3;
 
-/// When the next backup is due after a moment; `None` when the schedule is none.
-fn next(text: &str, after: Timestamp) -> Option<Timestamp> {
-    schedule(text).ok()?.find_next(after).ok().map(|next| next.timestamp())
-}
-
 /// Whether an EtcdBackup was made for the schedule of a cluster.
-pub fn is_scheduled(backup: &EtcdBackup, cluster: &str) -> bool {
-    backup.labels().contains_key(labels::SCHEDULED) && backup.spec.cluster == cluster
+pub fn is_scheduled(backup: &EtcdBackup) -> bool {
+    backup.labels().contains_key(labels::SCHEDULED)
 }
 
 /// The backup that is due now, by its time: the first one after the last that was made, or after the cluster was. None as long as
@@ -88,7 +83,6 @@ mod tests {
         assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Failed")], now), Some(at("2026-12-19T03:00:00Z")));
         assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Running")], now), None, "one is not over");
         assert_eq!(super::due(&policy("0 25 * * *"), &[], created, now), None);
-        assert_eq!(next("0 25 * * *", now), None);
     }
 
     #[test]

@@ -1,16 +1,26 @@
-//! What is shown of a backup, by what its Pod says. Pure.
+//! What is shown of backups and recorders, by what their Pods say. Pure.
+
+use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
+use kube::ResourceExt;
 
 use crate::{
-    api::EtcdBackupStatus,
-    backup::pod::Outcome,
+    api::{EtcdBackup, EtcdBackupStatus},
+    backup::{Outcome, pod::RECORDER_TIMEOUT},
     kubernetes::{
         cache::partial_types::{ContainerStatus, Pod, Terminated},
         labels,
     },
-    plan::status::{Condition, amount},
+    plan::{
+        backups::{Backups, Recording, VerifiedBackup},
+        elapsed,
+        status::{Condition, amount},
+    },
 };
+
+/// After this time a backup that does not run has failed, so that the next one of its schedule is made.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How far a backup is.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,12 +38,12 @@ pub enum Stage {
 /// How far the Pod is.
 pub fn of_pod(pod: &Pod) -> Stage {
     let all = &pod.status.container_statuses;
-    let container = all.iter().find(|one| one.name == labels::BACKUP_CONTAINER);
+    let container = container(pod);
     if let Some(end) = container.and_then(|one| one.state.terminated.as_ref()) {
         return Stage::Ended(serde_json::from_str(&end.message).map(Box::new).map_err(|_| words(end)));
     }
     let told = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
-    if ["Failed", "Succeeded"].contains(&pod.status.phase.as_str()) {
+    if has_ended(pod) {
         return Stage::Ended(Err(told().unwrap_or_else(|| "its Pod ended and does not say why".to_owned())));
     }
     if container.is_some_and(|one| one.state.running.is_some()) {
@@ -46,8 +56,63 @@ pub fn of_pod(pod: &Pod) -> Stage {
         pod.status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status == "False");
     let unscheduled = unscheduled.map(|one| format!("its Pod can't be scheduled: {}", one.message));
     Stage::Starts(
-        troubled.or(unscheduled).or_else(told).unwrap_or_else(|| "its Pod is being started".to_owned()),
+        troubled
+            .or(unscheduled)
+            .or_else(told)
+            .unwrap_or_else(|| "its Pod is being started, which takes its Secret and its claim".to_owned()),
     )
+}
+
+/// Whether the kubelet starts nothing of a Pod any more.
+pub fn has_ended(pod: &Pod) -> bool {
+    ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
+}
+
+fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.container_statuses.iter().find(|one| one.name == labels::BACKUP_CONTAINER)
+}
+
+/// Why a backup is not waited for any longer.
+pub fn given_up(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
+    let (Stage::Waits(why) | Stage::Starts(why)) = stage else { return None };
+    let since = before.conditions.first()?.last_transition_time.parse().ok()?;
+    (elapsed(since, now) > START_TIMEOUT)
+        .then(|| format!("it did not start within {} minutes: {why}", START_TIMEOUT.as_secs() / 60))
+}
+
+/// How a recorder does. It ends with the reason when it gets nothing into the store, so one that has run for longer works.
+pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
+    let long =
+        |since: Option<Timestamp>| since.is_some_and(|since| elapsed(since, now) > RECORDER_TIMEOUT * 3 / 2);
+    let container = container(pod);
+    if long(container.and_then(|one| one.state.running.as_ref()?.started_at)) {
+        return Recording::Works;
+    }
+    match (of_pod(pod), container.and_then(|one| one.last_state.terminated.as_ref())) {
+        (Stage::Ended(Err(why)), _) => Recording::Fails(why),
+        (_, Some(end)) => Recording::Fails(words(end)),
+        (Stage::Starts(why), _) if long(pod.creation_timestamp().map(|time| time.0)) => Recording::Fails(why),
+        _ => Recording::Starts,
+    }
+}
+
+/// What the EtcdBackups of one cluster say together.
+pub fn of_backups(all: &[Arc<EtcdBackup>]) -> Backups {
+    let shown = || all.iter().filter_map(|one| Some((one, one.status.as_ref()?)));
+    let verified = shown().filter(|(_, status)| status.verified).filter_map(|(_, status)| {
+        let (place, time) = (status.place.clone()?, status.time.clone()?);
+        Some(VerifiedBackup { place, revision: status.revision?, bytes: status.bytes?, time })
+    });
+    let ends = shown()
+        .filter_map(|(one, status)| Some((one, status.conditions.iter().find(|end| end.status == "True")?)));
+    let failed = ends
+        .max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
+        .filter(|(_, end)| end.kind == "Failed");
+    Backups {
+        newest: verified.max_by(|one, other| one.time.cmp(&other.time)),
+        failure: failed.map(|(one, end)| format!("EtcdBackup {}: {}", one.name_any(), end.message)),
+        recording: None,
+    }
 }
 
 fn words(end: &Terminated) -> String {
@@ -101,7 +166,7 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
         revision: manifest.map(|one| one.revision),
         bytes,
         size: bytes.map(amount),
-        time: manifest.map(|one| one.time.to_string()),
+        time: manifest.map(|one| format!("{:.3}", one.time)),
         verified: manifest.is_some_and(|one| one.verified.is_some()),
     }
 }
@@ -124,10 +189,36 @@ mod tests {
         json!({ "phase": "Failed", "containerStatuses": [{ "name": "backup", "state": state }] })
     }
 
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    #[test]
+    fn a_backup_that_never_starts_fails() {
+        let starts = Stage::Starts("no such Secret".into());
+        let before = status(&starts, &EtcdBackupStatus::default(), at(0));
+        assert_eq!(given_up(&starts, &before, at(500)), None);
+        assert!(given_up(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
+        assert_eq!(given_up(&Stage::Runs, &before, at(70_000)), None);
+    }
+
+    #[test]
+    fn a_recorder_works_once_it_has_outlived_its_timeout() {
+        let recorder = |last: Value, second| {
+            let container = json!({ "name": "backup", "state": { "running": { "startedAt": at(0) } }, "lastState": last });
+            let pod = json!({ "metadata": {}, "status": { "containerStatuses": [container] } });
+            of_recorder(&serde_json::from_value(pod).unwrap(), at(second))
+        };
+        let failed = || json!({ "terminated": { "message": "no such bucket" } });
+        assert_eq!(recorder(json!({}), 10), Recording::Starts);
+        assert_eq!(recorder(failed(), 10), Recording::Fails("no such bucket".into()));
+        assert_eq!(recorder(failed(), 100), Recording::Works);
+    }
+
     #[test]
     fn a_backup_is_what_its_pod_says() {
         let manifest = json!({
-            "format": 1, "time": "2026-12-24T15:00:00Z", "sha256": "", "size": 20512, "revision": 7,
+            "format": 1, "time": "2026-12-24T15:00:00Z", "sha256": "", "size": 20512, "revision": 7, "highestRevision": 7,
             "etcdVersion": "3.6.16", "clusterId": "cdf8", "verified": "2026-12-24T15:00:09Z",
         });
         let outcome = |more: Value| {

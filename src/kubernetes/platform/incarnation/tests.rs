@@ -49,6 +49,7 @@ fn scene() -> Scene {
         }),
         claim: Some(ClaimView { phase: "Bound".into(), ..ClaimView::default() }),
         guard: Some(GuardState {
+            restored: None,
             phase: Phase::Running,
             why: None,
             started: true,

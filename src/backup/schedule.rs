@@ -1,0 +1,65 @@
+//! When backups are taken, and how long they are kept. Pure.
+
+use cronexpr::{Crontab, FallbackTimezoneOption, ParseOptions, parse_crontab_with};
+use jiff::{SignedDuration, Timestamp};
+
+/// The time before which backups are deleted that are kept for so long: a number of hours or days, such as `36h` or `14d`.
+pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
+    let hours = match keep.split_at_checked(keep.len().checked_sub(1)?)? {
+        (number, "h") => number.parse::<i64>().ok()?,
+        (number, "d") => number.parse::<i64>().ok()?.checked_mul(24)?,
+        _ => return None,
+    };
+    now.checked_sub(SignedDuration::try_from_hours(hours)?).ok().filter(|_| hours > 0)
+}
+
+/// When the next backup is due after a moment; `None` when the schedule can't be read.
+pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
+    parse(schedule).ok()?.find_next(after).ok().map(|next| next.timestamp())
+}
+
+/// What `SpecApplied` says of a schedule that the API server takes and that is never due, such as one with an hour 25.
+pub fn not_applied(schedule: &str) -> Option<String> {
+    let never =
+        || next(schedule, Timestamp::UNIX_EPOCH).is_none().then(|| format!("{schedule:?} is never due"));
+    let why = parse(schedule).err().or_else(never)?;
+    Some(format!("spec.backup.schedule is not applied: {why}"))
+}
+
+fn parse(text: &str) -> Result<Crontab, String> {
+    let mut options = ParseOptions::default();
+    // By its name it would be looked for in a database that the images don't have.
+    options.fallback_timezone_option = FallbackTimezoneOption::UTC;
+    let shown = |error: cronexpr::Error| {
+        let words = error.to_string();
+        format!("{text:?}: {}", words.rsplit('^').next().unwrap_or_default().trim())
+    };
+    parse_crontab_with(text, options).map_err(shown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_is_one_in_utc() {
+        let after: Timestamp = "2026-12-20T06:00:00Z".parse().unwrap();
+        assert_eq!(next("0 3 * * MON", after).unwrap().to_string(), "2026-12-21T03:00:00Z");
+        assert_eq!(not_applied("0 3 29 2 *"), None);
+        for wrong in ["0 25 * * *", "0 3 31 2 *"] {
+            let said = not_applied(wrong).unwrap();
+            assert!(said.contains(wrong) && !said.contains('\n'), "{said}");
+        }
+    }
+
+    #[test]
+    fn backups_are_kept_for_hours_or_days() {
+        let now: Timestamp = "2026-12-20T06:00:00Z".parse().unwrap();
+        let kept = |text| oldest(text, now).map(|time| time.to_string());
+        assert_eq!(kept("36h").as_deref(), Some("2026-12-18T18:00:00Z"));
+        assert_eq!(kept("14d").as_deref(), Some("2026-12-06T06:00:00Z"));
+        for wrong in ["", "d", "0d", "-1d", "14", "14w", "99999d9", "9999999999999999h"] {
+            assert_eq!(kept(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! `kill -9` at each point at which a backup or a restore leaves something half done. strace kills at the very system call.
+//!
+//! Kills while etcd's own programs work are in `restore`, `recover` and `member`; those of the operator in `tests/e2e_faults`.
+
+use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};
+
+use quorate::{backup::layout::Place, files, plan::version::Minor};
+
+use super::{ask, fill, manifests, put, retention::aged};
+use crate::{
+    common::{SECONDS, etcd::binary, up::Up},
+    formats::keys,
+};
+
+/// A cluster with some keys and a backup of them; `None` where strace can't run.
+fn backed_up(store: &Path) -> Option<(Up, Place)> {
+    if !Command::new("strace").arg("true").output().is_ok_and(|output| output.status.success()) {
+        println!("not checked: strace does not run here");
+        return None;
+    }
+    let up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+    ask(&up, fill);
+    up.succeed(&["backup", "--to", store.to_str().unwrap()]);
+    Some((up, manifests(store).remove(0).0))
+}
+
+/// Kills a command instead of its first system call whose name fits, or the first of them on a path.
+#[track_caller]
+fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
+    let mut strace = Command::new("strace");
+    strace.args([
+        "-f",
+        "-b",
+        "execve",
+        &format!("--trace=/^{call}"),
+        &format!("--inject=/^{call}:signal=KILL"),
+    ]);
+    strace.args(path.map(|path| format!("--trace-path={path}")));
+    let output = strace.arg(&up.program).args(arguments).arg("--dir").arg(up.dir()).output().unwrap();
+    assert_eq!(output.status.signal(), Some(9), "{call} {path:?}: {output:?}");
+}
+
+#[test]
+fn what_a_killed_backup_leaves_is_no_backup_and_goes_after_a_day() {
+    let store = tempfile::tempdir().unwrap();
+    let Some((up, first)) = backed_up(store.path()) else { return };
+    let back_up = ["backup", "--to", store.path().to_str().unwrap()];
+    let folders = || files::names(first.life().as_ref()).unwrap();
+    let newest = || Place::of_folder(&format!("{}/{}", first.life(), folders().pop().unwrap())).unwrap();
+
+    let old = aged(&first, 1);
+    kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
+    assert_eq!(files::names(old.folder.as_ref()).unwrap(), ["snapshot.db"], "retention");
+    // In the upload, and between data and manifest.
+    for (day, call) in [(2, "rename"), (3, "link")] {
+        kill_at(&up, &back_up, call, None);
+        aged(&newest(), day);
+    }
+    assert_eq!((manifests(store.path()).len(), folders().len()), (2, 7));
+    up.succeed(&back_up);
+    assert_eq!((manifests(store.path()).len(), folders().len()), (3, 5), "{:?}", folders());
+    assert!(folders().iter().all(|name| !name.starts_with("2020")));
+}
+
+#[test]
+fn a_killed_restore_leaves_the_old_data_or_the_new() {
+    let store = tempfile::tempdir().unwrap();
+    let Some((mut up, place)) = backed_up(store.path()) else { return };
+    let new = ask(&up, keys::all);
+    put(&up, "later");
+    let old = ask(&up, keys::all);
+    let (etcd, port) = (up.binary.path.display().to_string(), up.port.to_string());
+    let restore =
+        ["restore", "--yes", "--from", store.path().to_str().unwrap(), "--etcd", &etcd, "--port", &port];
+    let inside = |name: &str| up.dir().join(name).display().to_string();
+    let (made, halfway) = (inside(".restore"), inside("restored/record.yaml"));
+
+    // In the download, and before the rename from which on the new data counts.
+    assert_eq!(up.interrupt(), Some(0));
+    kill_at(&up, &restore, "p?read(64)?$", Some(&place.snapshot()));
+    kill_at(&up, &restore, "rename", Some(&made));
+    up.run();
+    up.wait_ready(3);
+    assert_eq!(ask(&up, keys::all), old);
+
+    // After it, with the new members in place and no record of them; then `up` itself while the others join.
+    assert_eq!(up.interrupt(), Some(0));
+    kill_at(&up, &restore, "rename", Some(&halfway));
+    for members in [1, 2] {
+        let _ = fs::remove_file(up.dir().join("status.yaml"));
+        up.run();
+        up.wait("it goes on", SECONDS(60), |status| status.is("Available") && status.size >= members);
+        up.kill();
+    }
+    up.run();
+    up.wait_ready(3);
+    assert_eq!(ask(&up, keys::all), new);
+}

@@ -1,0 +1,63 @@
+//! `spec.backup` and `spec.bootstrap.from` under `quorate up`.
+
+use std::fs;
+
+use quorate::plan::version::Minor;
+
+use super::{ask, fill, manifests, put, with};
+use crate::{
+    bad_input::{ends, lives, message, says, wait_for},
+    common::{etcd::binary, up::Up},
+    formats::keys,
+};
+
+#[test]
+fn up_makes_the_backups_that_are_due_and_says_how_they_went() {
+    let mut up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+    ask(&up, fill);
+    let members = lives(&up);
+    says(&ends(&up.command(&["backup"]), 4), &["no spec.backup"]);
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("store");
+    let store = format!("store: {{url: 'file://{}', path: store}}", folder.path().display());
+    with(&up, &format!("backup: {{{store}, schedule: 0 25 * * *}}"));
+    wait_for(&up, "SpecApplied", "False", &["spec.backup.schedule is not applied"]);
+
+    // One was missed, and a file is where the store should be.
+    let missed =
+        |up: &Up| fs::write(up.dir().join("backups.yaml"), "scheduled: 2020-01-01T00:00:00Z").unwrap();
+    missed(&up);
+    fs::write(&path, "").unwrap();
+    with(&up, &format!("backup: {{{store}, schedule: 0 0 29 2 *, keep: 1h}}"));
+    assert!(wait_for(&up, "BackedUp", "False", &["store", "Not a directory"]).is("Ready"));
+
+    up.kill();
+    fs::remove_file(&path).unwrap();
+    missed(&up);
+    up.run();
+    let shown = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap();
+    let [(place, manifest)] = &manifests(&path)[..] else { panic!("one for all that were missed") };
+    assert_eq!(
+        (&shown.place, shown.revision, shown.bytes),
+        (&place.folder, manifest.revision, manifest.size as i64)
+    );
+    assert_eq!(lives(&up), members, "the cluster was not disturbed");
+
+    // A new cluster begins with it, once.
+    let mut new = Up::prepare(&up.binary, 3);
+    with(&new, &format!("bootstrap: {{from: {{{store}, cluster: prod/demo}}}}"));
+    new.run();
+    assert_eq!(new.join(), Some(4), "no empty cluster is made in its place");
+    says(&new.log(), &["no backup of prod/demo in it, only of demo"]);
+    with(&new, &format!("bootstrap: {{from: {{{store}, at: '{}'}}}}", shown.time));
+    new.run();
+    new.wait_ready(3);
+    assert_eq!(ask(&new, keys::all), ask(&up, keys::all));
+    says(&message(&new.status(), "Restored"), &[&place.folder, "leases: 1 came back"]);
+    let revision = put(&new, "later");
+    assert_eq!(new.interrupt(), Some(0));
+    new.run();
+    new.wait_ready(3);
+    assert_eq!(put(&new, "still later"), revision + 1);
+}

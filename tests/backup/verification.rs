@@ -1,0 +1,61 @@
+//! A backup that fails its verification is said, deletes nothing, and is never restored.
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use quorate::{
+    backup::{Job, Programs, layout::Owner, store::Store},
+    etcd::{Endpoint, MemberClient, http::Http},
+    plan::version::Minor,
+};
+
+use super::{manifests, put, restore, restored, retention::aged};
+use crate::{
+    bad_input::{ends, says},
+    common::{etcd::binary, in_process::runtime, up::Up},
+};
+
+#[test]
+fn a_backup_with_other_data_than_the_cluster_counts_for_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster_with = |key: &str| {
+        let (up, store) = (Up::start(&binary(Minor::V3_6), 3), folder.path().join(key));
+        up.wait_ready(3);
+        put(&up, key);
+        up.succeed(&["backup", "--to", store.to_str().unwrap()]);
+        (up, manifests(&store).remove(0).0, store)
+    };
+    let (_, other, _) = cluster_with("other");
+    let (up, good, path) = cluster_with("own");
+    let (url, old) = (path.to_str().unwrap(), aged(&good, 1));
+
+    // Whatever it is asked for, this one restores the data of the other cluster.
+    let mut programs = Programs::beside(&up.binary.path).unwrap();
+    let script = format!(
+        "#!/bin/sh\nshift 3\nexec {:?} snapshot restore {:?} \"$@\"\n",
+        programs.etcdutl,
+        other.snapshot()
+    );
+    programs.etcdutl = folder.path().join("etcdutl");
+    fs::write(&programs.etcdutl, script).unwrap();
+    fs::set_permissions(&programs.etcdutl, fs::Permissions::from_mode(0o755)).unwrap();
+    let member = up.status().members.remove(0);
+    let outcome = runtime().block_on(async {
+        let endpoint =
+            Endpoint { client_url: member.client_url, peer_url: member.peer_url, metrics_url: None };
+        let (store, owner) = (&Store::open(url, &[]).unwrap(), Owner::named("demo"));
+        let job = Job { store, owner, programs: Some(programs), scratch: folder.path(), keep: Some("1h") };
+        job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {}).await.unwrap()
+    });
+    says(&outcome.proven().unwrap_err(), &["NOT VERIFIED", "does not hold what the cluster held"]);
+    assert_eq!(manifests(&path).len(), 3, "nothing was deleted");
+    says(&restored(&up, url, "latest").1, &[&good.folder, "failed its verification and is passed over"]);
+
+    // Nor does a damaged manifest keep anybody from the other backups.
+    fs::write(good.manifest(), "{").unwrap();
+    says(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
+    says(&ends(&restore(&up, url, &[]), 1), &["manifest.json is damaged"]);
+    says(
+        &ends(&restore(&up, url, &["--at", "2021-01-01T00:00:00Z"]), 3),
+        &["will be replaced by", &old.folder],
+    );
+}
