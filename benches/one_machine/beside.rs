@@ -36,9 +36,12 @@ const FIGURES: [&str; 7] = [
 ];
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let named = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let Some(other) = named("QUORATE_BENCH_BESIDE") else { return };
-    let today = named("QUORATE_BENCH_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
+    let Some(other) =
+        env::var_os("QUORATE_BENCH_BESIDE").filter(|value| !value.is_empty()).map(PathBuf::from)
+    else {
+        return;
+    };
+    let today = super::common::up::program();
     let binary = &versions[versions.len() / 2];
     let turns = TURNS * runs();
     let mut figures = [Vec::new(), Vec::new()];
