@@ -151,13 +151,21 @@ fn the_rooms_of_kubernetes_use_those_below_them() {
 }
 
 #[test]
-fn no_rule_asks_another_and_no_circle_is_in_what_they_share() {
+fn no_rule_asks_another() {
     assert_eq!(
         arrows("plan/rules"),
         BTreeMap::new(),
         "what several rules need belongs into src/plan/changes"
     );
-    for folder in ["plan", "plan/changes"] {
+}
+
+#[test]
+fn the_parts_of_no_folder_use_each_other_in_a_circle() {
+    let (root, mut files) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
+    sources(&root, &mut files);
+    let folders: BTreeSet<_> =
+        files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
+    for folder in folders {
         let mut left = arrows(folder);
         // Whatever uses nothing that is left is in no circle.
         while let Some(free) = left.iter().find(|(_, to)| !to.iter().any(|one| left.contains_key(one))) {

@@ -79,6 +79,7 @@ impl Pods {
         };
         let known = state.data.contains(&pod.assignment.name.0);
         Some(GuardState {
+            restored: None,
             phase,
             unfit: None,
             why: (phase != Phase::Running).then(|| "it waits, or was removed from its cluster".into()),

@@ -1,12 +1,11 @@
 //! The commands: what a person types, and what they see.
 
 mod backup;
-mod backup_pod;
-mod backup_policy;
 mod down;
 mod etcdctl;
 mod exit;
 mod explain;
+mod folder;
 mod guard;
 mod kubernetes;
 mod live;
@@ -14,13 +13,9 @@ mod manifest;
 mod manual;
 mod operator;
 mod progress;
-mod record;
-mod recover;
 mod requests;
-mod restore;
 mod scale;
 mod status;
-mod store;
 mod table;
 mod target;
 mod up;
@@ -37,6 +32,10 @@ pub use operator::OperatorArgs;
 pub use target::Target;
 pub use version::Build;
 
+use self::backup::{
+    pod, recover, restore,
+    take::{self, BackupCommand},
+};
 use crate::telemetry::logs::LogFormat;
 
 /// Runs etcd clusters: scale, replace and repair members without losing a write.
@@ -110,7 +109,7 @@ pub enum Command {
     /// Replace the certificate authorities of a cluster by new ones, step by step, while it serves.
     RotateCertificates(ClusterArgs),
     /// Take a backup of a cluster, and prove by a restore that it holds what the cluster held.
-    Backup(backup::BackupArgs),
+    Backup(take::BackupArgs),
     /// Put a backup in the place of a cluster's data, which is kept aside, or make the cluster of a folder from it.
     Restore(restore::RestoreArgs),
     /// Let a cluster whose majority is gone for good go on with what is left.
@@ -326,9 +325,21 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             Some(dir) => requests::rotate_certificates(dir),
             None => kubernetes::rotate_certificates(&which.target, which.cluster.as_deref()).await,
         },
-        Command::Backup(args) => backup::run(args, cli.log_format).await,
-        Command::Restore(args) => restore::run(args).await,
-        Command::Recover(args) => recover::run(args).await,
+        Command::Backup(args) => match (&args.command, args.which.target.folder()) {
+            (Some(BackupCommand::List { from }), _) => take::list(from).await,
+            (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
+            (Some(BackupCommand::Record(args)), _) => pod::record(args, cli.log_format).await,
+            (None, Some(dir)) => take::run(dir, &args).await,
+            (None, None) => kubernetes::backup(&args).await,
+        },
+        Command::Restore(args) => match args.which.target.folder() {
+            Some(dir) => restore::run(dir, &args).await,
+            None => kubernetes::restore(&args).await,
+        },
+        Command::Recover(args) => match args.which.target.folder() {
+            Some(dir) => recover::run(dir, &args).await,
+            None => kubernetes::recover(&args).await,
+        },
         Command::Explain { which, output } => match which.target.folder() {
             Some(dir) => explain::run(dir, output).await,
             None => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,

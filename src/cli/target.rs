@@ -10,9 +10,7 @@ use clap::{
     parser::ValueSource,
 };
 
-use super::{
-    Cli, Command, Dir, MemberCommand, backup::BackupArgs, recover::RecoverArgs, restore::RestoreArgs,
-};
+use super::{Cli, Command, Dir, MemberCommand};
 
 /// Over the flags in `--help`.
 pub(super) const HEADING: &str = "On Kubernetes";
@@ -92,15 +90,17 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         | Command::Explain { which, .. }
         | Command::Member(MemberCommand::List { which, .. })
         | Command::RotateCertificates(which) => (&mut which.target, which.cluster.is_some()),
-        Command::Backup(BackupArgs { command: None, which, .. })
-        | Command::Restore(RestoreArgs { which, .. })
-        | Command::Recover(RecoverArgs { which, .. }) => (&mut which.target, which.cluster.is_some()),
+        Command::Backup(args) if args.command.is_none() => {
+            (&mut args.which.target, args.which.cluster.is_some())
+        }
+        Command::Restore(args) => (&mut args.which.target, args.which.cluster.is_some()),
+        Command::Recover(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Replace(args) => (&mut args.target, false),
         Command::Restart(args) => (&mut args.target, args.all && args.name.is_some()),
         // Each by its name, so that a new command has to say where it belongs.
         Command::Up(_)
         | Command::Member(MemberCommand::Run(_) | MemberCommand::Install(_))
-        | Command::Backup(BackupArgs { command: Some(_), .. })
+        | Command::Backup(_)
         | Command::Validate { .. }
         | Command::Crds { .. }
         | Command::Operator(_)

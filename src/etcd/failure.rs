@@ -4,6 +4,7 @@ use std::error::Error;
 
 use super::{
     Call,
+    causes::chain,
     class::{Answer, Class, bare, classify},
     http::Fault,
 };
@@ -104,20 +105,6 @@ fn never_sent(error: &(dyn Error + 'static)) -> bool {
         next = one.source();
     }
     false
-}
-
-/// An error with all that caused it, each said once.
-pub(crate) fn chain(error: &(dyn Error + '_)) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(source) = next {
-        let words = source.to_string();
-        if !text.contains(&words) {
-            text = format!("{text}: {words}");
-        }
-        next = source.source();
-    }
-    text
 }
 
 #[cfg(test)]

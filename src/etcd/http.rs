@@ -16,9 +16,9 @@ use jiff::Timestamp;
 use rustls::{ClientConfig, pki_types::ServerName};
 
 use super::{
+    causes::chain,
     connection::{connector, secured},
     credentials::Credentials,
-    failure::chain,
 };
 use crate::plan::{Side, Sides};
 

@@ -4,6 +4,7 @@
 //! came back. It never asks twice by itself, because a change whose answer got lost may have happened.
 
 mod call;
+mod causes;
 pub mod class;
 mod client;
 mod connection;
@@ -18,13 +19,13 @@ mod public;
 pub mod snapshot;
 
 pub use call::Call;
+pub(crate) use causes::chain;
 pub use class::{Answer, Class, classify};
 pub use client::{Endpoint, MemberClient, Observer};
 pub(crate) use connection::{connector, secured};
 pub use credentials::{Credentials, CredentialsError, config as tls_config};
 pub(crate) use credentials::{builder as tls_builder, speaking_h2};
 pub use failure::Failure;
-pub(crate) use failure::chain;
 pub use history::{Change, History, HistoryError, News};
 pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentity};
 pub use peer::PeerMember;

@@ -7,9 +7,9 @@ use core::net::IpAddr;
 
 use super::{
     container::{Binding, Container, Network, Owner, Port, short},
+    ignored::Ignored,
     layout::key::shown,
     rules::{Host, Rules},
-    service::Ignored,
 };
 
 /// How one port is reached.

@@ -10,9 +10,10 @@ use std::{
 use super::{
     container::{Container, Owner},
     diff::{Entries, Wanted},
+    ignored::Ignored,
     layout::Output,
     rules::{Host, Rules},
-    service::{self, Ignored},
+    service,
 };
 
 /// What was decided before any container was seen.

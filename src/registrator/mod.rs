@@ -16,6 +16,7 @@ pub mod diff;
 pub mod docker;
 pub mod etcd;
 pub mod host;
+pub mod ignored;
 pub mod known;
 pub mod layout;
 mod listen;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     address::{self, Reach},
     container::{Container, Health, Owner, Port},
+    ignored::Ignored,
     metadata::Metadata,
     rules::{Host, Rules},
     tags,
@@ -38,15 +39,6 @@ pub struct Service {
     pub container_name: String,
 }
 
-/// A port, or a whole container, that is not registered, and why.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ignored {
-    /// What, in the words of the original: `no published ports`, `port 80 not published on host`, ….
-    pub what: String,
-    /// Whether a person should hear of it: what they asked for can't be done.
-    pub warn: bool,
-}
-
 /// All services of a container, and what of it is not registered.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Services {
@@ -54,16 +46,6 @@ pub struct Services {
     pub services: Vec<Service>,
     /// Not to be registered.
     pub ignored: Vec<Ignored>,
-}
-
-impl Ignored {
-    pub(super) fn quiet(what: impl Into<String>) -> Self {
-        Self { what: what.into(), warn: false }
-    }
-
-    pub(super) fn loud(what: impl Into<String>) -> Self {
-        Self { what: what.into(), warn: true }
-    }
 }
 
 /// The services of a container.

@@ -9,7 +9,7 @@ use super::server::{Server, backup_policy};
 use crate::{
     api::EtcdBackup,
     cli::{
-        backup::{BackupArgs, summary},
+        backup::take::{BackupArgs, summary},
         exit::{self, CommandError},
         progress::Progress,
     },

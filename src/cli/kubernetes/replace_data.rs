@@ -11,9 +11,11 @@ use super::server::{Cluster, Server, backup_policy};
 use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
     cli::{
+        backup::{
+            recover::{LOSS, RecoverArgs},
+            restore::{RestoreArgs, confirm},
+        },
         exit::{self, CommandError, ExitCode},
-        recover::{LOSS, RecoverArgs},
-        restore::{RestoreArgs, confirm},
     },
     plan::status::{MemberStatus, backups::RESTORED},
 };

@@ -84,9 +84,12 @@ mod tests {
         assert!(may(Err(invalid)));
         assert!(may(Ok(cluster(json!({}), Some("1a")))));
         assert!(!may(Ok(cluster(json!({}), None))));
-        let replaced = || Ok(cluster(json!({ labels::REPLACE_DATA: "{}" }), Some("1a")));
-        assert!(may(replaced()));
+        let replaced = || cluster(json!({ labels::REPLACE_DATA: "{}" }), Some("1a"));
+        assert!(may(Ok(replaced())));
         member.metadata.annotations = Some([(labels::REPLACE_DATA.to_owned(), "{}".to_owned())].into());
-        assert!(!may_have_formed(&ClusterView::of(replaced()), &member), "it is of the cluster that comes");
+        assert!(
+            !may_have_formed(&ClusterView::of(Ok(replaced())), &member),
+            "it is of the cluster that comes"
+        );
     }
 }

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 use serde_json::Value;
 
-use super::{backup::first_data, in_place::fixed_part, meta};
+use super::{in_place::fixed_part, meta, restore::first_data};
 use crate::{
     api::{EtcdCluster, EtcdMember, EtcdMemberSpec},
     kubernetes::labels,

@@ -10,6 +10,8 @@ pub(super) const DATA: &str = "data";
 pub(super) const PROGRAM: &str = "quorate";
 /// The volume with the member's certificates.
 pub(super) const CERTIFICATES_VOLUME: &str = "quorate-tls";
+/// The mode of the files of certificates: of the group that the processes belong to, since the owner of a mounted file is root.
+pub(super) const CERTIFICATES_MODE: i32 = 0o440;
 /// The volume on which backups are kept.
 pub(super) const BACKUPS: &str = "quorate-backups";
 /// The volume with the settings of the store that has them.

@@ -5,14 +5,14 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::{
-    Surroundings, backup,
+    Surroundings,
     in_place::{InPlaceFields, fixed_part},
     merge, meta,
     names::{
-        CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS, POD_IP, PORTS, PROGRAM,
-        is_own_variable,
+        CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS, POD_IP, PORTS,
+        PROGRAM, is_own_variable,
     },
-    peer_domain, probes, reserved,
+    peer_domain, probes, reserved, restore,
     secret::client_urls,
     template,
 };
@@ -32,8 +32,6 @@ use crate::{
     },
 };
 
-/// The mode of the files of certificates: of the group that the processes belong to, since the owner of a mounted file is root.
-pub(super) const CERTIFICATES_MODE: i32 = 0o440;
 /// Where programs are looked for in images that do not say otherwise.
 const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Where the init container sees the folder of the program: its image has a file in the place of the other one.
@@ -292,7 +290,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
         name,
         peers,
         started,
-        restores: backup::source(member).filter(|_| !started),
+        restores: restore::source(member).filter(|_| !started),
         alone: member.annotations().contains_key(labels::ALONE),
     }
 }
@@ -300,7 +298,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
 /// Those through which it gets at the backup that it begins with, as long as it has to.
 fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
     let source = member.spec.restores.as_ref().filter(|_| !started);
-    source.map(|source| backup::store_volumes(&source.store, true)).unwrap_or_default()
+    source.map(|source| restore::store_volumes(&source.store, true)).unwrap_or_default()
 }
 
 fn volumes(member: &EtcdMember, started: bool) -> Vec<Value> {

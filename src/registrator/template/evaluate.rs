@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{
     Answers, TemplateError,
     functions::{self, HTTP_GET, show, text_of, truth},
-    parse::{Block, Keyword, Node, Operand, Pipeline},
+    tree::{Block, Keyword, Node, Operand, Pipeline},
 };
 
 /// How many nodes and operands one rendering may look at.

@@ -9,6 +9,7 @@ mod evaluate;
 mod functions;
 mod parse;
 mod tokens;
+mod tree;
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub type Answers = BTreeMap<String, String>;
 /// A template that was read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
-    nodes: Vec<parse::Node>,
+    nodes: Vec<tree::Node>,
 }
 
 /// Why a template can't be read or rendered.

@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use super::{functions::is_function, parse::Operand};
+use super::{functions::is_function, tree::Operand};
 
 /// A piece of a template.
 #[derive(Debug, Clone, PartialEq, Eq)]

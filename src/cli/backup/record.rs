@@ -5,12 +5,12 @@ use std::{convert::Infallible, time::Duration};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use super::exit::CommandError;
 use crate::{
     backup::{
         Outcome,
         log::{RecordError, Recorder, Told},
     },
+    cli::exit::CommandError,
     etcd::MemberClient,
     plan::backups::Recording,
 };

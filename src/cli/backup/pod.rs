@@ -14,11 +14,6 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{
-    backup::keep,
-    exit::CommandError,
-    progress::{Progress, stoppable},
-};
 use crate::{
     backup::{
         self, Job, Outcome, Programs,
@@ -26,6 +21,10 @@ use crate::{
         log::Recorder,
         pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
         store::Store,
+    },
+    cli::{
+        exit::CommandError,
+        progress::{Progress, stoppable},
     },
     etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
     files::{self, FileError},
@@ -64,12 +63,12 @@ pub struct PodArgs {
     #[arg(long)]
     skip_verification: bool,
     /// How long other backups are kept.
-    #[arg(long, value_name = "TIME", value_parser = keep)]
+    #[arg(long, value_name = "TIME")]
     keep: Option<String>,
 }
 
 /// Makes a backup, and leaves what became of it as the last message of the container.
-pub(super) async fn run(args: &PodArgs) -> Result<(), CommandError> {
+pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let outcome = stoppable(args.of.back_up(!args.skip_verification, args.keep.as_deref())).await;
     leave(&match &outcome {
         Ok(outcome) => serde_json::to_string(outcome)?,
@@ -86,7 +85,7 @@ fn leave(message: &str) -> Result<(), FileError> {
 }
 
 /// Records a cluster until it is stopped, or has failed for too long.
-pub(super) async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
+pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, Above(None));
     let (store, state, mut signals) = (args.store()?, Mutex::default(), StopSignals::listen()?);
     let recorder = Recorder::new(&store, Owner::named(&args.of));

@@ -9,19 +9,18 @@ use std::{
 use clap::Args;
 use jiff::Timestamp;
 
-use super::{
-    ClusterArgs,
-    exit::{self, CommandError, ExitCode},
-    kubernetes,
-    progress::{Progress, stoppable},
-    status,
-    store::{self, StoreArgs},
-    up,
-};
+use super::store::{self, StoreArgs};
 use crate::{
     api::{BackupPolicy, BackupSource, validate},
     backup::{
         FindError, Origin, Programs, RestoreError, Restored, Seed, Source, layout::Until, store::environment,
+    },
+    cli::{
+        ClusterArgs, Dir,
+        exit::{self, CommandError, ExitCode},
+        folder,
+        progress::{Progress, stoppable},
+        status,
     },
     engine::Engine,
     files,
@@ -34,7 +33,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
-    pub(super) which: ClusterArgs,
+    pub which: ClusterArgs,
     /// The store that `quorate backup` wrote to, a file of `etcdctl snapshot save`, or the data folder of an etcd that does not
     /// run; without it, the store of spec.backup.
     #[arg(long = "from", value_name = "URL|FILE")]
@@ -53,18 +52,14 @@ pub struct RestoreArgs {
     place: PlaceArgs,
     /// Replace the data that is there without a question.
     #[arg(long)]
-    pub(super) yes: bool,
+    pub yes: bool,
     #[command(flatten)]
     store: StoreArgs,
 }
 
 impl RestoreArgs {
     /// What is to be restored into the cluster `own`. It is never another cluster's backup unless a person said so.
-    pub(super) fn source(
-        &self,
-        own: &str,
-        policy: Option<&BackupPolicy>,
-    ) -> Result<BackupSource, CommandError> {
+    pub fn source(&self, own: &str, policy: Option<&BackupPolicy>) -> Result<BackupSource, CommandError> {
         let of = self.of.as_deref().unwrap_or(own);
         Ok(BackupSource {
             store: self.store.store(self.url.as_deref(), policy)?,
@@ -79,15 +74,15 @@ impl RestoreArgs {
 pub struct PlaceArgs {
     /// An etcd binary, with etcdutl beside it; repeatable, one a version. Without it, `etcd` in PATH.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
-    pub(super) etcd: Vec<PathBuf>,
+    pub etcd: Vec<PathBuf>,
     /// The first port to try for the first member.
     #[arg(long, default_value_t = 2379, value_name = "PORT")]
-    pub(super) port: u16,
+    pub port: u16,
 }
 
 impl PlaceArgs {
     /// The programs of the version that a cluster wants, and all that there are.
-    pub(super) async fn programs(&self, record: &RecordFile) -> Result<(Programs, Binaries), CommandError> {
+    pub async fn programs(&self, record: &RecordFile) -> Result<(Programs, Binaries), CommandError> {
         let desired = validate::check(&record.name, &record.spec)
             .map_err(|problems| CommandError::refused(&problems))?;
         let binaries = Binaries::find(&self.etcd).await?;
@@ -110,10 +105,9 @@ fn moment(text: &str) -> Result<Moment, String> {
     }
 }
 
-pub(super) async fn run(args: RestoreArgs) -> Result<(), CommandError> {
-    let Some(dir) = args.which.target.folder() else { return kubernetes::restore(&args).await };
+pub async fn run(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
-    let wanted = up::wanted(&folder, args.file.as_deref())?;
+    let wanted = folder::wanted(&folder, args.file.as_deref())?;
     let cluster = &wanted.1.name;
     let origin = find(&args.source(cluster, wanted.1.spec.backup.as_ref())?, cluster).await?;
     if !files::names(&folder.members())?.is_empty() {
@@ -123,13 +117,13 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), CommandError> {
         );
         confirm(&what, args.yes)?;
     }
-    let (_lock, record) = up::open(&folder, &wanted, args.file.as_deref())?;
+    let (_lock, record) = folder::open(&folder, &wanted, args.file.as_deref())?;
     put(&folder, &record, &origin, &args.place).await?;
     print_next(&folder)
 }
 
 /// Finds the data for a cluster of this machine.
-pub(super) async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError> {
+pub async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError> {
     let at = from.at.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?;
     let source = Source {
         own: own.to_owned(),
@@ -147,7 +141,7 @@ pub(super) async fn find(from: &BackupSource, own: &str) -> Result<Origin, Comma
 }
 
 /// Asks before data is replaced.
-pub(super) fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
+pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
     if yes {
         return Ok(());
     }
@@ -164,7 +158,7 @@ pub(super) fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
 }
 
 /// Puts data in the place of that of a cluster, whose folder is locked, and says what came back.
-pub(super) async fn put(
+pub async fn put(
     folder: &Folder,
     record: &RecordFile,
     origin: &Origin,
@@ -181,7 +175,7 @@ pub(super) async fn put(
 }
 
 /// Says what is left to do after that.
-pub(super) fn print_next(folder: &Folder) -> Result<(), CommandError> {
+pub fn print_next(folder: &Folder) -> Result<(), CommandError> {
     exit::print(&format!("next      quorate up --dir {}\n", folder.root().display()))
 }
 

@@ -4,16 +4,15 @@ use std::{fs, sync::Arc};
 
 use clap::Args;
 
-use super::{
-    ClusterArgs, Dir,
-    exit::{self, CommandError, ExitCode},
-    kubernetes,
-    progress::{Progress, stoppable},
-    restore::{PlaceArgs, confirm, print_next, put},
-    up,
-};
+use super::restore::{PlaceArgs, confirm, print_next, put};
 use crate::{
     backup::{Origin, Salvaged, salvage},
+    cli::{
+        ClusterArgs, Dir,
+        exit::{self, CommandError, ExitCode},
+        folder,
+        progress::{Progress, stoppable},
+    },
     engine::{Clients, look},
     plan::{Incarnation, MemberName, Membership, Policy, World, quorum},
     process::{ProcessPlatform, binaries::Binaries, folder::Folder, work::Work},
@@ -21,37 +20,30 @@ use crate::{
 };
 
 /// What may be lost, whoever the survivor is.
-pub(super) const LOSS: &str =
+pub const LOSS: &str =
     "what the others alone had is lost: usually nothing, at the most the last writes before the end";
 
 /// `quorate recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
     #[command(flatten)]
-    pub(super) which: ClusterArgs,
+    pub which: ClusterArgs,
     /// The member to go on with; without it, the one that knows most.
     #[arg(long, value_name = "NAME")]
-    pub(super) member: Option<String>,
+    pub member: Option<String>,
     #[command(flatten)]
     place: PlaceArgs,
     /// Do it without a question.
     #[arg(long)]
-    pub(super) yes: bool,
+    pub yes: bool,
 }
 
-pub(super) async fn run(args: RecoverArgs) -> Result<(), CommandError> {
-    match args.which.target.folder() {
-        None => kubernetes::recover(&args).await,
-        Some(dir) => recover(dir, &args).await,
-    }
-}
-
-async fn recover(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
+pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
     if !folder.record().exists() {
         return Err(CommandError::no_cluster(&folder));
     }
-    let (_lock, record) = up::open(&folder, &up::wanted(&folder, None)?, None)?;
+    let (_lock, record) = folder::open(&folder, &folder::wanted(&folder, None)?, None)?;
     let platform = ProcessPlatform::new(folder.clone(), Binaries::default(), 0);
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(platform.glance()?, &mut clients, Policy::default(), None).await;

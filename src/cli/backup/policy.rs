@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use super::{
-    backup::{back_up, source},
     record::record,
     store,
+    take::{back_up, source},
 };
 use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
@@ -30,7 +30,7 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Does what the spec in force asks for, as long as somebody sends `generation`: that of the last pass that found the cluster
 /// serving.
-pub(super) async fn follow(
+pub async fn follow(
     folder: &Folder,
     cluster: &str,
     mut generation: watch::Receiver<Option<i64>>,

@@ -2,11 +2,13 @@
 
 use clap::Args;
 
-use super::{
-    exit::{CommandError, ExitCode},
-    target,
+use crate::{
+    api::{BackupPolicy, BackupStore},
+    cli::{
+        exit::{CommandError, ExitCode},
+        target,
+    },
 };
-use crate::api::{BackupPolicy, BackupStore};
 
 /// What names a store beside its URL.
 #[derive(Debug, Args)]

@@ -6,13 +6,8 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 
 use super::{
-    ClusterArgs,
-    backup_pod::{self, MemberArgs, PodArgs},
-    exit::{self, CommandError, ExitCode},
-    kubernetes,
-    progress::{Progress, stoppable},
+    pod::{MemberArgs, PodArgs},
     store::{self, StoreArgs},
-    table,
 };
 use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
@@ -22,6 +17,12 @@ use crate::{
         schedule,
         store::{Store, StoreError, environment},
     },
+    cli::{
+        ClusterArgs, Dir,
+        exit::{self, CommandError, ExitCode},
+        progress::{Progress, stoppable},
+        table,
+    },
     engine::{Clients, look},
     etcd::{MemberClient, http::Http},
     files,
@@ -30,7 +31,7 @@ use crate::{
         ProcessPlatform, backups::BackupsFile, binaries::Binaries, folder::Folder, state::RecordFile,
         work::Work,
     },
-    telemetry::{logs::LogFormat, metrics::Metrics},
+    telemetry::metrics::Metrics,
 };
 
 /// `quorate backup`.
@@ -38,25 +39,25 @@ use crate::{
 #[command(args_conflicts_with_subcommands = true)]
 pub struct BackupArgs {
     #[command(subcommand)]
-    pub(super) command: Option<BackupCommand>,
+    pub command: Option<BackupCommand>,
     #[command(flatten)]
-    pub(super) which: ClusterArgs,
+    pub which: ClusterArgs,
     /// Where to: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder; without it, the store of spec.backup.
     #[arg(long = "to", value_name = "URL")]
-    pub(super) url: Option<String>,
+    url: Option<String>,
     /// Do not prove the backup by a restore. It may then turn out to be worth nothing when it is needed.
     #[arg(long)]
-    pub(super) skip_verification: bool,
+    skip_verification: bool,
     /// Delete other backups of this cluster that are older than this, such as 14d or 36h, once the new one is proven.
     #[arg(long, value_name = "TIME", value_parser = keep, conflicts_with = "skip_verification")]
-    pub(super) keep: Option<String>,
+    keep: Option<String>,
     #[command(flatten)]
-    pub(super) store: StoreArgs,
+    store: StoreArgs,
 }
 
 impl BackupArgs {
     /// The backup that is asked for of a cluster. Into the store of `spec.backup` it goes with the identity of that.
-    pub(super) fn spec(
+    pub fn spec(
         &self,
         cluster: String,
         policy: Option<&BackupPolicy>,
@@ -92,30 +93,19 @@ pub enum BackupCommand {
 }
 
 /// Reads how long backups are kept.
-pub(super) fn keep(text: &str) -> Result<String, &'static str> {
+fn keep(text: &str) -> Result<String, &'static str> {
     let known = schedule::oldest(text, Timestamp::now()).map(|_| text.to_owned());
     known.ok_or("write a number of hours or days, such as 36h or 14d")
 }
 
-pub(super) async fn run(args: BackupArgs, format: LogFormat) -> Result<(), CommandError> {
-    match &args.command {
-        Some(BackupCommand::List { from }) => list(from).await,
-        Some(BackupCommand::Pod(args)) => backup_pod::run(args).await,
-        Some(BackupCommand::Record(args)) => backup_pod::record(args, format).await,
-        None => match args.which.target.folder() {
-            None => kubernetes::backup(&args).await,
-            Some(dir) => stoppable(take(&Folder::new(&dir.dir), &args)).await,
-        },
-    }
-}
-
-async fn take(folder: &Folder, args: &BackupArgs) -> Result<(), CommandError> {
+pub async fn run(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
+    let folder = &Folder::new(&dir.dir);
     let record: RecordFile =
         files::read_yaml(&folder.record())?.ok_or_else(|| CommandError::no_cluster(folder))?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();
     let Outcome { place, manifest, older, .. } =
-        back_up(folder, &spec, &|what, done, total| progress.show(what, done, total)).await?;
+        stoppable(back_up(folder, &spec, &|what, done, total| progress.show(what, done, total))).await?;
     drop(progress);
     let (size, time) = (amount(manifest.size.cast_signed()), format!("{:.3}", manifest.time));
     let mut text = summary(&place, manifest.revision, &size, &time, manifest.verified.is_some());
@@ -124,7 +114,7 @@ async fn take(folder: &Folder, args: &BackupArgs) -> Result<(), CommandError> {
 }
 
 /// Backs up the cluster of a folder, and leaves what became of it for the status. One that fails its verification is an error.
-pub(super) async fn back_up(
+pub async fn back_up(
     folder: &Folder,
     spec: &EtcdBackupSpec,
     on_progress: OnProgress<'_>,
@@ -158,7 +148,7 @@ fn platform(folder: &Folder) -> ProcessPlatform {
 }
 
 /// The member to ask.
-pub(super) async fn source(folder: &Folder) -> Result<(MemberName, MemberClient), CommandError> {
+pub async fn source(folder: &Folder) -> Result<(MemberName, MemberClient), CommandError> {
     let observed = platform(folder).glance()?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let mut clients = Clients::new(Arc::new(Metrics::default()));
@@ -187,14 +177,15 @@ fn programs(folder: &Folder, name: &MemberName) -> Result<Programs, CommandError
 }
 
 /// A backup that is there, for a person.
-pub(super) fn summary(place: &str, revision: i64, size: &str, time: &str, verified: bool) -> String {
+pub fn summary(place: &str, revision: i64, size: &str, time: &str, verified: bool) -> String {
     let verified = if verified { "yes: it was restored, and holds what the cluster held" } else { "no" };
     format!(
         "backup    {place}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n"
     )
 }
 
-async fn list(from: &str) -> Result<(), CommandError> {
+/// `quorate backup list`.
+pub async fn list(from: &str) -> Result<(), CommandError> {
     let store = Store::open(from, &environment())?;
     let places = store.list().await?;
     if places.is_empty() {
