@@ -1,9 +1,9 @@
 //! One EtcdBackup: its Pod is made, and what becomes of that is shown.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use jiff::Timestamp;
-use kube::{ResourceExt, runtime::controller::Action};
+use kube::ResourceExt;
 use tracing::info;
 
 use super::status::{Stage, given_up, of_pod, status};
@@ -12,19 +12,19 @@ use crate::{
     kubernetes::{cache::cached::MemberView, error::CallError, platform::cluster::Shared, render},
 };
 
-/// How often a backup is looked at until it is over: no watch shows its Pod.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Whether something is still to be done for a backup.
+pub(super) fn is_open(backup: &EtcdBackup) -> bool {
+    backup.metadata.deletion_timestamp.is_none()
+        && backup.status.as_ref().is_none_or(|status| !status.is_over())
+}
 
-/// One look at a backup.
-pub(super) async fn reconcile(backup: Arc<EtcdBackup>, shared: Arc<Shared>) -> Result<Action, CallError> {
+/// One look at such a backup.
+pub(super) async fn reconcile(backup: &EtcdBackup, shared: &Shared) -> Result<(), CallError> {
     let before = backup.status.clone().unwrap_or_default();
-    if before.is_over() || backup.metadata.deletion_timestamp.is_some() {
-        return Ok(Action::await_change());
-    }
     let name = backup.name_any();
     let pod = shared.writer.pod(&backup.namespace().unwrap_or_default(), &name).await?;
     let mut stage = match &pod {
-        None => make_pod(&backup, &shared).await?,
+        None => make_pod(backup, shared).await?,
         Some(pod) if pod.owner_references().iter().any(|owner| Some(&owner.uid) == backup.uid().as_ref()) => {
             of_pod(pod)
         }
@@ -40,9 +40,9 @@ pub(super) async fn reconcile(backup: Arc<EtcdBackup>, shared: Arc<Shared>) -> R
     }
     let now = status(&stage, &before, Timestamp::now());
     if now != before {
-        shared.writer.show_backup(&backup, &now).await?;
+        shared.writer.show_backup(backup, &now).await?;
     }
-    Ok(Action::requeue(POLL_INTERVAL))
+    Ok(())
 }
 
 async fn make_pod(backup: &EtcdBackup, shared: &Shared) -> Result<Stage, CallError> {

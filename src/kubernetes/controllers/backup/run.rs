@@ -1,17 +1,14 @@
-//! The watch of EtcdBackups, and the two loops that it feeds.
+//! The watch of EtcdBackups, and the loop that it wakes.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, future::join_all};
 use kube::{
-    Api, Client,
-    runtime::{
-        controller::{Action, Controller, Error},
-        watcher,
-    },
+    Api, Client, ResourceExt,
+    runtime::{WatchStreamExt, reflector, watcher},
 };
 use tokio::sync::Notify;
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::{pod, policy::Policies};
 use crate::{
@@ -20,8 +17,10 @@ use crate::{
     telemetry::complaint::Complaint,
 };
 
-/// How often schedules and recorders are looked at, and after how long a look that failed is repeated.
-const INTERVAL: Duration = Duration::from_secs(15);
+/// How often schedules and recorders are looked at.
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
+/// How often a backup is looked at until it is over: no watch shows its Pod.
+const BUSY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the controller works with.
 pub struct BackupController {
@@ -45,31 +44,36 @@ pub async fn run(controller: BackupController, client: Client, namespaces: Vec<S
 /// Those of one namespace, or of all.
 async fn follow(api: Api<EtcdBackup>, namespace: Option<&str>, controller: &BackupController) {
     let BackupController { shared, queue } = controller;
-    let watch = Controller::new(api, watcher::Config::default());
-    let (known, ended) = (watch.store(), Notify::new());
-    let backups = async {
+    let ((known, writer), changed) = (reflector::store(), Notify::new());
+    let watch = async {
         let mut complaint = Complaint::default();
-        let mut looks =
-            pin!(watch.run(pod::reconcile, |_, _, _| Action::requeue(INTERVAL), Arc::clone(shared)));
-        while let Some(looked) = looks.next().await {
-            match looked {
-                Ok((_, next)) if next == Action::await_change() => ended.notify_one(),
-                // Or it was deleted meanwhile.
-                Ok(_) | Err(Error::ObjectNotFound(_)) => _ = complaint.settle(),
+        let mut events = watcher(api, watcher::Config::default()).default_backoff().reflect(writer).boxed();
+        while let Some(event) = events.next().await {
+            match event {
+                Ok(_) => changed.notify_one(),
                 Err(error) if complaint.is_new(&error.to_string()) => {
-                    warn!(%error, "EtcdBackups can't be looked after; it is tried again")
+                    warn!(%error, "EtcdBackups can't be watched; it is tried again");
                 }
-                Err(error) => debug!(%error, "EtcdBackups still can't be looked after"),
+                Err(_) => {}
             }
         }
     };
-    let policies = async {
-        let mut policies = Policies::new(shared, queue, namespace);
+    let reconcile = async {
+        let (mut policies, mut complaint) = (Policies::new(shared, queue, namespace), Complaint::default());
         // Before they are listed it is not known which are due.
         while known.wait_until_ready().await.is_ok() {
-            policies.reconcile(&known.state()).await;
-            let _ = tokio::time::timeout(INTERVAL, ended.notified()).await;
+            let (all, mut rest) = (known.state(), IDLE_INTERVAL);
+            for backup in all.iter().filter(|one| pod::is_open(one)) {
+                rest = BUSY_INTERVAL;
+                if let Err(error) = pod::reconcile(backup, shared).await
+                    && complaint.is_new(&error.to_string())
+                {
+                    warn!(backup = backup.name_any(), %error, "a backup can't be looked after; it is tried again");
+                }
+            }
+            policies.reconcile(&all).await;
+            let _ = tokio::time::timeout(rest, changed.notified()).await;
         }
     };
-    tokio::join!(backups, policies);
+    tokio::join!(watch, reconcile);
 }
