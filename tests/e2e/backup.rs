@@ -97,6 +97,17 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
 
     kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
 
+    // A backup that can't be had changes nothing, and is called off.
+    let members = namespace.names();
+    let request = r#"quorate.dev/replace-data={"asked": "now", "from": {"store": {"claimName": "backups", "path": "none"}}}"#;
+    kubectl.must(&["annotate", "etcd", "demo", request], "");
+    namespace.wait("demo", "the reason is told", SECONDS(30), |status| {
+        status.operation.as_ref().is_some_and(|one| one.reason.contains("there is no backup in it"))
+    });
+    kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/replace-data-"], "");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(namespace.names(), members);
+
     // The cluster itself goes back to the backup, and serves until its other data do.
     let time = said.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
     let (before, took) = (namespace.status("demo"), Instant::now());

@@ -262,7 +262,9 @@ fn authentication_beside_peer_certificates_of_others_takes_nobody_out_of_service
     let before = namespace.pod_uid(&member);
     namespace.delete_pod(&member);
     soon("a member comes back meanwhile", || {
-        namespace.pod_uid(&member) != before && namespace.pod_ready(&member) && lacks_role()
+        namespace.pod_uid(&member).is_some_and(|now| Some(now) != before)
+            && namespace.pod_ready(&member)
+            && lacks_role()
     });
     etcdctl("--user root:secret auth disable");
     namespace.wait("demo", "all is well", ROLLED, |status| status.is("Ready") && !status.is("Degraded"));

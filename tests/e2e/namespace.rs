@@ -136,7 +136,8 @@ impl TestNamespace {
 
     /// Runs `quorate` on the namespace, which has to succeed.
     pub fn quorate(&self, args: &[&str]) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = Command::new("timeout");
+        command.args(["240", env!("CARGO_BIN_EXE_quorate")]);
         let output = command.args(args).args(["--namespace", self.kubectl.name()]).output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{args:?}: {said}{}", String::from_utf8_lossy(&output.stderr));

@@ -95,6 +95,8 @@ fn of_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerM
         Some(_) => Peers::Unstarted,
         // A process that has not read its log yet knows nobody.
         None if list.is_empty() => Peers::Silent,
+        // They are of the cluster whose place this member takes with other data.
+        None if assignment.restores.is_some() => Peers::Silent,
         None => Peers::Absent,
     }
 }
@@ -123,6 +125,15 @@ mod tests {
             client_urls: if started { vec![format!("http://{host}.demo:2379")] } else { Vec::new() },
             is_learner: false,
         }
+    }
+
+    #[test]
+    fn a_member_with_restored_data_is_not_missed_in_the_former_cluster() {
+        let restores = serde_json::from_str(r#"{"own": "ns/demo", "url": "/backups"}"#).unwrap();
+        let said =
+            |one| of_list(&Assignment { restores: Option::clone(&restores), ..assignment() }, None, &[one]);
+        assert_eq!(said(member("demo-b", "b", true)), Peers::Silent);
+        assert_eq!(said(member("demo-a", "a", true)), Peers::Started);
     }
 
     #[test]
