@@ -165,6 +165,7 @@ fn the_parts_of_no_folder_use_each_other_in_a_circle() {
     sources(&root, &mut files);
     let folders: BTreeSet<_> =
         files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
+    let mut circles = BTreeMap::new();
     for folder in folders {
         let mut left = arrows(folder);
         // Whatever uses nothing that is left is in no circle.
@@ -172,8 +173,9 @@ fn the_parts_of_no_folder_use_each_other_in_a_circle() {
             let free = free.0.clone();
             left.remove(&free);
         }
-        assert!(left.is_empty(), "src/{folder} has a circle among {left:?}");
+        circles.extend((!left.is_empty()).then_some((folder, left)));
     }
+    assert!(circles.is_empty(), "there are circles among {circles:?}");
 }
 
 #[test]

@@ -11,6 +11,8 @@ pub mod layout;
 pub mod log;
 mod origin;
 pub mod pod;
+pub mod record;
+mod replay;
 mod restore;
 mod retention;
 mod salvage;

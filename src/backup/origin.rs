@@ -10,7 +10,7 @@ use super::{
     alone::{Programs, ToolError},
     find::{FindError, Found, Source, find},
     layout::{ChoiceError, Until},
-    log::{ReplayError, replay},
+    replay::{ReplayError, replay},
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},

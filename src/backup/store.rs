@@ -347,7 +347,8 @@ impl Store {
             let range = done..size.min(done + RANGE);
             let part = self.bounded("reading", key, self.inner.get_range(&path, range.clone())).await?;
             io::Write::write_all(&mut written, &part).map_err(kept)?;
-            sum.add(&part);
+            // In pieces, since it copies what it is given.
+            part.chunks(64 * 1024).for_each(|piece| sum.add(piece));
             done = range.end;
         }
         if !sum.fits() {

@@ -6,9 +6,8 @@
 use core::net::IpAddr;
 
 use super::{
-    container::{Binding, Container, Network, Owner, Port, short},
+    container::{Binding, Container, Network, Owner, Port, short, shown},
     ignored::Ignored,
-    layout::key::shown,
     rules::{Host, Rules},
 };
 

@@ -159,3 +159,10 @@ pub(super) fn is_short_id(text: &str) -> bool {
 pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
+
+/// A text of somebody else, for a message: quoted, without control characters, and not longer than a line.
+pub(super) fn shown(text: &str) -> String {
+    let cut: String = text.chars().take(60).collect();
+    let more = if cut.len() < text.len() { "…" } else { "" };
+    format!("{cut:?}{more}")
+}

@@ -2,19 +2,12 @@
 //!
 //! It has one transaction a revision, in segments. A segment is a protobuf message, [`Segment`], with its SHA-256 behind it.
 
-mod record;
-mod replay;
 mod segments;
 
 use prost::Message;
 use ring::digest::{SHA256, digest};
 
-pub(super) use self::replay::replay;
-pub use self::{
-    record::{RecordError, Recorder, Told},
-    replay::{ReplayError, Replayed},
-    segments::{Chain, Gap, SegmentName, chain},
-};
+pub use self::segments::{Chain, Gap, SegmentName, chain};
 use crate::etcd::{
     Change,
     snapshot::{HASH, Sum},

@@ -18,8 +18,8 @@ use crate::{
     backup::{
         self, Job, Outcome, Programs,
         layout::Owner,
-        log::Recorder,
         pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
+        record::Recorder,
         store::Store,
     },
     cli::{

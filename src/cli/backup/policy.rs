@@ -16,7 +16,7 @@ use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
     backup::{
         layout::Owner,
-        log::Recorder,
+        record::Recorder,
         schedule,
         store::{Store, environment},
     },

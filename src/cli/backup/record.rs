@@ -8,7 +8,7 @@ use tracing::{info, warn};
 use crate::{
     backup::{
         Outcome,
-        log::{RecordError, Recorder, Told},
+        record::{RecordError, Recorder, Told},
     },
     cli::exit::CommandError,
     etcd::MemberClient,

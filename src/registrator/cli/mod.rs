@@ -11,8 +11,9 @@ use std::{fmt, time::Duration};
 
 use super::{
     address::is_place,
+    container::shown,
     diff::OnConflict,
-    layout::{Format, Output, Prefix, key::shown},
+    layout::{Format, Output, Prefix},
     rules::Rules,
     template::Template,
 };

@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use crate::registrator::container::shown;
+
 /// What all keys of an output begin with; it ends with a slash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prefix(String);
@@ -105,13 +107,6 @@ pub enum BadKey {
         /// How long the value would be.
         bytes: usize,
     },
-}
-
-/// A text of somebody else, for a message: quoted, without control characters, and not longer than a line.
-pub(in crate::registrator) fn shown(text: &str) -> String {
-    let cut: String = text.chars().take(60).collect();
-    let more = if cut.len() < text.len() { "…" } else { "" };
-    format!("{cut:?}{more}")
 }
 
 /// Writes a part of a key. Spaces become `+`, as the v2 API stored them; control characters are percent-encoded, since

@@ -7,14 +7,14 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Segment, SegmentName};
+use super::{
+    OnProgress, Programs, ToolError,
+    layout::Until,
+    log::{Segment, SegmentName},
+    restore::start_copy,
+    store::{Store, StoreError},
+};
 use crate::{
-    backup::{
-        OnProgress, Programs, ToolError,
-        layout::Until,
-        restore::start_copy,
-        store::{Store, StoreError},
-    },
     etcd::{Failure, MemberClient, snapshot::SnapshotError},
     files::{self, FileError},
 };

@@ -6,12 +6,12 @@ use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use tokio::time::{Instant, interval, interval_at};
 
-use super::{Lease, Revision, Segment, SegmentName, chain};
+use super::{
+    layout::{Owner, life},
+    log::{Lease, Revision, Segment, SegmentName, chain},
+    store::{Store, StoreError},
+};
 use crate::{
-    backup::{
-        layout::{Owner, life},
-        store::{Store, StoreError},
-    },
     etcd::{Change, Failure, HistoryError, MemberClient, News},
     plan::ClusterId,
 };
