@@ -31,14 +31,13 @@ use super::{
         process::{cpu, living_peak_kib, mib, peak_kib},
         s,
     },
+    runs,
     tally::{REST, Rows, under_load},
 };
 
 /// How much a cluster holds, in keys of one MiB. `QUORATE_BENCH_MIB` says otherwise.
 const MIB: usize = 2048;
 const QUOTA: u64 = 8 << 30;
-/// How often each kind of backup is measured.
-const TURNS: usize = 3;
 /// How long changes are recorded.
 const RECORDED: Duration = Duration::from_secs(30);
 
@@ -66,7 +65,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     sleep(REST);
 
     let mut rows = Vec::new();
-    for _ in 0..TURNS {
+    for _ in 0..runs() {
         let by_hand = save(&up, folder.path());
         let (took, _) = back_up(&up, &store, &["--skip-verification"]);
         let (verified, peak) = back_up(&up, &store, &[]);
@@ -84,7 +83,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     );
 
     let mut rows = Rows::default();
-    for _ in 0..TURNS {
+    for _ in 0..runs() {
         rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path())));
         for (name, flags) in [("a backup", &["--skip-verification"][..]), ("a verified backup", &[])] {
             clear(&store);

@@ -10,11 +10,13 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
 use tokio::process::Child;
 
+use super::flush;
 use crate::{
     etcd::{Credentials, CredentialsError, Endpoint, Failure, MemberClient, http::Http, tls_config},
     files::{self, FileError},
@@ -88,17 +90,36 @@ impl Programs {
         Ok(Self { etcd: etcd.to_owned(), etcdutl })
     }
 
-    /// Runs `etcdutl` and gives what it printed.
-    pub(super) async fn etcdutl(&self, arguments: &[String]) -> Result<String, ToolError> {
+    /// Runs `etcdutl` and gives what it printed. `writes` is the large file that it makes, if any.
+    pub(super) async fn etcdutl(
+        &self,
+        arguments: &[String],
+        writes: Option<&Path>,
+    ) -> Result<String, ToolError> {
         let mut command = programs::command(&self.etcdutl, arguments);
-        let output = command.kill_on_drop(true).output().await;
-        let output = output.map_err(|error| ToolError::NotRun(self.etcdutl.clone(), error))?;
+        let not_run = |error| ToolError::NotRun(self.etcdutl.clone(), error);
+        let child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(not_run)?;
+        let flushing = OptionFuture::from(writes.map(|file| flush::behind(pid(&child), file)));
+        let output = tokio::select! {
+            biased;
+            Some(never) = flushing => match never {},
+            output = child.wait_with_output() => output.map_err(not_run)?,
+        };
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
         let said = String::from_utf8_lossy(&output.stderr);
         Err(ToolError::Refused(self.etcdutl.clone(), words(&said)))
     }
+}
+
+fn pid(child: &Child) -> Option<Pid> {
+    Pid::from_raw(i32::try_from(child.id()?).ok()?)
 }
 
 /// What went wrong, in one line.
@@ -225,7 +246,7 @@ impl Alone {
     /// When what was written for it can't be deleted.
     pub async fn end(mut self) -> Result<(), ToolError> {
         // The process was not waited for yet, so its pid can't be another's.
-        if let Some(pid) = self.child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw) {
+        if let Some(pid) = pid(&self.child) {
             let _ = kill_process(pid, Signal::TERM);
         }
         if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {

@@ -6,6 +6,7 @@
 mod alone;
 mod connector;
 mod find;
+mod flush;
 mod job;
 pub mod layout;
 pub mod log;

@@ -153,7 +153,7 @@ pub(super) async fn start_copy(
 /// The revision of a snapshot.
 async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
-    let said = programs.etcdutl(&arguments).await?;
+    let said = programs.etcdutl(&arguments, None).await?;
     let status: serde_json::Value = serde_json::from_str(&said).unwrap_or_default();
     let revision = status.get("revision").and_then(serde_json::Value::as_i64);
     revision
@@ -180,7 +180,7 @@ async fn unpack(
     if let Some(bump) = bump {
         arguments.extend([format!("--bump-revision={bump}"), "--mark-compacted=true".to_owned()]);
     }
-    programs.etcdutl(&arguments).await.map(drop)
+    programs.etcdutl(&arguments, Some(&seed.folder.join("data/member/snap/db"))).await.map(drop)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use object_store::{
 use super::{
     OnProgress,
     connector::Connector,
+    flush::{STEP, flush},
     layout::{FORMAT, Manifest, Place},
     log::{Segment, SegmentName},
 };
@@ -231,8 +232,7 @@ impl Store {
         self.bounded("deleting", folder, deleted.try_for_each(async |_| Ok(()))).await
     }
 
-    /// Deletes what uploads left on a disk that were begun before a time and cut off. `object_store` writes them to `KEY#1`, and
-    /// neither lists nor deletes that. A bucket has its lifecycle rule for this.
+    /// Deletes what uploads left on a disk that were begun before a time and cut off. A bucket has its lifecycle rule for this.
     pub(super) fn delete_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
         if self.base != DISK {
             return Ok(());
@@ -241,12 +241,17 @@ impl Store {
         let places = names.iter().filter_map(|name| Place::of_folder(&format!("{life}/{name}")));
         for place in places.filter(|place| place.time < before) {
             for key in [place.snapshot(), place.manifest()] {
-                files::remove(format!("{}#1", self.named(&key)).as_ref())?;
+                files::remove(self.staged(&key).as_ref())?;
             }
             // It stays if anything else is in it.
             let _ = fs::remove_dir(self.address(&place));
         }
         Ok(())
+    }
+
+    /// Where `object_store` writes an object on a disk until it is whole. It neither lists nor deletes such a file.
+    fn staged(&self, key: &str) -> String {
+        format!("{}#1", self.named(key))
     }
 
     /// The size of the object that the URL itself names, if it names one.
@@ -302,7 +307,7 @@ impl Store {
         let begun = self.bounded("writing", &key, self.inner.put_multipart(&path)).await?;
         let part = PART.max(size.div_ceil(PARTS));
         let parts = WriteMultipart::new_with_chunk_size(begun, usize::try_from(part).unwrap_or(usize::MAX));
-        Ok(Upload { store: self, key, parts })
+        Ok(Upload { store: self, key, parts, unflushed: 0 })
     }
 
     /// Fetches the data of a backup into a file that only its owner may read, and makes sure that it is what was put there.
@@ -347,6 +352,7 @@ impl Store {
             let range = done..size.min(done + RANGE);
             let part = self.bounded("reading", key, self.inner.get_range(&path, range.clone())).await?;
             io::Write::write_all(&mut written, &part).map_err(kept)?;
+            flush(file).await.map_err(kept)?;
             // In pieces, since it copies what it is given.
             part.chunks(64 * 1024).for_each(|piece| sum.add(piece));
             done = range.end;
@@ -385,6 +391,8 @@ pub(super) struct Upload<'s> {
     store: &'s Store,
     key: String,
     parts: WriteMultipart,
+    /// How many bytes came since a store on a disk was flushed.
+    unflushed: u64,
 }
 
 impl Upload<'_> {
@@ -393,6 +401,12 @@ impl Upload<'_> {
         let free = self.parts.wait_for_capacity(UPLOADS);
         self.store.bounded("writing", &self.key, free).await?;
         self.parts.write(bytes);
+        self.unflushed += bytes.len() as u64;
+        if self.store.base == DISK && self.unflushed >= STEP {
+            self.unflushed = 0;
+            // `finish` tells what is wrong with the disk.
+            let _ = flush(self.store.staged(&self.key).as_ref()).await;
+        }
         Ok(())
     }
 
