@@ -48,7 +48,7 @@ pub struct OperatorArgs {
     #[arg(long, value_name = "ADDRESS")]
     http: Option<SocketAddr>,
     /// How many clusters are looked after at the same time.
-    #[arg(long, default_value = "16", value_name = "COUNT", value_parser = count)]
+    #[arg(long, default_value = "8", value_name = "COUNT", value_parser = count)]
     workers: usize,
     /// Lead without a Lease; only one replica may run then.
     #[arg(long)]
