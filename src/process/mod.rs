@@ -140,13 +140,13 @@ impl ProcessPlatform {
     pub fn glance(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.folder, &record, &self.binaries)?;
-        let record = accepted.renewed.unwrap_or(record);
         let (incarnations, endpoints) = self.observe_members(&accepted.desired, Timestamp::now())?;
         let certificates = self.observe_certificates()?;
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
+            // Not that of an edit which `ensure` has not recorded yet: the next edit would get the same one.
             generation: Some(record.generation),
             desired: accepted.desired,
             record: record.record,
