@@ -119,8 +119,8 @@ fn shows(namespace: &TestNamespace, own: &dyn Fn(&[&str]) -> Output, as_plugin: 
     for name in &names {
         // etcd logs what it was started with.
         let log = namespace.kubectl.must(&["logs", name, "--container=etcd"], "");
-        let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let running = lines.filter(|line| line["msg"] == "Running: ").last().expect("its first words");
+        let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let running = lines.rfind(|line| line["msg"] == "Running: ").expect("its first words");
         let member = explained["members"].as_array().unwrap().iter().find(|one| one["name"] == name.as_str());
         let flags = member.expect("the member")["flags"].as_array().expect("its flags");
         // It formed the cluster, and never will again.
