@@ -18,26 +18,32 @@ use crate::{
 /// What the manifest says, beside what is in force.
 #[derive(Debug)]
 pub(super) struct Accepted {
-    /// The spec in force.
-    pub(super) desired: Desired,
+    /// Why the manifest is not accepted.
+    pub(super) problems: Vec<String>,
     /// The record to write, when the manifest brought a new spec.
     pub(super) renewed: Option<RecordFile>,
 }
 
 /// Reads the manifest. An invalid edit changes nothing: the last accepted spec stays in force, and the reasons are
 /// handed on for the condition `SpecApplied`.
-pub(super) fn accept(
-    folder: &Folder,
-    record: &RecordFile,
-    binaries: &Binaries,
-) -> Result<Accepted, FileError> {
+pub(super) fn accept(folder: &Folder, record: &RecordFile) -> Result<Accepted, FileError> {
     let (problems, renewed) = match files::read(&folder.manifest()) {
         Ok(None) => (vec!["cluster.yaml is gone; the last accepted spec stays in force".to_owned()], None),
         Ok(Some(text)) => judge(&text, record),
         Err(FileError::Content { source, .. }) => (vec![format!("cluster.yaml: {source}")], None),
         Err(error) => return Err(error),
     };
-    let spec = renewed.as_ref().map_or(&record.spec, |renewed| &renewed.spec);
+    Ok(Accepted { problems, renewed })
+}
+
+/// The spec of a record in the words of the plan, with the problems of the manifest.
+pub(super) fn desired(
+    folder: &Folder,
+    record: &RecordFile,
+    binaries: &Binaries,
+    problems: Vec<String>,
+) -> Result<Desired, FileError> {
+    let spec = &record.spec;
     let mut desired = validate::check(&record.name, spec).map_err(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
         FileError::Invalid(folder.record(), problems.join("; "))
@@ -60,7 +66,7 @@ pub(super) fn accept(
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
     desired.not_applied.extend(not_applied(spec, folder));
-    Ok(Accepted { desired, renewed })
+    Ok(desired)
 }
 
 fn judge(text: &str, record: &RecordFile) -> (Vec<String>, Option<RecordFile>) {

@@ -139,16 +139,20 @@ impl ProcessPlatform {
     /// When a file can't be read or is damaged.
     pub fn glance(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let accepted = manifest::accept(&self.folder, &record, &self.binaries)?;
-        let (incarnations, endpoints) = self.observe_members(&accepted.desired, Timestamp::now())?;
+        let accepted = manifest::accept(&self.folder, &record)?;
+        self.observe_with(accepted.renewed.unwrap_or(record), accepted.problems)
+    }
+
+    fn observe_with(&self, record: RecordFile, problems: Vec<String>) -> Result<Observed, ProcessError> {
+        let desired = manifest::desired(&self.folder, &record, &self.binaries, problems)?;
+        let (incarnations, endpoints) = self.observe_members(&desired, Timestamp::now())?;
         let certificates = self.observe_certificates()?;
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
-            // Not that of an edit which `ensure` has not recorded yet: the next edit would get the same one.
             generation: Some(record.generation),
-            desired: accepted.desired,
+            desired,
             record: record.record,
             incarnations,
             certificates,
@@ -200,14 +204,17 @@ impl Platform for ProcessPlatform {
         *self.seen.lock() = self.fingerprint();
         self.keep_certificates();
         self.end_unheard().await?;
-        if let Some(renewed) = manifest::accept(&self.folder, &self.record_file()?, &self.binaries)?.renewed {
+        if let Some(renewed) = manifest::accept(&self.folder, &self.record_file()?)?.renewed {
             files::write_yaml(&self.folder.record(), &renewed)?;
         }
         Ok(Vec::new())
     }
 
+    /// An edit that `ensure` has not recorded yet is left to the next pass: it has no generation of its own before that.
     async fn observe(&self) -> Result<Observed, ProcessError> {
-        self.glance()
+        let record = self.record_file()?;
+        let problems = manifest::accept(&self.folder, &record)?.problems;
+        self.observe_with(record, problems)
     }
 
     /// The guard's own file beside the data says so already.
