@@ -1,6 +1,6 @@
 //! What a backup and a restore cost, beside the same by hand with etcd's own programs; and what recording costs.
 //!
-//! The store is a folder on the members' own disk, so a backup competes with their writes.
+//! The store is a folder in memory, which stands for another machine's disk. `QUORATE_BENCH_STORE` names another place for it.
 //! Restores are of half the data, but for that of a guard, whose memory is measured.
 
 use std::{
@@ -45,9 +45,10 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
     let given = std::env::var("QUORATE_BENCH_MIB").ok();
     let size = given.map_or(MIB, |text| text.parse().expect("QUORATE_BENCH_MIB is a number"));
+    let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
     report.say("### Backups");
     report.say(&format!(
-        "etcd {}, three members with {size} MiB, the store a folder on the same disk. Before: {}.",
+        "etcd {}, three members with {size} MiB, the store a folder in {place}. Before: {}.",
         binary.version,
         machine::busy()
     ));
@@ -55,7 +56,8 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     up.run();
     up.wait_ready(3);
     let folder = tempfile::tempdir().unwrap();
-    let (store, half) = (folder.path().join("store"), folder.path().join("half"));
+    let away = tempfile::tempdir_in(place).unwrap();
+    let (store, half) = (away.path().join("store"), folder.path().join("half"));
     let (_, small) = back_up(&up, &store, &[]);
     let small_guard = guard_memory(binary, &store);
     runtime().block_on(fill(&endpoints(&up.dir())[0], 0..size / 2));
@@ -66,7 +68,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
     let mut rows = Vec::new();
     for _ in 0..runs() {
-        let by_hand = save(&up, folder.path());
+        let by_hand = save(&up, folder.path(), away.path());
         let (took, _) = back_up(&up, &store, &["--skip-verification"]);
         let (verified, peak) = back_up(&up, &store, &[]);
         rows.push(vec![s(by_hand), beside(took, by_hand), beside(verified, by_hand), mib(peak), mib(small)]);
@@ -84,7 +86,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
     let mut rows = Rows::default();
     for _ in 0..runs() {
-        rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path())));
+        rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path(), away.path())));
         for (name, flags) in [("a backup", &["--skip-verification"][..]), ("a verified backup", &[])] {
             clear(&store);
             sleep(REST);
@@ -134,7 +136,7 @@ async fn fill(url: &str, numbers: Range<usize>) {
 }
 
 /// By hand: a file beside the cluster, and then into the store.
-fn save(up: &Up, folder: &Path) -> Duration {
+fn save(up: &Up, folder: &Path, store: &Path) -> Duration {
     let file = folder.join("by-hand.db");
     let _ = fs::remove_file(&file);
     let began = Instant::now();
@@ -142,7 +144,7 @@ fn save(up: &Up, folder: &Path) -> Duration {
     command.args(["snapshot", "save", &text(&file), "--endpoints", &endpoints(&up.dir())[0]]);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    let copy = folder.join("copy.db");
+    let copy = store.join("copy.db");
     fs::copy(&file, &copy).unwrap();
     File::open(&copy).unwrap().sync_all().unwrap();
     let took = began.elapsed();

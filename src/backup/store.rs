@@ -32,6 +32,8 @@ const PARTS: u64 = 10_000;
 const UPLOADS: usize = 2;
 /// How much is fetched at once: each of these is tried again by itself, so a large snapshot may take as long as it takes.
 const RANGE: u64 = 8 * 1024 * 1024;
+/// The same from a disk. Whichever thread is free reads it, and the allocator keeps that much for each of them.
+const DISK_RANGE: u64 = 512 * 1024;
 /// How many manifests are read at once.
 const READS: usize = 16;
 /// After this time without an end, a single request with all its retries is given up.
@@ -347,12 +349,15 @@ impl Store {
         let mut written = snapshot::private(file).map_err(kept)?;
         let mut sum = Sum::default();
         let mut done = 0;
+        let length = if self.base == DISK { DISK_RANGE } else { RANGE };
         while done < size {
             on_progress("fetching", done, size);
-            let range = done..size.min(done + RANGE);
+            let range = done..size.min(done + length);
             let part = self.bounded("reading", key, self.inner.get_range(&path, range.clone())).await?;
             io::Write::write_all(&mut written, &part).map_err(kept)?;
-            flush(file).await.map_err(kept)?;
+            if range.end.is_multiple_of(STEP) {
+                flush(file).await.map_err(kept)?;
+            }
             // In pieces, since it copies what it is given.
             part.chunks(64 * 1024).for_each(|piece| sum.add(piece));
             done = range.end;
