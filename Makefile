@@ -73,7 +73,7 @@ lint: setup ## check format, clippy, dependencies, shell scripts and alerts
 	deny=$$(scripts/tool cargo-deny)
 	"$$deny" --locked check --hide-inclusion-graph bans licenses sources
 	if command -v shellcheck >/dev/null; then
-	  shellcheck scripts/* .ci/run
+	  shellcheck scripts/* packaging/hosts/install.sh .ci/run
 	else
 	  echo 'shellcheck is not installed: the shell scripts were not checked' >&2
 	fi
@@ -95,6 +95,7 @@ bench: setup ## print the figures of the benchmarks
 	# Each program adds to the end of QUORATE_BENCH_REPORT, if it is set.
 	if [ -n "$${QUORATE_BENCH_REPORT:-}" ]; then rm -f "$$QUORATE_BENCH_REPORT"; fi
 	cargo bench --locked --bench one_machine
+	cargo bench --locked --bench hosts
 	cargo bench --locked --bench decide
 	cargo bench --locked --bench many_clusters
 	cargo bench --locked --bench registrator

@@ -8,6 +8,7 @@
 //! * [`backup`] — taking, proving and restoring backups.
 //! * [`pki`] — making and reading certificates.
 //! * [`process`] — the platform for one machine: child processes and their folders.
+//! * [`hosts`] — the platform for several hosts: an agent on each, and their register in the cluster itself.
 //! * [`kubernetes`] — the platform for Kubernetes: controllers, watches and the objects of a cluster.
 //! * [`cli`] — the commands and what they show.
 //! * [`registrator`] — the second program: published ports of containers, kept in etcd.
@@ -24,6 +25,7 @@ pub mod cli;
 pub mod engine;
 pub mod etcd;
 pub mod files;
+pub mod hosts;
 pub mod kubernetes;
 pub mod member;
 pub mod pki;

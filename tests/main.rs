@@ -25,6 +25,7 @@ mod etcd_impostor;
 mod faults;
 mod formats;
 mod guard;
+mod hosts;
 mod leader_election;
 mod observability;
 mod purity;

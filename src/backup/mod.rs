@@ -26,9 +26,9 @@ pub use self::{
     alone::{Alone, Programs, ToolError},
     find::{FindError, Source},
     job::{Job, Outcome},
-    origin::{Origin, RestoreError},
-    restore::{Restored, Seed},
-    salvage::{Salvaged, salvage},
+    origin::{Fetched, Origin, RestoreError},
+    restore::{Restored, Seed, SourceError, check, restore},
+    salvage::{SalvageError, Salvaged, salvage},
     take::{BackupError, source},
 };
 

@@ -71,6 +71,17 @@ pub enum Origin {
     Backup(Store, Box<Found>, Option<Until>),
 }
 
+/// The data of an origin, on this machine.
+#[derive(Debug)]
+pub struct Fetched {
+    /// The snapshot.
+    pub file: PathBuf,
+    /// What a person has to know of it, as in [`Restored::notes`].
+    pub notes: Vec<(String, String)>,
+    /// The highest revision that the store knows of its cluster.
+    pub newest: Option<i64>,
+}
+
 impl Origin {
     /// Looks what a source names, and whether that is whole, as far as can be told before it is fetched.
     ///
@@ -105,37 +116,52 @@ impl Origin {
         &self,
         programs: &Programs,
         seed: &Seed<'_>,
-        mut seen: Option<i64>,
+        seen: Option<i64>,
         on_progress: OnProgress<'_>,
     ) -> Result<Restored, RestoreError> {
         let work = seed.folder.join("fetched");
         files::make_empty(&work)?;
-        let mut notes = vec![("restored", self.to_string())];
+        let Fetched { file, notes, newest } = self.fetch(programs, &work, on_progress).await?;
+        on_progress("restoring", 0, 0);
+        let mut restored = restore(programs, &file, seed, seen.max(newest)).await?;
+        files::remove_folder(&work)?;
+        restored.notes.splice(..0, notes);
+        Ok(restored)
+    }
+
+    /// Gives the data as one snapshot, which is made in the folder `work` unless it is one already.
+    ///
+    /// # Errors
+    /// When the data can't be had.
+    pub async fn fetch(
+        &self,
+        programs: &Programs,
+        work: &Path,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Fetched, RestoreError> {
+        let mut newest = None;
+        let mut notes = vec![("restored".into(), self.to_string())];
         let mut file = work.join("snapshot.db");
         match self {
             Self::File(there) | Self::Survivor(_, there) => file.clone_from(there),
-            Self::Folder(data) => file = salvage(programs, data, &work, on_progress).await?.file,
+            Self::Folder(data) => file = salvage(programs, data, work, on_progress).await?.file,
             Self::Object(store, size) => {
-                check_room(&work, *size)?;
+                check_room(work, *size)?;
                 store.download(store.prefix(), *size, &file, on_progress).await?;
             }
             Self::Backup(store, found, until) => {
-                seen = seen.max(found.newest);
-                check_room(&work, found.manifest.size)?;
+                newest = found.newest;
+                check_room(work, found.manifest.size)?;
                 store.fetch(&found.place, &found.manifest, &file, on_progress).await?;
                 if !found.chain.segments.is_empty() {
                     let log = (store, &found.chain.segments[..]);
                     let replayed =
                         replay(log, *until, programs, (&file, &work.join("replay")), on_progress).await?;
-                    notes.push(("moment", replayed.to_string()));
+                    notes.push(("moment".into(), replayed.to_string()));
                 }
             }
         }
-        on_progress("restoring", 0, 0);
-        let mut restored = restore(programs, &file, seed, seen).await?;
-        files::remove_folder(&work)?;
-        restored.notes.splice(..0, notes);
-        Ok(restored)
+        Ok(Fetched { file, notes, newest })
     }
 }
 

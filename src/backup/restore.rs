@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
 
 use super::{Alone, Programs, ToolError};
@@ -47,7 +48,7 @@ pub struct Seed<'s> {
 }
 
 /// What came back.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
     /// The new cluster.
     pub cluster_id: ClusterId,
@@ -56,7 +57,7 @@ pub struct Restored {
     /// The revision it begins with.
     pub revision: i64,
     /// What a person has to know of it: a word, and a sentence about that.
-    pub notes: Vec<(&'static str, String)>,
+    pub notes: Vec<(String, String)>,
 }
 
 impl Restored {
@@ -115,6 +116,7 @@ pub async fn restore(
         notes.push(("users", "authentication is on, with the users and passwords of the backup".to_owned()));
     }
     alone.end().await?;
+    let notes = notes.into_iter().map(|(word, text)| (word.to_owned(), text)).collect();
     Ok(Restored { cluster_id, member_id: id, revision, notes })
 }
 

@@ -9,7 +9,7 @@ use super::{
     exit::{self, CommandError, ExitCode},
 };
 use crate::process::{
-    ProcessPlatform,
+    Members,
     binaries::Binaries,
     folder::Folder,
     lock::{Lock, LockError},
@@ -30,8 +30,7 @@ pub(super) async fn run(dir: &Dir, wipe: bool) -> Result<(), CommandError> {
     }
     let _lock = take_lock(&folder).await?;
     // `up` may have been killed before: then its members still run.
-    let platform = ProcessPlatform::new(folder.clone(), Binaries::default(), 0);
-    platform.stop_all().await?;
+    Members::new(folder.clone(), Binaries::default()).stop_all().await?;
     if wipe {
         setup::wipe(&folder)?;
         return exit::print("the members are stopped and deleted with their data; cluster.yaml stays\n");

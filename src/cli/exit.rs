@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use crate::process::folder::Folder;
+use crate::{hosts::HostsError, process::folder::Folder};
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
@@ -45,9 +45,15 @@ impl fmt::Display for CommandError {
     }
 }
 
-impl<E: std::error::Error> From<E> for CommandError {
+impl<E: std::error::Error + 'static> From<E> for CommandError {
     fn from(error: E) -> Self {
-        Self::failed(error)
+        // An agent says itself what kind of no it is.
+        let code = match (&error as &dyn std::error::Error).downcast_ref() {
+            Some(HostsError::Refused(_)) => ExitCode::Refused,
+            Some(HostsError::NotFound(_)) => ExitCode::NotFound,
+            Some(HostsError::NotLeading | HostsError::Failed(_)) | None => ExitCode::Failed,
+        };
+        Self::new(code, error.to_string())
     }
 }
 

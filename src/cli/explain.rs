@@ -9,28 +9,21 @@ use serde_json::json;
 use super::{
     Dir, ExplainOutput,
     exit::{self, CommandError},
+    site::Site,
 };
 use crate::{
     engine::{Clients, look},
-    files,
     plan::{
         self, Decision, Policy, Rule, Ruling,
         divergence::{Divergence, Outcome},
         status::ClusterStatus,
     },
-    process::{ProcessPlatform, binaries::Binaries, folder::Folder},
     telemetry::metrics::Metrics,
 };
 
 pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    if !folder.record().exists() {
-        return Err(CommandError::no_cluster(&folder));
-    }
-    // One that can't be read tells nothing, as one that is not there.
-    let shown = files::read_yaml::<ClusterStatus>(&folder.status()).ok().flatten();
-    let platform = ProcessPlatform::new(folder, Binaries::default(), 0);
-    let observed = platform.glance()?;
+    let site = Site::of(dir)?;
+    let (observed, shown) = site.glance().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let compared = shown.map(|status| compared(&status));
     let world = look(observed, &mut clients, Policy::default(), compared).await;
@@ -40,7 +33,7 @@ pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandE
     let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
     let mut members = Vec::new();
     for one in &world.incarnations {
-        let flags = platform.flags(&one.name)?;
+        let flags = site.flags(one).await?;
         members.push(Member { name: one.name.0.clone(), version: one.version.to_string(), flags });
     }
     let explanation = Explanation {

@@ -8,7 +8,7 @@ use std::{
 use super::exit::{self, CommandError, ExitCode};
 use crate::{
     api::{
-        manifest::{self, Manifest},
+        manifest::{self, Manifest, hosts::HostSpec},
         validate,
     },
     kubernetes::render,
@@ -19,6 +19,10 @@ use crate::{
 pub(super) fn validate(file: &Path) -> Result<(), CommandError> {
     let (text, manifest) = read(file)?;
     check_new(&text, &manifest, file)?;
+    if let Some(hosts) = hosts(&text, file)? {
+        manifest::hosts::check_size(manifest.spec.size, hosts.len())
+            .map_err(|why| CommandError::refused(&[why]))?;
+    }
     warn(&manifest, file);
     for warning in render::not_applied(&manifest.spec).iter().chain(&render::warnings(&manifest.spec)) {
         note(warning, file);
@@ -60,6 +64,12 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Manifest, CommandError> {
         Ok(_) => Ok(manifest),
         Err(problems) => Err(refused(text, file, &problems)),
     }
+}
+
+/// The hosts of a manifest, if it names any.
+pub(super) fn hosts(text: &str, file: &Path) -> Result<Option<Vec<HostSpec>>, CommandError> {
+    manifest::hosts::read(text)
+        .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display())))
 }
 
 /// Refuses what a cluster that is there may keep, and a new one may not have.

@@ -1,12 +1,14 @@
 //! The commands: what a person types, and what they see.
 
 mod backup;
+mod dispatch;
 mod down;
 mod etcdctl;
 mod exit;
 mod explain;
 mod folder;
 mod guard;
+mod hosts;
 mod kubernetes;
 mod live;
 mod manifest;
@@ -15,6 +17,7 @@ mod operator;
 mod progress;
 mod requests;
 mod scale;
+mod site;
 mod status;
 mod table;
 mod target;
@@ -24,19 +27,19 @@ mod wait;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub use dispatch::run;
 pub use etcdctl::become_etcdctl;
 pub use exit::{CommandError, ExitCode, note};
 pub use operator::OperatorArgs;
 pub use target::Target;
 pub use version::Build;
 
-use self::backup::{
-    pod, recover, restore,
-    take::{self, BackupCommand},
-};
+use self::backup::{recover, restore, take};
 use crate::telemetry::logs::LogFormat;
+
+const DEFAULT_DIR: &str = "./quorate";
 
 /// Runs etcd clusters: scale, replace and repair members without losing a write.
 #[derive(Debug, Parser)]
@@ -54,7 +57,7 @@ pub struct Cli {
 #[derive(Debug, Clone, Args)]
 pub struct Dir {
     /// The cluster's folder.
-    #[arg(long, env = "QUORATE_DIR", default_value = "./quorate", value_name = "DIR")]
+    #[arg(long, env = "QUORATE_DIR", default_value = DEFAULT_DIR, value_name = "DIR")]
     pub dir: PathBuf,
 }
 
@@ -72,8 +75,12 @@ pub struct ClusterArgs {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a cluster on this machine, and keep it as its manifest says until told to stop.
+    /// Run a cluster on this machine, and keep it as its manifest says until told to stop; with EtcdHosts in the manifest, set it
+    /// up on those, and return when it serves.
     Up(UpArgs),
+    /// Change the hosts of a cluster that runs on several.
+    #[command(subcommand)]
+    Host(hosts::HostCommand),
     /// Show the cluster's status.
     Status {
         /// Which cluster.
@@ -145,6 +152,9 @@ pub enum Command {
         /// Delete the members with their data too; only the manifest stays.
         #[arg(long)]
         wipe: bool,
+        /// On hosts: do it without a question.
+        #[arg(long)]
+        yes: bool,
     },
     /// Print a completion script for a shell.
     Completions {
@@ -182,6 +192,9 @@ pub struct UpArgs {
     /// The first port to try for members; each takes five of every ten from there on.
     #[arg(long, default_value_t = 2379, value_name = "PORT")]
     port: u16,
+    /// On hosts: give up waiting after this many seconds; the agents go on.
+    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
+    timeout: Duration,
 }
 
 /// `quorate restart`.
@@ -291,88 +304,10 @@ pub enum ListOutput {
     Json,
 }
 
-/// Does what was asked for. What the build of the binary knows comes from there, since only that is compiled anew for it.
-///
-/// # Errors
-/// When it could not be done; the error knows the exit code.
-pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
-    match cli.command {
-        Command::Up(args) => up::run(args, cli.log_format).await,
-        Command::Status { which, all_namespaces, output } => match which.target.folder() {
-            Some(dir) => status::status(dir, output),
-            None if all_namespaces => kubernetes::status_of_all(&which.target, output).await,
-            None => kubernetes::status(&which.target, which.cluster.as_deref(), output).await,
-        },
-        Command::Member(MemberCommand::List { which, output }) => match which.target.folder() {
-            Some(dir) => status::member_list(dir, output),
-            None => kubernetes::member_list(&which.target, which.cluster.as_deref(), output).await,
-        },
-        Command::Member(MemberCommand::Run(args)) => guard::run(*args, cli.log_format).await,
-        Command::Member(MemberCommand::Install(args)) => guard::install(&args),
-        Command::Scale { which, size, wait } => match which.target.folder() {
-            Some(dir) => scale::run(dir, size, &wait).await,
-            None => kubernetes::scale(&which.target, which.cluster.as_deref(), size, &wait).await,
-        },
-        Command::Replace(args) => match args.target.folder() {
-            Some(dir) => requests::replace(dir, &args).await,
-            None => kubernetes::replace(&args).await,
-        },
-        Command::Restart(args) => match args.target.folder() {
-            Some(dir) => requests::restart(dir, &args).await,
-            None => kubernetes::restart(&args).await,
-        },
-        Command::RotateCertificates(which) => match which.target.folder() {
-            Some(dir) => requests::rotate_certificates(dir),
-            None => kubernetes::rotate_certificates(&which.target, which.cluster.as_deref()).await,
-        },
-        Command::Backup(args) => match (&args.command, args.which.target.folder()) {
-            (Some(BackupCommand::List { from }), _) => take::list(from).await,
-            (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
-            (Some(BackupCommand::Record(args)), _) => pod::record(args, cli.log_format).await,
-            (None, Some(dir)) => take::run(dir, &args).await,
-            (None, None) => kubernetes::backup(&args).await,
-        },
-        Command::Restore(args) => match args.which.target.folder() {
-            Some(dir) => restore::run(dir, &args).await,
-            None => kubernetes::restore(&args).await,
-        },
-        Command::Recover(args) => match args.which.target.folder() {
-            Some(dir) => recover::run(dir, &args).await,
-            None => kubernetes::recover(&args).await,
-        },
-        Command::Explain { which, output } => match which.target.folder() {
-            Some(dir) => explain::run(dir, output).await,
-            None => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
-        },
-        Command::Validate { file } => manifest::validate(&file),
-        Command::Crds { plural } => crds(plural.as_deref()),
-        Command::Operator(args) => operator::run(args, cli.log_format).await,
-        Command::Down { dir, wipe } => down::run(&dir, wipe).await,
-        Command::Completions { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
-            exit::print(&String::from_utf8_lossy(&script))
-        }
-        Command::Man { page } => {
-            exit::print(&page.map_or_else(|| manual::page("quorate"), Ok).map_err(CommandError::failed)?)
-        }
-        Command::Version { output } => exit::print(&version::text(build, output)?),
-    }
-}
-
-/// `quorate crds`.
-fn crds(plural: Option<&str>) -> Result<(), CommandError> {
-    use crate::api::crds;
-
-    let text = match plural {
-        Some(plural) => crds::render_one(plural)?.unwrap_or_default(),
-        None => crds::render()?,
-    };
-    exit::print(&text)
-}
-
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
 
     #[test]

@@ -34,14 +34,18 @@ pub(super) async fn restart(dir: &Dir, args: &RestartArgs) -> Result<(), Command
     for name in &names {
         requests::ask(&folder.member(name).restart_request(), asked)?;
     }
-    let listed: Vec<_> = names.iter().map(|name| name.0.as_str()).collect();
-    let (one_by_one, their) = if args.all { (" one by one", "their") } else { ("", "its") };
-    exit::print(&format!("{} will be restarted{one_by_one} on {their} data\n", listed.join(", ")))?;
+    exit::print(&restart_text(&names, args.all))?;
     wait::until(&folder, &args.wait, |status| {
         let ready = |name: &MemberName| status.members.iter().any(|one| one.name == name.0 && one.ready);
         names.iter().all(|name| requests::restarted_since(&folder, name, asked) && ready(name))
     })
     .await
+}
+
+pub(super) fn restart_text(names: &[MemberName], all: bool) -> String {
+    let listed: Vec<_> = names.iter().map(|name| name.0.as_str()).collect();
+    let (one_by_one, their) = if all { (" one by one", "their") } else { ("", "its") };
+    format!("{} will be restarted{one_by_one} on {their} data\n", listed.join(", "))
 }
 
 pub(super) fn rotate_certificates(dir: &Dir) -> Result<(), CommandError> {

@@ -1,4 +1,4 @@
-//! Which cluster a command is about: that of a folder on this machine, or one on Kubernetes.
+//! Which cluster a command is about: that of a folder, on this machine or over hosts, or one on Kubernetes.
 
 use std::{
     ffi::OsString,
@@ -10,7 +10,12 @@ use clap::{
     parser::ValueSource,
 };
 
-use super::{Cli, Command, Dir, MemberCommand};
+use super::{Cli, Command, DEFAULT_DIR, Dir, MemberCommand};
+use crate::hosts::{
+    HostsError,
+    admin::Admin,
+    folder::{AGENT, HostFolder},
+};
 
 /// Over the flags in `--help`.
 pub(super) const HEADING: &str = "On Kubernetes";
@@ -35,7 +40,31 @@ pub struct Target {
     on_kubernetes: bool,
 }
 
+/// Where a cluster is.
+pub(super) enum Place<'t> {
+    Machine(&'t Dir),
+    Hosts(Box<Admin>),
+    Kubernetes,
+}
+
+impl Dir {
+    /// The folder, if its cluster is over hosts. On one of those, the agent's stands in for a default that is not there.
+    pub(super) fn hosts(&self) -> Option<HostFolder> {
+        let unnamed = self.dir == Path::new(DEFAULT_DIR) && !self.dir.is_dir();
+        HostFolder::at(if unnamed { Path::new(AGENT) } else { &self.dir })
+    }
+}
+
 impl Target {
+    /// Where the cluster is.
+    pub(super) fn place(&self) -> Result<Place<'_>, HostsError> {
+        Ok(match self.dir.hosts() {
+            _ if self.on_kubernetes => Place::Kubernetes,
+            Some(folder) => Place::Hosts(Box::new(Admin::open(folder)?)),
+            None => Place::Machine(&self.dir),
+        })
+    }
+
     /// The folder; `None` when the cluster is on Kubernetes.
     pub(super) fn folder(&self) -> Option<&Dir> {
         (!self.on_kubernetes).then_some(&self.dir)
@@ -68,6 +97,7 @@ impl Cli {
 fn as_plugin(command: clap::Command) -> clap::Command {
     hide_folders(command.name(PLUGIN).bin_name("kubectl quorate"))
         .mut_subcommand("up", |up| up.hide(true))
+        .mut_subcommand("host", |host| host.hide(true))
         .mut_subcommand("down", |down| down.hide(true))
 }
 
@@ -99,6 +129,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         Command::Restart(args) => (&mut args.target, args.all && args.name.is_some()),
         // Each by its name, so that a new command has to say where it belongs.
         Command::Up(_)
+        | Command::Host(_)
         | Command::Member(MemberCommand::Run(_) | MemberCommand::Install(_))
         | Command::Backup(_)
         | Command::Validate { .. }

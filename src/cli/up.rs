@@ -1,6 +1,6 @@
 //! `quorate up`: runs a cluster on this machine until it is told to stop.
 
-use std::{io::IsTerminal, sync::Arc, time::Duration};
+use std::{io::IsTerminal, net::SocketAddr, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use tokio::{net::TcpListener, sync::watch};
@@ -13,11 +13,12 @@ use super::{
         restore::{self, PlaceArgs},
     },
     exit::CommandError,
-    folder::{open, wanted},
+    folder::open,
     live::LiveView,
+    site::Site,
 };
 use crate::{
-    api::validate,
+    api::{manifest::Manifest, validate},
     engine::Engine,
     files,
     plan::{self, Decision, Policy, Scheme, status::ClusterStatus},
@@ -41,19 +42,17 @@ use crate::{
 /// How long to rest after a look that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
+pub(super) async fn run(
+    args: UpArgs,
+    wanted: (String, Manifest),
+    format: LogFormat,
+) -> Result<(), CommandError> {
     let folder = Folder::new(&args.dir.dir);
-    let wanted = wanted(&folder, args.file.as_deref())?;
     let (lock, record) = open(&folder, &wanted, args.file.as_deref())?;
     let (_, manifest) = wanted;
     let binaries = find_binaries(&args, &record).await?;
     let metrics = Metrics::default().of_cluster("", &manifest.name);
-    let listener = match args.http {
-        Some(address) => Some(TcpListener::bind(address).await.map_err(|error| {
-            CommandError::failed(format!("--http {address}: {error}; choose another address"))
-        })?),
-        None => None,
-    };
+    let listener = listen(args.http).await?;
 
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
     if let Some(from) = from.filter(|_| record.record.cluster_id.is_none()) {
@@ -71,7 +70,8 @@ pub(super) async fn run(args: UpArgs, format: LogFormat) -> Result<(), CommandEr
     let health = Arc::new(Health::default());
     let (serves, generation) = watch::channel(None);
     let passes = look_after(engine, lock, view, Arc::clone(&health), serves);
-    let backups = Box::pin(policy::follow(&folder, &manifest.name, generation, &recording));
+    let site = Site::Machine(folder);
+    let backups = Box::pin(policy::follow(&site, generation, &recording));
     let work = async { tokio::join!(passes, backups).0 };
     match listener {
         None => work.await,
@@ -81,6 +81,13 @@ pub(super) async fn run(args: UpArgs, format: LogFormat) -> Result<(), CommandEr
             result = http::serve(listener, (metrics, health)) => Err(CommandError::failed(format!("the HTTP server ended: {result:?}"))),
         },
     }
+}
+
+/// The port of `--http`.
+pub(super) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, CommandError> {
+    let Some(address) = address else { return Ok(None) };
+    let bound = TcpListener::bind(address).await.map(Some);
+    bound.map_err(|error| CommandError::failed(format!("--http {address}: {error}; choose another address")))
 }
 
 /// A new cluster needs its binary now; for one that is there, a missing binary is shown in the status.
@@ -163,7 +170,7 @@ async fn look_after(
     }
     // In another one's folder there is nothing to write, and its members are not ours to stop.
     if let Err(error) = lock.keep(engine.platform().folder()) {
-        engine.platform().stop_known().await?;
+        engine.platform().members.stop_known().await?;
         return Err(CommandError::failed(format!("the members are stopped: {error}")));
     }
     info!("stopping the members, the leader last; their data stays");
@@ -186,15 +193,15 @@ async fn show_blind(engine: &mut Engine<ProcessPlatform>, status: ClusterStatus)
 fn announce(status: &ClusterStatus, folder: &Folder, before: bool) -> bool {
     let available = status.is("Available");
     if available && !before {
-        let urls: Vec<_> =
-            status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
-        info!("the cluster serves: {}", etcdctl(&urls, folder));
+        info!("the cluster serves: {}", etcdctl(status, folder));
     }
     available
 }
 
 /// What etcdctl has to be told.
-fn etcdctl(urls: &[&str], folder: &Folder) -> String {
+pub(super) fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
+    let urls: Vec<_> =
+        status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
     let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", urls.join(","))];
     if urls.iter().any(|url| Scheme::of(url) == Scheme::Https) {
         let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
@@ -205,7 +212,7 @@ fn etcdctl(urls: &[&str], folder: &Folder) -> String {
 }
 
 async fn stop(mut engine: Engine<ProcessPlatform>) -> Result<(), CommandError> {
-    engine.platform().stop_all().await?;
+    engine.platform().members.stop_all().await?;
     files::remove(&engine.platform().folder().down_request())?;
     let (world, generation) = engine.observe().await?;
     let stopped =

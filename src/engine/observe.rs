@@ -114,6 +114,7 @@ pub async fn look(
         backups: observed.backups,
         restored: observed.restored,
         domain: observed.domain,
+        hosts: observed.hosts,
         policy,
     }
 }

@@ -1,4 +1,4 @@
-//! What a platform is: a few verbs about members. One machine and Kubernetes are two of them.
+//! What a platform is: a few verbs about members. There are three: one machine, several hosts, and Kubernetes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use crate::{
     etcd::{Credentials, Endpoint},
     plan::{
         Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
-        Snapshot, Step, Successor, Transport, backups::Backups, certificates::Certificates,
+        Snapshot, Step, Successor, Transport, backups::Backups, certificates::Certificates, hosts::Host,
         status::ClusterStatus, transport::AuthorityId, version::Minor,
     },
 };
@@ -44,6 +44,8 @@ pub struct Observed {
     pub restored: Option<String>,
     /// By which members get addresses that are known before their places are; `None` where each place gets its own.
     pub domain: Option<PeerDomain>,
+    /// The hosts, each for one member; none where the platform finds places by itself.
+    pub hosts: Vec<Host>,
     /// How they are talked to.
     pub credentials: Credentials,
     /// Where each of them is reached.

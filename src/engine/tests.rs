@@ -47,6 +47,7 @@ impl Platform for Nowhere {
             orphaned_volumes: Vec::new(),
             successor: None,
             backups: None,
+            hosts: Vec::new(),
             restored: None,
             domain: None,
             credentials: Credentials::default(),

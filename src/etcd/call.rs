@@ -31,6 +31,8 @@ pub enum Call {
     Snapshot,
     /// Watch.Watch.
     Watch,
+    /// KV.Range of one key.
+    Get,
     /// Cluster.MemberAdd as a learner.
     AddLearner,
     /// Cluster.MemberPromote.
@@ -47,11 +49,13 @@ pub enum Call {
     Disarm,
     /// KV.Txn, Lease.LeaseGrant and Lease.LeaseKeepAlive, to do again what was recorded.
     Replay,
+    /// KV.Txn and the calls of Lease, by which agents elect one of them and keep their register.
+    Coordinate,
 }
 
 impl Call {
     /// All calls, reads first.
-    pub const ALL: [Call; 21] = [
+    pub const ALL: [Call; 23] = [
         Call::Status,
         Call::Ready,
         Call::Alarms,
@@ -65,6 +69,7 @@ impl Call {
         Call::Metrics,
         Call::Snapshot,
         Call::Watch,
+        Call::Get,
         Call::AddLearner,
         Call::Promote,
         Call::Remove,
@@ -73,6 +78,7 @@ impl Call {
         Call::Downgrade,
         Call::Disarm,
         Call::Replay,
+        Call::Coordinate,
     ];
 
     /// A stable name, for metrics and logs.
@@ -111,6 +117,8 @@ impl Call {
             Call::Snapshot => read("snapshot", "take a snapshot", 30_000),
             // This is how long it may be silent.
             Call::Watch => read("watch", "watch the keys", 30_000),
+            Call::Get => read("get", "read a key", 1_200),
+            Call::Coordinate => change("coordinate", "change a key or a lease", 1_200),
             Call::AddLearner => change("add_learner", "add a learner", 5_000),
             Call::Promote => change("promote", "promote a learner", 5_000),
             Call::Remove => change("remove", "remove a member", 5_000),

@@ -57,6 +57,11 @@ impl MemberClient {
         Self { inner: Arc::new(Inner { endpoint, http, observer, connection: OnceCell::new() }) }
     }
 
+    /// Where it asks.
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.inner.endpoint
+    }
+
     /// What the member says of itself; where etcd's authentication keeps that from the caller, [`what it tells
     /// everybody`](Self::public_report).
     ///

@@ -7,6 +7,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::transport::{AuthorityId, Listen};
 
@@ -107,7 +108,7 @@ pub struct Authority {
 }
 
 /// The certificate of a member or of a client.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaf {
     /// The name of the member, or `client`.
     pub holder: String,

@@ -11,6 +11,7 @@ pub mod comparison;
 mod decision;
 pub mod divergence;
 pub mod evidence;
+pub mod hosts;
 mod name;
 pub mod options;
 mod policy;
@@ -40,8 +41,8 @@ pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, ClusterState, Data, Desired, Draining, Incarnation, Listed, Membership, Peer, Process, Recipe,
-    Record, Report, Snapshot, SnapshotState, Successor, World, elapsed,
+    Admission, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Incarnation, Listed, Membership, Peer,
+    Process, Recipe, Record, Report, Snapshot, SnapshotState, Successor, World, elapsed,
 };
 
 /// What to do now. At most one step of the answer takes a voter away from a cluster, and only through the gate.

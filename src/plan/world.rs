@@ -14,6 +14,7 @@ use super::{
     certificates::{Certificates, Source},
     divergence::Divergence,
     evidence,
+    hosts::Host,
     name::{ClusterId, MemberId, MemberName},
     options::EtcdOptions,
     policy::Policy,
@@ -57,6 +58,8 @@ pub struct World {
     pub divergence: Option<Divergence>,
     /// By which members get addresses that are known before their places are; `None` where each place gets its own.
     pub domain: Option<PeerDomain>,
+    /// The hosts, each for one member; none where the platform finds places by itself.
+    pub hosts: Vec<Host>,
     /// How long to wait for what.
     pub policy: Policy,
 }
@@ -71,7 +74,7 @@ pub struct Successor {
 }
 
 /// What an etcd process is made from: a member keeps it until a roll gives it another one.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
     /// The version of etcd.
     pub version: EtcdVersion,
@@ -264,7 +267,7 @@ pub enum ClusterState {
 }
 
 /// What a member's process does.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Process {
     /// It was never started.
     NotStarted,
@@ -292,7 +295,7 @@ pub enum Process {
 }
 
 /// What a member's data folder holds, compared with what is recorded of this incarnation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data {
     /// Whether etcd was ever started on it: written down before the first start, and in doubt only while the process
     /// of that first start runs and was not seen to write anything yet.
@@ -414,6 +417,11 @@ impl Incarnation {
             node: String::new(),
             report: None,
         }
+    }
+
+    /// What it is made from.
+    pub fn recipe(&self) -> Recipe {
+        Recipe { version: self.version, options: self.options.clone(), transport: self.transport.clone() }
     }
 
     /// Since when clients are told to leave it, if they are.

@@ -1,14 +1,15 @@
-//! What a spec says and one machine has no use for.
+//! What a spec says and only Kubernetes has a use for.
 
-use super::folder::Folder;
+use std::path::Path;
+
 use crate::{
     api::{BackupPolicy, EtcdClusterSpec, Tls},
     backup::schedule,
     plan::Side,
 };
 
-/// The fields that are not applied on one machine, one sentence each.
-pub(super) fn not_applied(spec: &EtcdClusterSpec, folder: &Folder) -> Vec<String> {
+/// The fields that are not applied `here`, such as "on one machine", one sentence each.
+pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<String> {
     let EtcdClusterSpec {
         size: _,
         version: _,
@@ -24,7 +25,6 @@ pub(super) fn not_applied(spec: &EtcdClusterSpec, folder: &Folder) -> Vec<String
         bootstrap,
         paused: _,
     } = spec;
-    let members = folder.members();
     let given = |side| Tls::given(tls.as_ref(), side).is_some();
     let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
     let no_secrets = "there are no Secrets; use Managed or Disabled";
@@ -66,7 +66,7 @@ pub(super) fn not_applied(spec: &EtcdClusterSpec, folder: &Folder) -> Vec<String
     ]
     .into_iter()
     .filter(|(_, set, _)| *set)
-    .map(|(field, _, why)| format!("spec.{field} is not applied on one machine: {why}"))
+    .map(|(field, _, why)| format!("spec.{field} is not applied {here}: {why}"))
     .chain(backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule)))
     .collect()
 }

@@ -61,6 +61,25 @@ impl Binaries {
         Ok(Self { by_version })
     }
 
+    /// Those of a folder that has `VERSION/etcd` for each.
+    pub fn installed(folder: &Path) -> Self {
+        let names = crate::files::names(folder).unwrap_or_default();
+        let found =
+            names.iter().filter_map(|name| Some((name.parse().ok()?, folder.join(name).join("etcd"))));
+        Self { by_version: found.filter(|(_, path)| is_program(path)).collect() }
+    }
+
+    /// These, and those of other versions from there.
+    pub fn or(self, mut others: Self) -> Self {
+        others.by_version.extend(self.by_version);
+        others
+    }
+
+    /// The versions that there are.
+    pub fn versions(&self) -> impl Iterator<Item = EtcdVersion> {
+        self.by_version.keys().copied()
+    }
+
     /// The program of exactly this version.
     pub fn get(&self, version: EtcdVersion) -> Option<&Path> {
         self.by_version.get(&version).map(PathBuf::as_path)

@@ -1,7 +1,7 @@
 //! The certificates of a cluster on this machine, kept at every look.
 
 use super::{
-    ProcessError, ProcessPlatform,
+    Members, ProcessError,
     folder::MemberFolder,
     observe::readable_members,
     state::MemberFile,
@@ -14,7 +14,7 @@ use crate::{
     plan::{Side, Sides, certificates::Certificates, transport::Listen},
 };
 
-impl ProcessPlatform {
+impl Members {
     fn authorities(&self) -> Result<Sides<Authorities>, FileError> {
         let read = |side| tls::read_authorities(&self.folder, side);
         Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
@@ -28,7 +28,7 @@ impl ProcessPlatform {
     }
 
     /// What the plan is told of them.
-    pub(super) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
+    pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
         let known = self.authorities()?;
         let members = readable_members(&self.folder)?;
         let mut observed = Sides { peer: known.peer.observed(), client: known.client.observed() };
@@ -46,7 +46,7 @@ impl ProcessPlatform {
 
     /// Makes what is due. A member whose certificate can't be made goes on with the one it has, so that is no reason not
     /// to look at anything else.
-    pub(super) fn keep_certificates(&self) {
+    pub(crate) fn keep_certificates(&self) {
         if let Err(error) = self.try_keep_certificates() {
             tracing::warn!(%error, "a certificate is due and can't be made");
         }
@@ -70,7 +70,7 @@ impl ProcessPlatform {
         known: &Sides<Authorities>,
     ) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            tls::keep_leaf(folder, &file.name, side, known.get(side), self.policy.leaf_life)?;
+            tls::keep_leaf(folder, file, side, known.get(side), self.policy.leaf_life)?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tokio::process::Child;
 
 use super::{
-    ProcessError, ProcessPlatform,
+    Members, ProcessError,
     child::ProcessId,
     folder::MemberFolder,
     life::Life,
@@ -36,16 +36,21 @@ const READY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a process that shall end is looked at.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl ProcessPlatform {
+impl Members {
     /// Chooses the ports of a new member.
-    pub(super) fn choose_ports(&self, serial: u64, recipe: &Recipe) -> Result<Ports, ProcessError> {
+    pub(super) fn choose_ports(
+        &self,
+        first: u16,
+        serial: u64,
+        recipe: &Recipe,
+    ) -> Result<Ports, ProcessError> {
         let taken = self.taken_ports()?;
         let secured = Sides::each(|side| recipe.transport.get(side).listen == Listen::Tls);
-        ports::choose(self.first_port, serial, secured, &taken).ok_or(ProcessError::NoPorts(self.first_port))
+        ports::choose(first, serial, secured, &taken).ok_or(ProcessError::NoPorts(first))
     }
 
     /// Makes the folder of a new member; it appears whole or not at all.
-    pub(super) fn make_place(
+    pub(crate) fn make_place(
         &self,
         name: &MemberName,
         ports: Ports,
@@ -67,8 +72,7 @@ impl ProcessPlatform {
         };
         fs::create_dir_all(&fresh).map_err(|error| FileError::io("creating", &fresh, error))?;
         files::write_yaml(&fresh.join("member.yaml"), &file)?;
-        fs::rename(&fresh, folder.root()).map_err(|error| FileError::io("creating", folder.root(), error))?;
-        Ok(())
+        Ok(files::rename(&fresh, folder.root())?)
     }
 
     /// The flags that a member would be started with now, if its peers answer; `None` while it is not admitted, and when its
@@ -109,16 +113,10 @@ impl ProcessPlatform {
         let admission =
             file.admission.clone().ok_or_else(|| refuse("it was not admitted to the cluster yet".into()))?;
         guard(&folder, &file).map_err(refuse)?;
-        let binary =
-            self.binaries.get(file.version).ok_or_else(|| refuse(self.binaries.missing(file.version)))?;
+        let binaries = self.binaries.lock().clone();
+        let binary = binaries.get(file.version).ok_or_else(|| refuse(binaries.missing(file.version)))?;
         setup::refuse_copy(name, &folder)?;
-        if let Some(port) = file.ports.in_use(&file.transport).into_iter().find(|port| !ports::is_free(*port))
-        {
-            return Err(refuse(format!(
-                "port {port} on 127.0.0.1 is taken by another program; stop that program (`ss -ltnp 'sport = :{port}'` \
-                 names it), the member starts by itself then"
-            )));
-        }
+        ports::check(&file).map_err(refuse)?;
         self.prepare_certificates(&folder, &file).map_err(|error| refuse(error.to_string()))?;
         let errors = File::create(folder.stderr())
             .map_err(|error| FileError::io("creating", &folder.stderr(), error))?;
@@ -186,7 +184,7 @@ impl ProcessPlatform {
     }
 
     /// Stops a member that joined and has to be started again before it lets clients in: the pass that has begun does that.
-    pub(super) async fn end_unheard(&self) -> Result<(), ProcessError> {
+    pub(crate) async fn end_unheard(&self) -> Result<(), ProcessError> {
         let joining = |(name, life): (&MemberName, &Life)| life.joins.then(|| name.clone());
         let names: Vec<_> = self.lives.lock().iter().filter_map(joining).collect();
         for name in names {
@@ -208,7 +206,7 @@ impl ProcessPlatform {
 
     /// Ends a member's process: SIGTERM, on which etcd hands leadership over itself, and SIGKILL once it has closed its data or
     /// when SIGTERM does not help. For a second after that, it would only wait for its peers to hang up.
-    pub(super) async fn end_process(&self, name: &MemberName) -> Result<(), ProcessError> {
+    pub(crate) async fn end_process(&self, name: &MemberName) -> Result<(), ProcessError> {
         let process = {
             let mut lives = self.lives.lock();
             let life = lives.entry(name.clone()).or_default();
@@ -258,15 +256,16 @@ fn guard(folder: &MemberFolder, file: &MemberFile) -> Result<(), String> {
 /// member list has at the first start.
 fn addresses(file: &MemberFile, admission: &Admission) -> Addresses {
     let urls = |side| file.ports.urls(side, file.transport.get(side).listen);
+    let listen = |side| file.ports.listening().urls(side, file.transport.get(side).listen).join(",");
     let (client, peer) = (urls(Side::Client), urls(Side::Peer));
     let told = admission.initial_cluster.iter().find(|one| one.name == file.name.0).map(|one| &one.url);
     let advertised = told.filter(|url| peer.contains(url)).or(peer.first());
     Addresses {
-        listen_client_url: client.join(","),
+        listen_client_url: listen(Side::Client),
         advertise_client_url: client.join(","),
         advertise_peer_url: advertised.cloned().unwrap_or_default(),
-        listen_peer_url: peer.join(","),
-        listen_metrics_url: file.ports.metrics_url(),
+        listen_peer_url: listen(Side::Peer),
+        listen_metrics_url: file.ports.listening().metrics_url(),
     }
 }
 
@@ -300,21 +299,21 @@ mod tests {
     #[tokio::test]
     async fn a_process_that_runs_already_is_taken_over() {
         let dir = tempfile::tempdir().unwrap();
-        let platform = ProcessPlatform::new(Folder::new(dir.path()), Binaries::default(), 2379);
+        let members = Members::new(Folder::new(dir.path()), Binaries::default());
         let name = MemberName(format!("taken-{}", std::process::id()));
         let recipe = Recipe {
             version: "3.6.16".parse().unwrap(),
             options: Default::default(),
             transport: Default::default(),
         };
-        platform.make_place(&name, platform.choose_ports(1, &recipe).unwrap(), &recipe).unwrap();
+        members.make_place(&name, members.choose_ports(2379, 1, &recipe).unwrap(), &recipe).unwrap();
         // It was met before, without a process.
-        platform.lives.lock().entry(name.clone()).or_default();
-        let mut process = stand_in(&name, platform.folder.member(&name).root());
-        platform.launch(&name, false).unwrap();
-        let known = platform.lives.lock().get(&name).and_then(|life| life.process.clone());
+        members.lives.lock().entry(name.clone()).or_default();
+        let mut process = stand_in(&name, members.folder.member(&name).root());
+        members.launch(&name, false).unwrap();
+        let known = members.lives.lock().get(&name).and_then(|life| life.process.clone());
         assert_eq!(known.map(|process| process.pid.unsigned_abs()), Some(process.id()));
-        platform.stop_all().await.unwrap();
+        members.stop_all().await.unwrap();
         assert!(process.try_wait().unwrap().is_some(), "it is stopped with the others");
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     },
     files::{self, FileError},
     member,
-    plan::{Desired, Sides, certificates::Source},
+    plan::{Desired, Sides, Transport, certificates::Source},
 };
 
 /// What the manifest says, beside what is in force.
@@ -44,28 +44,32 @@ pub(super) fn desired(
     problems: Vec<String>,
 ) -> Result<Desired, FileError> {
     let spec = &record.spec;
-    let mut desired = validate::check(&record.name, spec).map_err(|problems| {
-        let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
-        FileError::Invalid(folder.record(), problems.join("; "))
-    })?;
-    let members = readable_members(folder)?;
-    desired.tls = Sides::each(|side| {
-        let listen: Vec<_> = members.iter().map(|(_, file)| file.transport.get(side).listen).collect();
-        // There are no Secrets to take certificates from.
-        let asked = Tls::asked(spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
-        Source::of(asked, record.record.cluster_id.is_some(), &listen, &[])
-    });
-    // The first member is made before any pass.
-    desired.restores = false;
+    let members: Vec<_> = readable_members(folder)?.into_iter().map(|(_, file)| file.transport).collect();
+    let mut desired = in_force(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
     desired.not_applied = problems;
     desired.rotate = requests::rotation_requested(folder);
-    desired.unfit = member::unfit(&desired.options, desired.version);
     // A command that only looks knows no programs.
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
         desired.unfit.push(binaries.missing(desired.version));
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
-    desired.not_applied.extend(not_applied(spec, folder));
+    desired.not_applied.extend(not_applied(spec, &folder.members(), "on one machine"));
+    Ok(desired)
+}
+
+/// The spec of a record in the words of the plan, for members that are reached so.
+pub(crate) fn in_force(record: &RecordFile, members: &[Transport]) -> Result<Desired, String> {
+    let mut desired = validate::check(&record.name, &record.spec)
+        .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
+    desired.tls = Sides::each(|side| {
+        let listen: Vec<_> = members.iter().map(|transport| transport.get(side).listen).collect();
+        // There are no Secrets to take certificates from.
+        let asked = Tls::asked(record.spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
+        Source::of(asked, record.record.cluster_id.is_some(), &listen, &[])
+    });
+    // The first member is made before any pass.
+    desired.restores = false;
+    desired.unfit = member::unfit(&desired.options, desired.version);
     Ok(desired)
 }
 

@@ -3,7 +3,8 @@
 //! It may touch the cluster's folder and the processes of its members, and nothing else. Its members outlive it: they
 //! are found again by pid and start time, or by the name in their command line, and the folder they were started in.
 
-mod applied;
+mod addresses;
+pub mod applied;
 pub mod backups;
 pub mod binaries;
 mod certificates;
@@ -14,41 +15,29 @@ mod launch;
 mod life;
 pub mod lock;
 pub mod manifest;
+mod members;
 mod observe;
-mod ports;
+pub(crate) mod ports;
 pub mod requests;
 pub mod restore;
 pub mod setup;
 pub mod state;
-mod tls;
+pub mod tls;
 pub mod work;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-pub use self::error::ProcessError;
 use self::{
-    backups::BackupsFile,
-    binaries::Binaries,
-    folder::{Folder, MemberFolder},
-    life::Life,
-    observe::Fingerprint,
-    state::{MemberFile, RecordFile},
+    backups::BackupsFile, binaries::Binaries, folder::Folder, observe::Fingerprint, state::RecordFile,
     tls::TlsError,
 };
+pub use self::{error::ProcessError, members::Members};
 use crate::{
     engine::{Observed, Platform},
-    etcd::OperatorCredentials,
     files::{self, FileError},
-    member::Snapshots,
     pki::Authorities,
     plan::{
         Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport,
@@ -66,15 +55,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub struct ProcessPlatform {
     folder: Folder,
-    binaries: Binaries,
+    /// Its members.
+    pub members: Members,
     first_port: u16,
-    /// A plain mutex, never held across an await: what it guards is a few fields a member.
-    lives: Mutex<BTreeMap<MemberName, Life>>,
     seen: Mutex<Fingerprint>,
-    ended: Arc<Notify>,
-    snapshots: Arc<Snapshots>,
-    certificates: OperatorCredentials,
-    policy: Policy,
     /// How changes are recorded, as whoever records them says.
     pub recording: Arc<Mutex<Option<Recording>>>,
 }
@@ -82,24 +66,13 @@ pub struct ProcessPlatform {
 impl ProcessPlatform {
     /// Takes a folder that [`setup`] prepared. New members get ports from `first_port` on.
     pub fn new(folder: Folder, binaries: Binaries, first_port: u16) -> Self {
-        let snapshots = Arc::new(Snapshots::new(folder.snapshots()));
-        Self {
-            folder,
-            binaries,
-            first_port,
-            lives: Mutex::default(),
-            seen: Mutex::default(),
-            ended: Arc::new(Notify::new()),
-            snapshots,
-            certificates: OperatorCredentials::default(),
-            policy: Policy::default(),
-            recording: Arc::default(),
-        }
+        let members = Members::new(folder.clone(), binaries);
+        Self { folder, members, first_port, seen: Mutex::default(), recording: Arc::default() }
     }
 
     /// Keeps certificates for as long as another policy says.
     pub fn with_policy(self, policy: Policy) -> Self {
-        Self { policy, ..self }
+        Self { members: Members { policy, ..self.members }, ..self }
     }
 
     /// The folder of the cluster.
@@ -112,25 +85,11 @@ impl ProcessPlatform {
         files::read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
     }
 
-    fn member(&self, name: &MemberName) -> Result<(MemberFolder, MemberFile), ProcessError> {
-        let folder = self.folder.member(name);
-        let file =
-            files::read_yaml(&folder.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
-        Ok((folder, file))
-    }
-
     /// Changes what is recorded of the cluster.
     fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), ProcessError> {
         let mut file = self.record_file()?;
         edit(&mut file.record);
         Ok(files::write_yaml(&self.folder.record(), &file)?)
-    }
-
-    /// Changes what is recorded of a member.
-    fn edit_member(&self, name: &MemberName, edit: impl FnOnce(&mut MemberFile)) -> Result<(), ProcessError> {
-        let (folder, mut file) = self.member(name)?;
-        edit(&mut file);
-        Ok(files::write_yaml(&folder.file(), &file)?)
     }
 
     /// One look that writes nothing, for commands that run beside `up` too.
@@ -144,9 +103,9 @@ impl ProcessPlatform {
     }
 
     fn observe_with(&self, record: RecordFile, problems: Vec<String>) -> Result<Observed, ProcessError> {
-        let desired = manifest::desired(&self.folder, &record, &self.binaries, problems)?;
-        let (incarnations, endpoints) = self.observe_members(&desired, Timestamp::now())?;
-        let certificates = self.observe_certificates()?;
+        let desired = manifest::desired(&self.folder, &record, &self.members.binaries.lock(), problems)?;
+        let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
+        let certificates = self.members.observe_certificates()?;
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
         Ok(Observed {
             cluster: record.name,
@@ -156,43 +115,18 @@ impl ProcessPlatform {
             record: record.record,
             incarnations,
             certificates,
-            credentials: self.credentials()?,
-            snapshots: self.snapshots.seen(),
+            credentials: self.members.credentials()?,
+            snapshots: self.members.snapshots.seen(),
             orphaned_volumes: Vec::new(),
             successor: None,
             backups: Some(Backups { newest, failure, recording: self.recording.lock().clone() }),
+            hosts: Vec::new(),
             restored: record.restored.map(|restored| restored.message),
             domain: None,
             endpoints,
             ready_by_kubelet: BTreeSet::new(),
             first_starts: Vec::new(),
         })
-    }
-
-    /// Stops all members and keeps their data: followers first, the leader last, so that leadership moves at most once.
-    ///
-    /// # Errors
-    /// When a process can't be stopped.
-    pub async fn stop_all(&self) -> Result<(), ProcessError> {
-        for name in observe::member_names(&self.folder)? {
-            self.lives.lock().entry(name).or_default();
-        }
-        self.stop_known().await
-    }
-
-    /// The same for those alone that this `up` looked after, whatever became of their folders.
-    ///
-    /// # Errors
-    /// When a process can't be stopped.
-    pub async fn stop_known(&self) -> Result<(), ProcessError> {
-        let leader =
-            files::read_yaml::<ClusterStatus>(&self.folder.status()).ok().flatten().and_then(|s| s.leader);
-        let mut names: Vec<_> = self.lives.lock().keys().cloned().collect();
-        names.sort_by_key(|name| Some(&name.0) == leader.as_ref());
-        for name in names {
-            self.stop(&name).await?;
-        }
-        Ok(())
     }
 }
 
@@ -201,9 +135,9 @@ impl Platform for ProcessPlatform {
 
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
         // Taken first: an edit that comes meanwhile shows as a difference and is looked at again.
-        *self.seen.lock() = self.fingerprint();
-        self.keep_certificates();
-        self.end_unheard().await?;
+        *self.seen.lock() = self.members.fingerprint();
+        self.members.keep_certificates();
+        self.members.end_unheard().await?;
         if let Some(renewed) = manifest::accept(&self.folder, &self.record_file()?)?.renewed {
             files::write_yaml(&self.folder.record(), &renewed)?;
         }
@@ -229,13 +163,13 @@ impl Platform for ProcessPlatform {
         recipe: &Recipe,
         _told_at_once: Option<&Admission>,
     ) -> Result<(), ProcessError> {
-        let ports = self.choose_ports(serial, recipe)?;
+        let ports = self.members.choose_ports(self.first_port, serial, recipe)?;
         // The record first: a crash after it costs a name, a crash before the folder would otherwise give it out twice.
         self.edit_record(|record| {
             record.serial = record.serial.max(serial);
             record.newest = ports.urls(Side::Peer, Listen::Both);
         })?;
-        self.make_place(name, ports, recipe)
+        self.members.make_place(name, ports, recipe)
     }
 
     /// The members of a folder are those of its cluster: nothing is ever left behind.
@@ -244,56 +178,35 @@ impl Platform for ProcessPlatform {
     }
 
     async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), ProcessError> {
-        self.edit_member(name, |file| file.admission = Some(admission.clone()))
+        self.members.edit_member(name, |file| file.admission = Some(admission.clone()))
     }
 
     async fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
-        let result = self.launch(name, check);
-        if let Err(error) = &result {
-            let why = match error {
-                ProcessError::NotStarted { why, .. } => why.clone(),
-                other => other.to_string(),
-            };
-            self.lives.lock().entry(name.clone()).or_default().blocked = Some((why, Timestamp::now()));
-        }
-        result
+        self.members.start(name, check)
     }
 
     async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {
-        self.end_process(name).await
+        self.members.end_process(name).await
     }
 
-    /// The process ends first: a crash in between leaves a member that is down and still has to be changed.
     async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
-        self.end_process(name).await?;
-        self.edit_member(name, |file| {
-            file.version = recipe.version;
-            file.options = recipe.options.clone();
-            file.transport = recipe.transport.clone();
-            // Until it serves with that.
-            file.draining = file.draining.or_else(|| Some(Timestamp::now()));
-        })?;
-        self.lives.lock().entry(name.clone()).or_default().begin_anew();
-        Ok(())
+        self.members.recreate(name, recipe).await
     }
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
-        let (_, file) = self.member(name)?;
-        let url = observe::client_url(&file);
-        self.snapshots.begin(url, self.credentials()?, to);
-        Ok(())
+        self.members.snapshot(name, to)
     }
 
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), ProcessError> {
         let now = Timestamp::now();
-        self.edit_member(name, |file| {
+        self.members.edit_member(name, |file| {
             file.draining = draining.then_some(now);
             file.returned = if draining { file.returned } else { Some(now) };
         })
     }
 
     async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
-        self.end_process(name).await?;
+        self.members.end_process(name).await?;
         let folder = self.folder.member(name);
         let grave = self.folder.members().join(format!(".{name}.gone"));
         match fs::rename(folder.root(), &grave) {
@@ -302,7 +215,7 @@ impl Platform for ProcessPlatform {
             }
             _ => {}
         }
-        self.lives.lock().remove(name);
+        self.members.lives.lock().remove(name);
         setup::clear_debris(&self.folder)?;
         Ok(())
     }
@@ -311,7 +224,7 @@ impl Platform for ProcessPlatform {
         let record = self.record_file()?;
         let common_name = format!("{} {side} authority", record.name);
         let known = tls::read_authorities(&self.folder, side)?;
-        let entries = known.with_another(&common_name, Timestamp::now(), self.policy.authority_life);
+        let entries = known.with_another(&common_name, Timestamp::now(), self.members.policy.authority_life);
         Ok(tls::change_authorities(&self.folder, side, &entries.map_err(TlsError::from)?)?)
     }
 
@@ -344,9 +257,9 @@ impl Platform for ProcessPlatform {
     async fn changed(&self) {
         loop {
             tokio::select! {
-                () = self.ended.notified() => return,
+                () = self.members.ended.notified() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    if *self.seen.lock() != self.fingerprint() {
+                    if *self.seen.lock() != self.members.fingerprint() {
                         return;
                     }
                 }

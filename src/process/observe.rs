@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, time::SystemTime};
 use jiff::Timestamp;
 
 use super::{
-    ProcessError, ProcessPlatform,
+    Members, ProcessError,
     child::{self, ProcessId},
     folder::{Folder, MemberFolder},
     life::Life,
@@ -43,7 +43,7 @@ pub(super) fn readable_members(folder: &Folder) -> Result<Vec<(MemberFolder, Mem
     Ok(folders.filter_map(read).collect())
 }
 
-impl ProcessPlatform {
+impl Members {
     pub(super) fn observe_members(
         &self,
         desired: &Desired,
@@ -63,23 +63,35 @@ impl ProcessPlatform {
                     continue;
                 }
             };
-            let mut lives = self.lives.lock();
-            let life = lives.entry(name.clone()).or_insert_with(|| Life::of(running(&name, &folder)));
-            if life.notice_end(now, present) && file.started {
-                file.started = false;
-                files::write_yaml(&folder.file(), &file)?;
-            }
-            endpoints.insert(
-                name,
-                Endpoint {
-                    client_url: client_url(&file),
-                    peer_url: safest(&file, Side::Peer),
-                    metrics_url: Some(file.ports.metrics_url()),
-                },
-            );
-            incarnations.push(incarnation(&folder, file, life, present, now));
+            let (process, data) = self.state(&mut file, now)?;
+            endpoints.insert(name, file.ports.endpoint(&file.transport));
+            incarnations.push(incarnation(&folder, file, process, data));
         }
         Ok((incarnations, endpoints))
+    }
+
+    /// What a member's process does, and what its data folder holds.
+    pub(crate) fn state(
+        &self,
+        file: &mut MemberFile,
+        now: Timestamp,
+    ) -> Result<(Process, Data), ProcessError> {
+        let folder = self.folder.member(&file.name);
+        let present = folder.data_present();
+        let mut lives = self.lives.lock();
+        let life = lives.entry(file.name.clone()).or_insert_with(|| Life::of(running(&file.name, &folder)));
+        if life.notice_end(now, present) && file.started {
+            file.started = false;
+            files::write_yaml(&folder.file(), file)?;
+        }
+        // While the very first process of a member has not been seen to write anything, an empty folder proves nothing.
+        Ok((life.state(&folder, file, now), Data { started: file.started && !life.unproven, present }))
+    }
+
+    /// Since when a member's process runs, whatever became of its folder.
+    pub(crate) fn running_since(&self, name: &MemberName, now: Timestamp) -> Option<Timestamp> {
+        let process = self.lives.lock().get(name)?.process.clone()?;
+        process.alive().then(|| process.started(now))
     }
 
     pub(super) fn fingerprint(&self) -> Fingerprint {
@@ -105,11 +117,7 @@ impl ProcessPlatform {
 
 /// Where clients reach a member: under TLS, if it listens so.
 pub(super) fn client_url(file: &MemberFile) -> String {
-    safest(file, Side::Client)
-}
-
-fn safest(file: &MemberFile, side: Side) -> String {
-    file.ports.urls(side, file.transport.get(side).listen).pop().unwrap_or_default()
+    file.ports.endpoint(&file.transport).client_url
 }
 
 /// The living process of a member, whichever `up` started it.
@@ -154,18 +162,9 @@ fn unknown(
     }
 }
 
-fn incarnation(
-    folder: &MemberFolder,
-    file: MemberFile,
-    life: &Life,
-    present: bool,
-    now: Timestamp,
-) -> Incarnation {
+fn incarnation(folder: &MemberFolder, file: MemberFile, process: Process, data: Data) -> Incarnation {
     let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
-    let (client_url, process) = (client_url(&file), life.state(folder, &file, now));
-    // While the very first process of a member has not been seen to write anything, an empty folder proves nothing.
-    let data = Data { started: file.started && !life.unproven, present };
-    let recipe = Recipe { version: file.version, options: file.options, transport: file.transport };
+    let (client_url, recipe) = (client_url(&file), file.recipe());
     Incarnation {
         restart_requested: requests::restart_requested(folder),
         replace_requested: folder.replace_request().exists(),

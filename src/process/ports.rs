@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use super::state::Ports;
+use super::state::{MemberFile, Ports};
 use crate::plan::Sides;
 
 /// How many ports lie between the first ports of two members, so that a member's ports look alike: 2379, 2380, 2381.
@@ -20,15 +20,35 @@ pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> 
         .map(|n| (first + n) % PLACES)
         .filter_map(|place| base.checked_add(place.checked_mul(STRIDE)?))
         .filter_map(|client| {
-            Some(Ports { client, peer: client.checked_add(1)?, metrics: client.checked_add(2)?, secured })
+            Some(Ports {
+                address: None,
+                client,
+                peer: client.checked_add(1)?,
+                metrics: client.checked_add(2)?,
+                secured,
+            })
         })
         .find(|ports| {
             taken.iter().all(|one| one.client != ports.client) && ports.all().into_iter().all(is_free)
         })
 }
 
+/// Makes sure that a member can listen.
+///
+/// # Errors
+/// Which port is taken, and what to do.
+pub fn check(file: &MemberFile) -> Result<(), String> {
+    let taken = |port: &u16| TcpListener::bind((file.ports.listening().host(), *port)).is_err();
+    let Some(port) = file.ports.in_use(&file.transport).into_iter().find(taken) else { return Ok(()) };
+    Err(format!(
+        "port {port} on {} is taken by another program; stop that program (`ss -ltnp 'sport = :{port}'` names it), the member \
+         starts by itself then",
+        file.ports.host()
+    ))
+}
+
 /// Whether nobody listens on a port of the loopback address now.
-pub fn is_free(port: u16) -> bool {
+fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::{
     ProcessError, ProcessPlatform,
     folder::Folder,
-    observe::{readable_members, running},
+    observe::readable_members,
     state::{RecordFile, Restore},
     work::Work,
 };
@@ -65,7 +65,7 @@ impl ProcessPlatform {
     /// # Errors
     /// When there is no such member.
     pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), ProcessError> {
-        let (folder, file) = self.member(name)?;
+        let (folder, file) = self.members.member(name)?;
         let peer_url = file.ports.urls(Side::Peer, file.transport.peer.listen).pop().unwrap_or_default();
         Ok((folder.root().to_owned(), peer_url))
     }
@@ -88,7 +88,7 @@ impl ProcessPlatform {
             token: token.to_owned(),
             id: Some(restored.member_id),
         };
-        self.edit_member(name, |file| {
+        self.members.edit_member(name, |file| {
             file.admission = Some(admission);
             file.started = true;
         })?;
@@ -99,12 +99,6 @@ impl ProcessPlatform {
             ..accepted.clone()
         };
         Ok(files::write_yaml(&self.folder.record(), &record)?)
-    }
-
-    /// The program that runs for a member now.
-    pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
-        let process = running(name, &self.folder.member(name))?;
-        fs::read_link(format!("/proc/{}/exe", process.pid)).ok()
     }
 }
 

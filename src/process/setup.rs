@@ -42,14 +42,7 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
     if !none_exists {
         return Err(ProcessError::RecordMissing(folder.record().display().to_string()));
     }
-    let record = RecordFile {
-        name: manifest.name.clone(),
-        uid: uuid::Uuid::new_v4().to_string(),
-        generation: 1,
-        spec: manifest.spec.completed(Kept::of_new_cluster()),
-        restored: None,
-        record: Record::default(),
-    };
+    let record = RecordFile::new(manifest, Kept::of_new_cluster());
     files::write_yaml(&folder.record(), &record)?;
     Ok(record)
 }

@@ -1,12 +1,15 @@
 //! What the files of a cluster's folder hold.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::EtcdClusterSpec,
+    api::{EtcdClusterSpec, Kept, manifest::Manifest},
+    etcd::Endpoint,
     plan::{
-        Admission, EtcdOptions, EtcdVersion, MemberName, Record, Scheme, Side, Sides, Transport,
+        Admission, EtcdOptions, EtcdVersion, MemberName, Recipe, Record, Scheme, Side, Sides, Transport,
         transport::Listen,
     },
 };
@@ -29,6 +32,20 @@ pub struct RecordFile {
     /// Formed or not, and the names given out.
     #[serde(flatten)]
     pub record: Record,
+}
+
+impl RecordFile {
+    /// That of a cluster of which nothing is known but its manifest.
+    pub fn new(manifest: &Manifest, kept: Kept) -> Self {
+        Self {
+            name: manifest.name.clone(),
+            uid: uuid::Uuid::new_v4().to_string(),
+            generation: 1,
+            spec: manifest.spec.completed(kept),
+            restored: None,
+            record: Record::default(),
+        }
+    }
 }
 
 /// What is kept of a restore.
@@ -72,12 +89,22 @@ pub struct MemberFile {
     pub returned: Option<Timestamp>,
 }
 
+impl MemberFile {
+    /// What it is made from.
+    pub fn recipe(&self) -> Recipe {
+        Recipe { version: self.version, options: self.options.clone(), transport: self.transport.clone() }
+    }
+}
+
 /// How far behind the first port of a side the second one is.
 const SECOND: u16 = 3;
 
-/// The ports of one member on 127.0.0.1.
+/// The ports of one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
+    /// Where other hosts reach it; absent on one machine, where it listens on 127.0.0.1 alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
     /// For clients.
     pub client: u16,
     /// For its peers.
@@ -90,6 +117,16 @@ pub struct Ports {
 }
 
 impl Ports {
+    /// The address in its URLs.
+    pub fn host(self) -> IpAddr {
+        self.address.unwrap_or(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// Where it listens for that. For Go, 0.0.0.0 is all addresses of both families.
+    pub fn listening(self) -> Self {
+        Self { address: self.address.map(|_| Ipv4Addr::UNSPECIFIED.into()), ..self }
+    }
+
     /// The port of one side for a scheme.
     pub fn port(self, side: Side, scheme: Scheme) -> u16 {
         let (first, second) = match side {
@@ -101,7 +138,7 @@ impl Ports {
 
     /// The URL of one side under a scheme.
     pub fn url(self, side: Side, scheme: Scheme) -> String {
-        format!("{}://127.0.0.1:{}", scheme.name(), self.port(side, scheme))
+        format!("{}://{}", scheme.name(), SocketAddr::new(self.host(), self.port(side, scheme)))
     }
 
     /// The URLs at which a member listens on one side, the plain one first.
@@ -110,9 +147,19 @@ impl Ports {
         schemes.map(|scheme| self.url(side, scheme)).collect()
     }
 
+    /// Where a member that listens so is asked: under TLS, if it can be.
+    pub fn endpoint(self, transport: &Transport) -> Endpoint {
+        let safest = |side| self.urls(side, transport.get(side).listen).pop().unwrap_or_default();
+        Endpoint {
+            client_url: safest(Side::Client),
+            peer_url: safest(Side::Peer),
+            metrics_url: Some(self.metrics_url()),
+        }
+    }
+
     /// Where its health is asked: in plain text always.
     pub fn metrics_url(self) -> String {
-        format!("http://127.0.0.1:{}", self.metrics)
+        format!("http://{}", SocketAddr::new(self.host(), self.metrics))
     }
 
     /// All of them, whether they are in use or not.

@@ -184,6 +184,12 @@ impl Load {
         Self { stop, thread, disk, target, prefix }
     }
 
+    /// Ends it.
+    pub fn abandon(self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let _ = self.thread.join();
+    }
+
     /// Ends it, and reads every acknowledged key back.
     pub fn finish(self) -> Outcome {
         self.stop.store(true, Ordering::Relaxed);

@@ -14,6 +14,7 @@ pub mod clock;
 pub mod definition;
 pub mod etcd;
 pub mod guard;
+pub mod hosts;
 pub mod in_process;
 pub mod keys;
 pub mod kubectl;

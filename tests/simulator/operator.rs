@@ -140,6 +140,7 @@ impl Model {
             orphaned_volumes: Vec::new(),
             successor: None,
             backups: None,
+            hosts: Vec::new(),
             restored: None,
             snapshots: self.shown_snapshots(),
             cluster: "demo".into(),

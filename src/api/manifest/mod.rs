@@ -2,6 +2,7 @@
 
 mod edit;
 mod error;
+pub mod hosts;
 
 use serde::Deserialize;
 

@@ -1,4 +1,4 @@
-//! `spec.backup` on one machine: `quorate up` makes the backups that are due and records changes, beside its passes.
+//! `spec.backup` without Kubernetes: whoever runs the engine makes the backups that are due and records changes, beside its passes.
 
 use std::{pin::pin, time::Duration};
 
@@ -20,39 +20,40 @@ use crate::{
         schedule,
         store::{Store, environment},
     },
-    files,
+    cli::site::Site,
     plan::{backups::Recording, elapsed},
-    process::{backups::BackupsFile, folder::Folder, state::RecordFile},
+    process::state::RecordFile,
 };
 
 /// How often the time of day is looked at while a backup is not due: timers stand still while a machine sleeps.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
+/// How soon a spec is read again that could not be.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Does what the spec in force asks for, as long as somebody sends `generation`: that of the last pass that found the cluster
 /// serving.
 pub async fn follow(
-    folder: &Folder,
-    cluster: &str,
+    site: &Site,
     mut generation: watch::Receiver<Option<i64>>,
     recording: &Mutex<Option<Recording>>,
 ) {
-    let mut policy: Option<BackupPolicy> = None;
+    let mut policy: Option<(String, BackupPolicy)> = None;
     loop {
         *recording.lock() = None;
         let work = async {
-            let Some(policy) = &policy else { return };
+            let Some((cluster, policy)) = &policy else { return };
             let spec = policy.backup_of(cluster.to_owned());
             let changes = async {
                 if policy.continuous {
-                    record_changes(folder, &spec, recording).await;
+                    record_changes(site, &spec, recording).await;
                 }
             };
-            tokio::join!(on_schedule(folder, &policy.schedule, &spec), changes);
+            tokio::join!(on_schedule(site, &policy.schedule, &spec), changes);
         };
         let other = {
-            let mut changed = pin!(changed(folder, policy.as_ref(), &mut generation));
+            let mut changed = pin!(changed(site, policy.as_ref(), &mut generation));
             tokio::select! {
-                () = work => changed.await,
+                () = Box::pin(work) => changed.await,
                 other = &mut changed => other,
             }
         };
@@ -61,50 +62,58 @@ pub async fn follow(
     }
 }
 
-/// Waits until the spec in force has another policy.
+/// Waits until the spec in force has another policy, and gives that with the name of the cluster.
 async fn changed(
-    folder: &Folder,
-    policy: Option<&BackupPolicy>,
+    site: &Site,
+    policy: Option<&(String, BackupPolicy)>,
     generation: &mut watch::Receiver<Option<i64>>,
-) -> Result<Option<BackupPolicy>, watch::error::RecvError> {
+) -> Result<Option<(String, BackupPolicy)>, watch::error::RecvError> {
     loop {
         generation.changed().await?;
         // The pass complains about a record that can't be read.
-        let Ok(Some(RecordFile { spec, .. })) = files::read_yaml(&folder.record()) else { continue };
-        let wanted = spec.backup.filter(|_| !spec.paused);
+        let Ok(RecordFile { name, spec, .. }) = site.record().await else {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            generation.has_changed()?;
+            generation.mark_changed();
+            continue;
+        };
+        let wanted = spec.backup.filter(|_| !spec.paused).map(|policy| (name, policy));
         if wanted.as_ref() != policy {
             return Ok(wanted);
         }
     }
 }
 
-/// Makes each backup when it is due, and one for all that were missed while `up` did not run.
-async fn on_schedule(folder: &Folder, schedule: &str, spec: &EtcdBackupSpec) {
-    let now = Timestamp::now();
-    let mut last = BackupsFile::read(folder).scheduled.map_or(now, |last| last.min(now));
+/// Makes each backup when it is due, and one for all that were missed while no engine ran.
+async fn on_schedule(site: &Site, schedule: &str, spec: &EtcdBackupSpec) {
+    let mut last = Timestamp::now();
+    let complain = |error| error!("{error}");
+    let begun = site.edit_backups(|file| {
+        last = file.scheduled.map_or(last, |before| before.min(last));
+        file.scheduled = Some(last);
+    });
+    begun.await.unwrap_or_else(complain);
     while let Some(due) = schedule::next(schedule, last) {
-        if let Err(error) = BackupsFile::edit(folder, |file| file.scheduled = Some(last)) {
-            error!("{error}");
-        }
         while Timestamp::now() < due {
             tokio::time::sleep(elapsed(Timestamp::now(), due).min(CLOCK_INTERVAL)).await;
         }
-        match back_up(folder, spec, &|_, _, _| {}).await {
+        match back_up(site, spec, &|_, _, _| {}).await {
             Ok(outcome) => {
                 info!(place = outcome.place, others = outcome.older, "a backup is made and verified")
             }
             Err(error) => error!("a backup failed: {error}"),
         }
         last = Timestamp::now();
+        site.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(complain);
     }
 }
 
-async fn record_changes(folder: &Folder, spec: &EtcdBackupSpec, state: &Mutex<Option<Recording>>) {
+async fn record_changes(site: &Site, spec: &EtcdBackupSpec, state: &Mutex<Option<Recording>>) {
     match store::url(&spec.store).and_then(|url| Ok(Store::open(&url, &environment())?)) {
         Ok(store) => {
             let recorder = Recorder::new(&store, Owner::named(&spec.cluster));
-            let member = async || source(folder).await.map(|(_, member)| member);
-            record(recorder, member, async || back_up(folder, spec, &|_, _, _| {}).await, state).await;
+            let member = async || source(site).await.map(|(_, member)| member);
+            record(recorder, member, async || back_up(site, spec, &|_, _, _| {}).await, state).await;
         }
         Err(error) => *state.lock() = Some(Recording::Fails(error.to_string())),
     }

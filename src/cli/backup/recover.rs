@@ -1,12 +1,12 @@
 //! `quorate recover`: a cluster whose majority is gone for good goes on with what one of its members still has.
 
-use std::{fs, sync::Arc};
+use std::{fmt::Display, fs, sync::Arc};
 
 use clap::Args;
 
 use super::restore::{PlaceArgs, confirm, print_next, put};
 use crate::{
-    backup::{Origin, Salvaged, salvage},
+    backup::{Origin, salvage},
     cli::{
         ClusterArgs, Dir,
         exit::{self, CommandError, ExitCode},
@@ -47,37 +47,48 @@ pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
     let platform = ProcessPlatform::new(folder.clone(), Binaries::default(), 0);
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(platform.glance()?, &mut clients, Policy::default(), None).await;
-    let (mut survivors, lost) = voters(&world)?;
-    if let Some(name) = &args.member {
-        survivors.retain(|one| one.0 == *name);
-        if survivors.is_empty() {
-            return Err(CommandError::new(ExitCode::NotFound, format!("{name} is no member with data")));
-        }
-    }
+    let (survivors, lost) = voters(&world, args)?;
     // Of an `up` that was killed. Without a quorum they serve nobody.
-    platform.stop_all().await?;
+    platform.members.stop_all().await?;
     let (programs, _) = args.place.programs(&record).await?;
     let work = Work::begin(folder.verifying())?;
     let progress = Progress::new();
     let on_progress = |what, done, total| progress.show(what, done, total);
-    let mut saved: Vec<(MemberName, Salvaged)> = Vec::new();
+    let mut saved = Vec::new();
     for name in survivors {
         let place = work.folder().join(&name.0);
         fs::create_dir_all(&place)?;
-        match stoppable(async {
-            Ok(salvage(&programs, &folder.member(&name).data(), &place, &on_progress).await)
-        })
-        .await?
-        {
-            Ok(one) => saved.push((name, one)),
+        let data = folder.member(&name).data();
+        let one = stoppable(async { Ok(salvage(&programs, &data, &place, &on_progress).await) }).await?;
+        saved.push((name, one.map(|one| (one.revision, one.file))));
+    }
+    drop(progress);
+    let (name, file, what) = choose(&world, &lost, saved)?;
+    confirm(&what, args.yes)?;
+    put(&folder, &record, &Origin::Survivor(name, file), &args.place).await?;
+    print_next(&folder)
+}
+
+/// A survivor, with the revision and the place of its snapshot.
+type Saved<Place, E> = (MemberName, Result<(i64, Place), E>);
+
+/// The survivor that knows most, the place of its snapshot, and what a person is asked.
+pub fn choose<Place>(
+    world: &World,
+    lost: &[String],
+    tried: Vec<Saved<Place, impl Display>>,
+) -> Result<(MemberName, Place, String), CommandError> {
+    let mut saved = Vec::new();
+    for (name, one) in tried {
+        match one {
+            Ok((revision, place)) => saved.push((name, revision, place)),
             Err(error) => exit::note(&format!("the data of {name} can't be used: {error}")),
         }
     }
-    drop(progress);
     let known: Vec<_> =
-        saved.iter().map(|(name, one)| format!("{name} (revision {})", one.revision)).collect();
+        saved.iter().map(|(name, revision, _)| format!("{name} (revision {revision})")).collect();
     // What is committed is the same for all, so that the highest revision has all that the others have.
-    let Some((name, best)) = saved.into_iter().max_by_key(|(_, one)| one.revision) else {
+    let Some((name, _, place)) = saved.into_iter().max_by_key(|(_, revision, _)| *revision) else {
         return Err(CommandError::failed(
             "nothing was changed; restore a backup: `quorate restore --from URL`",
         ));
@@ -89,20 +100,22 @@ pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
         known.join(", "),
         world.cluster
     );
-    confirm(&what, args.yes)?;
-    put(&folder, &record, &Origin::Survivor(name, best.file), &args.place).await?;
-    print_next(&folder)
+    Ok((name, place, what))
 }
 
 /// The members that still have their data, and the others with the reason. Refuses where that is no case for this.
-fn voters(world: &World) -> Result<(Vec<MemberName>, Vec<String>), CommandError> {
+pub fn voters(world: &World, args: &RecoverArgs) -> Result<(Vec<MemberName>, Vec<String>), CommandError> {
     let refused = |message: String| Err(CommandError::new(ExitCode::Refused, message));
     if matches!(world.membership, Membership::Known(_)) {
         return refused(format!("cluster {} serves: take a backup now (`quorate backup`)", world.cluster));
     }
     let admitted = world.incarnations.iter().filter(|one| one.admission.is_some());
-    let (intact, lost): (Vec<_>, Vec<_>) =
-        admitted.partition(|one| one.data.present && one.data_fault().is_none());
+    // To the plan silence is no evidence, but here a person says that those hosts are gone. One that answers tells its time.
+    let silent = |one: &Incarnation| {
+        world.hosts.iter().find(|host| host.name == one.node && one.ahead.is_none())?.trouble.clone()
+    };
+    let fault = |one: &Incarnation| silent(one).or_else(|| one.data_fault());
+    let (intact, lost): (Vec<_>, Vec<_>) = admitted.partition(|one| one.data.present && fault(one).is_none());
     // Of a member whose folder was deleted as a whole nothing is known.
     let count = (intact.len() + lost.len()).max(world.desired.size.get());
     let unknown = count - intact.len() - lost.len();
@@ -115,10 +128,17 @@ fn voters(world: &World) -> Result<(Vec<MemberName>, Vec<String>), CommandError>
     if intact.is_empty() {
         return refused("no member has data: restore a backup, `quorate restore --from URL`".to_owned());
     }
-    let why = |one: &Incarnation| one.data_fault().unwrap_or_else(|| "it has no data".to_owned());
+    let why = |one: &Incarnation| fault(one).unwrap_or_else(|| "it has no data".to_owned());
     let mut lost: Vec<_> = lost.into_iter().map(|one| format!("{} ({})", one.name, why(one))).collect();
     if unknown > 0 {
         lost.push(format!("{unknown} whose folders are gone"));
     }
-    Ok((intact.into_iter().map(|one| one.name.clone()).collect(), lost))
+    let mut survivors: Vec<_> = intact.into_iter().map(|one| one.name.clone()).collect();
+    if let Some(name) = &args.member {
+        survivors.retain(|one| one.0 == *name);
+        if survivors.is_empty() {
+            return Err(CommandError::new(ExitCode::NotFound, format!("{name} is no member with data")));
+        }
+    }
+    Ok((survivors, lost))
 }

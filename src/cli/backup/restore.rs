@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::store::{self, StoreArgs};
 use crate::{
-    api::{BackupPolicy, BackupSource, validate},
+    api::{BackupPolicy, BackupSource, manifest::Manifest, validate},
     backup::{
         FindError, Origin, Programs, RestoreError, Restored, Seed, Source, layout::Until, store::environment,
     },
@@ -25,7 +25,7 @@ use crate::{
     engine::Engine,
     files,
     plan::{self, MemberName, Policy, Step},
-    process::{ProcessPlatform, binaries::Binaries, folder::Folder, restore, state::RecordFile},
+    process::{Members, ProcessPlatform, binaries::Binaries, folder::Folder, restore, state::RecordFile},
     telemetry::metrics::Metrics,
 };
 
@@ -47,9 +47,9 @@ pub struct RestoreArgs {
     at: Moment,
     /// The EtcdCluster manifest of a new cluster; without it, the folder's cluster.yaml.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
-    file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
     #[command(flatten)]
-    place: PlaceArgs,
+    pub place: PlaceArgs,
     /// Replace the data that is there without a question.
     #[arg(long)]
     pub yes: bool,
@@ -105,9 +105,8 @@ fn moment(text: &str) -> Result<Moment, String> {
     }
 }
 
-pub async fn run(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
+pub async fn run(dir: &Dir, args: &RestoreArgs, wanted: &(String, Manifest)) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
-    let wanted = folder::wanted(&folder, args.file.as_deref())?;
     let cluster = &wanted.1.name;
     let origin = find(&args.source(cluster, wanted.1.spec.backup.as_ref())?, cluster).await?;
     if !files::names(&folder.members())?.is_empty() {
@@ -117,7 +116,7 @@ pub async fn run(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
         );
         confirm(&what, args.yes)?;
     }
-    let (_lock, record) = folder::open(&folder, &wanted, args.file.as_deref())?;
+    let (_lock, record) = folder::open(&folder, wanted, args.file.as_deref())?;
     put(&folder, &record, &origin, &args.place).await?;
     print_next(&folder)
 }
@@ -167,10 +166,15 @@ pub async fn put(
     let Restored { mut notes, .. } = stoppable(make(folder, record, origin, place)).await?;
     if let Some(former) = restore::commit(folder)? {
         notes.push((
-            "before",
+            "before".into(),
             format!("the former data is in {}; delete it when you are sure", former.display()),
         ));
     }
+    print_notes(&notes)
+}
+
+/// Says what came back.
+pub fn print_notes(notes: &[(String, String)]) -> Result<(), CommandError> {
     notes.iter().try_for_each(|(word, text)| exit::print(&format!("{word:<10}{text}\n")))
 }
 
@@ -201,7 +205,7 @@ async fn make(
         origin.restore(&programs, &seed, seen, &|what, done, total| progress.show(what, done, total)).await?;
     engine.platform().record_restored(&name, &token, &restored, record)?;
     // Of an `up` that was killed: only now, when there is something to take their place.
-    ProcessPlatform::new(folder.clone(), Binaries::default(), 0).stop_all().await?;
+    Members::new(folder.clone(), Binaries::default()).stop_all().await?;
     work.keep();
     Ok(restored)
 }

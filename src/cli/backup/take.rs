@@ -21,16 +21,13 @@ use crate::{
         ClusterArgs, Dir,
         exit::{self, CommandError, ExitCode},
         progress::{Progress, stoppable},
+        site::Site,
         table,
     },
     engine::{Clients, look},
     etcd::{MemberClient, http::Http},
-    files,
-    plan::{MemberName, Policy, status::amount},
-    process::{
-        ProcessPlatform, backups::BackupsFile, binaries::Binaries, folder::Folder, state::RecordFile,
-        work::Work,
-    },
+    plan::{Incarnation, Policy, status::amount},
+    process::work::Work,
     telemetry::metrics::Metrics,
 };
 
@@ -99,13 +96,12 @@ fn keep(text: &str) -> Result<String, &'static str> {
 }
 
 pub async fn run(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
-    let folder = &Folder::new(&dir.dir);
-    let record: RecordFile =
-        files::read_yaml(&folder.record())?.ok_or_else(|| CommandError::no_cluster(folder))?;
+    let site = &Site::of(dir)?;
+    let record = site.record().await?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();
     let Outcome { place, manifest, older, .. } =
-        stoppable(back_up(folder, &spec, &|what, done, total| progress.show(what, done, total))).await?;
+        stoppable(back_up(site, &spec, &|what, done, total| progress.show(what, done, total))).await?;
     drop(progress);
     let (size, time) = (amount(manifest.size.cast_signed()), format!("{:.3}", manifest.time));
     let mut text = summary(&place, manifest.revision, &size, &time, manifest.verified.is_some());
@@ -115,16 +111,16 @@ pub async fn run(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
 
 /// Backs up the cluster of a folder, and leaves what became of it for the status. One that fails its verification is an error.
 pub async fn back_up(
-    folder: &Folder,
+    site: &Site,
     spec: &EtcdBackupSpec,
     on_progress: OnProgress<'_>,
 ) -> Result<Outcome, CommandError> {
-    let work = Work::begin_in_turn(folder.verifying()).await?;
+    let work = Work::begin_in_turn(site.scratch()).await?;
     let outcome = async {
         let store = &Store::open(&store::url(&spec.store)?, &environment())?;
-        let (name, member) = source(folder).await?;
+        let (one, member) = source(site).await?;
         // Before anything is written: a backup that can't be verified is no surprise for its end.
-        let programs = (!spec.skip_verification).then(|| programs(folder, &name)).transpose()?;
+        let programs = (!spec.skip_verification).then(|| programs(site, &one)).transpose()?;
         let job = Job {
             store,
             owner: Owner::named(&spec.cluster),
@@ -136,26 +132,23 @@ pub async fn back_up(
     }
     .await;
     if let Err(error) =
-        BackupsFile::edit(folder, |file| file.note(outcome.as_ref().map_err(ToString::to_string)))
+        site.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
     {
         exit::note(&format!("the status will not show this backup: {error}"));
     }
     outcome
 }
 
-fn platform(folder: &Folder) -> ProcessPlatform {
-    ProcessPlatform::new(folder.clone(), Binaries::default(), 0)
-}
-
 /// The member to ask.
-pub async fn source(folder: &Folder) -> Result<(MemberName, MemberClient), CommandError> {
-    let observed = platform(folder).glance()?;
+pub async fn source(site: &Site) -> Result<(Incarnation, MemberClient), CommandError> {
+    let (observed, _) = site.glance().await?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(observed, &mut clients, Policy::default(), None).await;
-    let reports = world.incarnations.iter().filter_map(|one| Some((&one.name, one.report.as_ref()?)));
-    let member = backup::source(reports).and_then(|name| Some((name.clone(), endpoints.get(name)?.clone())));
-    let (name, endpoint) = member.ok_or_else(|| {
+    let reports = world.incarnations.iter().filter_map(|one| Some((one, one.report.as_ref()?)));
+    let member =
+        backup::source(reports).and_then(|one| Some((one.clone(), endpoints.get(&one.name)?.clone())));
+    let (one, endpoint) = member.ok_or_else(|| {
         let message = format!(
             "no member of {} serves, so there is nobody to take a backup from: `quorate status` says why. If the majority is \
              gone for good, see docs/backup.md",
@@ -163,14 +156,12 @@ pub async fn source(folder: &Folder) -> Result<(MemberName, MemberClient), Comma
         );
         CommandError::new(ExitCode::NotFound, message)
     })?;
-    Ok((name, MemberClient::new(endpoint, Http::with(credentials), None)))
+    Ok((one, MemberClient::new(endpoint, Http::with(credentials), None)))
 }
 
 /// Those of the very version that the member runs.
-fn programs(folder: &Folder, name: &MemberName) -> Result<Programs, CommandError> {
-    let etcd = platform(folder).program(name).ok_or_else(|| {
-        CommandError::failed(format!("the process of {name} ended a moment ago; try it again"))
-    })?;
+fn programs(site: &Site, member: &Incarnation) -> Result<Programs, CommandError> {
+    let etcd = site.etcd(member).map_err(CommandError::failed)?;
     Programs::beside(&etcd).map_err(|error| {
         CommandError::failed(format!("{error}, or leave the proof out with --skip-verification"))
     })

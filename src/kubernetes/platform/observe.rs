@@ -94,6 +94,7 @@ impl KubernetesPlatform {
                 .lock()
                 .get(&Key::new(&self.objects.namespace, &self.objects.name))
                 .cloned(),
+            hosts: Vec::new(),
             restored,
             domain: Some(domain),
             endpoints,

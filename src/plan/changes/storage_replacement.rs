@@ -1,4 +1,4 @@
-//! Members whose place is not the one that the spec asks for, such as one with too small a volume: where only another place
+//! Members whose place is not the one that the spec asks for, such as one with too small a volume or on a host that leaves: where only another place
 //! mends that and the spec wants it, they are replaced one by one.
 
 use super::{
@@ -7,7 +7,7 @@ use super::{
 };
 use crate::plan::{
     decision::{Decision, Operation, OperationKind},
-    evidence,
+    evidence, hosts,
     view::{Seat, View},
     world::{Incarnation, World},
 };
@@ -53,6 +53,13 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 fn replace(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
     let why = due(view.world, seat.incarnation?)?;
     let why = format!("{} is replaced, since {why} ({})", seat.label(), progress(view.world));
+    // Its successor needs this host, or another one.
+    let host = view.world.hosts.iter().find(|host| seat.incarnation.is_some_and(|one| one.node == host.name));
+    if host.is_some_and(|host| host.leaving || host.trouble.is_some())
+        && let Err(none) = hosts::choose(&view.world.hosts)
+    {
+        return Some(Decision::wait(None, format!("{why}, but {none}")));
+    }
     Some(departure::once_compared(view, seat, Purpose::Replace, &why))
 }
 
@@ -79,5 +86,6 @@ pub fn pending(world: &World) -> Option<String> {
 
 fn progress(world: &World) -> String {
     let right = world.incarnations.iter().filter(|one| one.misplaced.is_none()).count();
-    format!("{right} of {} members have the storage of the spec", world.incarnations.len())
+    let what = if world.hosts.is_empty() { "have the storage of the spec" } else { "stay where they are" };
+    format!("{right} of {} members {what}", world.incarnations.len())
 }

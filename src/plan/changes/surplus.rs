@@ -3,7 +3,10 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::storage_replacement;
-use crate::plan::view::{Seat, View};
+use crate::plan::{
+    view::{Seat, View},
+    world::Incarnation,
+};
 
 /// The voters that are too many, in the order in which they go.
 pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
@@ -18,15 +21,19 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
 }
 
 /// Who goes next: unhealthy first, then one that clients were already told to leave, then one that they are not sent to, then
-/// one that would be replaced anyway, then from the most crowded node, then the youngest.
-fn victim<'v, 'a>(view: &View<'_>, voters: &[&'v Seat<'a>]) -> Option<&'v Seat<'a>> {
+/// one that would be replaced anyway, then from the most crowded zone or node, then the youngest.
+fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v Seat<'a>]) -> Option<&'v Seat<'a>> {
+    // A host has one member, so only its zone can be crowded.
+    let place = |one: &'a Incarnation| {
+        view.world.hosts.iter().find(|host| host.name == one.node).map_or(&*one.node, |host| &*host.zone)
+    };
     let mut crowd: BTreeMap<&str, usize> = BTreeMap::new();
     for one in voters.iter().filter_map(|seat| seat.incarnation) {
-        *crowd.entry(&one.node).or_default() += 1;
+        *crowd.entry(place(one)).or_default() += 1;
     }
     let next = voters.iter().min_by_key(|seat| {
         let one = seat.incarnation;
-        let neighbours = one.and_then(|one| crowd.get(one.node.as_str())).copied().unwrap_or_default();
+        let neighbours = one.and_then(|one| crowd.get(place(one))).copied().unwrap_or_default();
         (
             seat.healthy(view.world),
             // Before those that are closed: once it is told, a member is not closed any more, and would stay after all.

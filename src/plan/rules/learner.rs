@@ -26,7 +26,8 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
     if let Some(fault) = one.data_fault() {
         return Some(give_up(seat, Some(one), format!("{} never became a voter: {fault}", one.name)));
     }
-    if view.own_voters().count() >= view.world.desired.size.get() {
+    let host_leaves = view.world.hosts.iter().any(|host| host.leaving && host.name == one.node);
+    if view.own_voters().count() >= view.world.desired.size.get() || host_leaves {
         return Some(give_up(seat, Some(one), format!("{} is not wanted any more", one.name)));
     }
     // First, since on Kubernetes its time counts from this word.

@@ -132,6 +132,11 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(resize::clear_away),
     },
     Rule {
+        name: "follow-address",
+        why: "peers dial what etcd lists, so a member whose host has another address can't be waited for",
+        decide: WithQuorum(peer_urls::follow_address),
+    },
+    Rule {
         name: "promote-learner",
         why: "etcd allows one learner at a time, so whoever joins next waits for it to be promoted or removed",
         decide: WithQuorum(learner::decide),
@@ -218,7 +223,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         name: "replace-storage",
-        why: "a volume that can't be changed in place costs a whole member, so nothing else may be left to do",
+        why: "a volume that can't be changed in place, or a host that leaves, costs a whole member, so nothing else may be left to do",
         decide: WithQuorum(storage_replacement::next),
     },
     Rule {

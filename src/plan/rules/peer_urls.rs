@@ -1,4 +1,4 @@
-//! The peer URLs in etcd's member list, while members move between plain text and TLS.
+//! The peer URLs in etcd's member list, while members move between plain text and TLS, and when a host gets another address.
 
 use crate::plan::{
     changes::tls_migration::peer_scheme,
@@ -8,6 +8,19 @@ use crate::plan::{
     view::View,
     world::{Incarnation, Membership, World},
 };
+
+/// Tells etcd where a member is reached whose host has another address now. It listens on all of them.
+pub fn follow_address(view: &View<'_>) -> Option<Decision> {
+    view.seats().find_map(|seat| {
+        let one = seat.incarnation.filter(|one| !one.is_at(&seat.listed.peer_urls))?;
+        view.world.hosts.iter().find(|host| host.name == one.node && host.trouble.is_none())?;
+        let peer_url = one.peer_url_under(Scheme::of(seat.listed.peer_urls.first()?))?.to_owned();
+        let reason =
+            format!("{} has another address: peers shall reach {} at {peer_url}", one.node, one.name);
+        let step = Step::UpdatePeerUrl { name: one.name.clone(), id: seat.listed.id, peer_url };
+        Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))
+    })
+}
 
 /// Tells etcd the next URL, once every member listens there; one at a time, and each is read back.
 pub fn update(view: &View<'_>) -> Option<Decision> {

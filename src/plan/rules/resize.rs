@@ -7,6 +7,7 @@ use crate::plan::{
         timing, tls_migration,
     },
     decision::{Decision, Operation, OperationKind},
+    hosts,
     name::MemberName,
     quorum::ClusterSize,
     step::Step,
@@ -78,6 +79,9 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             Step::AddLearner { name: one.name.clone(), peer_url }
         }
         None => {
+            if let Some(why) = hosts::choose(&world.hosts).err().filter(|_| !world.hosts.is_empty()) {
+                return Some(Decision::wait(None, format!("{reason}, but {why}")));
+            }
             let serial = world.record.serial + 1;
             let name = MemberName::nth(&world.cluster, &world.uid, serial);
             Step::Reserve { name, serial, recipe: Box::new(recipe(world)), admission: None }

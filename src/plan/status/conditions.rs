@@ -202,7 +202,11 @@ fn degraded(view: &View<'_>, lost: &Fact, now: Timestamp) -> Fact {
     let others = view.unlisted().filter(|one| if formed { nobody_listed } else { !is_new(one, now) });
     let troubles: Vec<_> = listed.chain(others.filter_map(trouble)).collect();
     let by_hand: Vec<_> = view.by_hand().map(Seat::words_by_hand).collect();
+    let hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
+        _ if !hosts.is_empty() => {
+            Fact::new("Degraded", true, "HostsUnhealthy", [hosts, troubles].concat().join("; "))
+        }
         _ if !troubles.is_empty() => Fact::new("Degraded", true, "MembersUnhealthy", troubles.join("; ")),
         Some(missing) => Fact::new("Degraded", true, "RoleMissing", missing.to_string()),
         None if !by_hand.is_empty() => Fact::new("Degraded", true, "AddedByHand", by_hand.join("; ")),

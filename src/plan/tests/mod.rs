@@ -3,6 +3,7 @@
 mod bootstrap;
 mod builder;
 mod comparing;
+mod hosts;
 mod joining;
 mod leaving;
 mod losing;

@@ -135,6 +135,7 @@ pub fn none(size: i64) -> World {
         orphaned_volumes: Vec::new(),
         successor: None,
         backups: None,
+        hosts: Vec::new(),
         restored: None,
         domain: None,
         policy: Policy::default(),

@@ -29,6 +29,19 @@ pub(in crate::process) fn read_authorities(folder: &Folder, side: Side) -> Resul
     })
 }
 
+/// Makes the files the same as entries that are kept elsewhere.
+pub(crate) fn mirror_authorities(
+    folder: &Folder,
+    side: Side,
+    wanted: BTreeMap<String, String>,
+) -> Result<(), FileError> {
+    let place = folder.authorities(side);
+    let mut changes: Entries = files::names(&place)?.into_iter().map(|name| (name, None)).collect();
+    changes.extend(wanted.into_iter().map(|(name, text)| (name, Some(text))));
+    changes.retain(|name, text| files::read(&place.join(name)).ok().as_ref() != Some(text));
+    change_authorities(folder, side, &changes)
+}
+
 /// Writes and deletes what changed.
 pub(in crate::process) fn change_authorities(
     folder: &Folder,

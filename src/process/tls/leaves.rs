@@ -16,6 +16,7 @@ use crate::{
         transport::AuthorityId,
     },
     process::{
+        addresses,
         folder::{Folder, MemberFolder},
         state::MemberFile,
     },
@@ -39,17 +40,22 @@ pub(in crate::process) fn leaf(
 /// Makes it anew, if it is due and somebody can sign.
 pub(in crate::process) fn keep_leaf(
     member: &MemberFolder,
-    name: &MemberName,
+    file: &MemberFile,
     side: Side,
     known: &Authorities,
     life: Duration,
 ) -> Result<(), TlsError> {
     let folder = member.certificate(side);
     let kept = read(&folder, ["tls.crt", "tls.key"], known)?;
-    let request = Request { common_name: name.0.clone(), names: NAMES.map(str::to_owned).to_vec() };
+    let mut names = BTreeSet::from(NAMES.map(str::to_owned));
+    if let Some(address) = file.ports.address {
+        // etcd refuses a peer whose connection comes from an address that its certificate does not name.
+        names.extend(addresses::of_this_host().iter().chain([&address]).map(ToString::to_string));
+    }
+    let request = Request { common_name: file.name.0.clone(), names: names.into_iter().collect() };
     let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
     set::write(&folder, &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())])?;
-    tracing::info!(member = %name, side = side.name(), "its certificate is made");
+    tracing::info!(member = %file.name, side = side.name(), "its certificate is made");
     Ok(())
 }
 
@@ -62,11 +68,7 @@ pub(in crate::process) fn client_leaf(
 }
 
 /// The same; beside it lies whom people are to trust, which may have changed alone.
-pub(in crate::process) fn keep_client_leaf(
-    folder: &Folder,
-    known: &Authorities,
-    life: Duration,
-) -> Result<(), TlsError> {
+pub(crate) fn keep_client_leaf(folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
     let place = folder.tls();
     let trust = known.bundle();
     let trusts_others = files::read(&place.join("ca.crt"))?.as_deref() != Some(&trust);

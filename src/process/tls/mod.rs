@@ -12,10 +12,10 @@ mod authorities;
 mod leaves;
 mod set;
 
+pub(crate) use authorities::mirror_authorities;
 pub(super) use authorities::{change_authorities, read_authorities};
-pub(super) use leaves::{
-    certificate_files, client_leaf, identities, keep_client_leaf, keep_leaf, leaf, write_trust,
-};
+pub(crate) use leaves::keep_client_leaf;
+pub(super) use leaves::{certificate_files, client_leaf, identities, keep_leaf, leaf, write_trust};
 
 use crate::{etcd::IdentityError, files::FileError, pki::PkiError};
 

@@ -1,0 +1,168 @@
+//! What a cluster over hosts costs: forming, planned changes under 200 puts a second, a loss of power beside bare etcd, and the agents
+//! beside `quorate up`. It takes eight minutes, root, and the script that `tests/common/hosts.rs` names.
+//!
+//! The hosts share this machine's processors and keep their disks in memory. `QUORATE_BENCH_PROGRAM` names the program to measure.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a panic is how a measurement says that there is nothing to measure"
+)]
+
+#[path = "../../tests/common/mod.rs"]
+mod common;
+#[path = "../report/mod.rs"]
+mod report;
+
+use std::{
+    fs,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use common::{
+    SECONDS,
+    etcd::binary,
+    hosts::{Hosts, succeeded},
+    up::Up,
+};
+use quorate::plan::version::Minor;
+use report::{
+    Report, ms,
+    process::{cpu, mib, peak_kib},
+    quantile, s, several,
+};
+
+const RATE: u32 = 200;
+/// How often the leader loses power: an election takes between one and two seconds, by chance.
+const RUNS: usize = 5;
+const IDLE: Duration = Duration::from_secs(60);
+
+fn main() {
+    // `cargo test --all-targets` starts bench programs too.
+    if std::env::args().any(|one| one == "--bench") {
+        measure(&mut Report::open());
+    }
+}
+
+fn measure(report: &mut Report) -> Option<()> {
+    let hosts = Hosts::prepare(5)?;
+    report.say("### Hosts");
+    let began = Instant::now();
+    succeeded(hosts.try_up("size: 3", 3, 60));
+    report.say(&format!("`quorate up` on three hosts that have the programs: {}.", s(began.elapsed())));
+    footprint(report, &hosts);
+    let with_agents: Vec<_> = (0..RUNS)
+        .map(|_| {
+            let leader = hosts.leader();
+            let gap = power_loss(&hosts, leader);
+            hosts.turn("on", &[leader]);
+            hosts.wait_well();
+            gap
+        })
+        .collect();
+    planned(report, &hosts);
+    drop(hosts);
+
+    let (mut bare, mut taken_in) = (Vec::new(), Vec::new());
+    for run in 0..=RUNS {
+        let hosts = Hosts::prepare(3)?;
+        hosts.start_by_hand(&[1, 2, 3]);
+        if run < RUNS {
+            let leader = (1..=3)
+                .max_by_key(|host| hosts.sh(*host, "grep 'became leader' /var/log/etcd.log | tail -n 1"))?;
+            bare.push(power_loss(&hosts, leader));
+        } else {
+            taken_in = change(&hosts, "three by hand are taken in", || {
+                _ = hosts.up("size: 3, bootstrap: {adopt: true}", 3)
+            });
+        }
+    }
+    report.table(&HEAD, &[taken_in]);
+    let ratio = quantile(&with_agents, 0.5).div_duration_f64(quantile(&bare, 0.5));
+    let row =
+        vec!["the leader loses power".into(), several(&with_agents), several(&bare), format!("{ratio:.2}")];
+    report.table(&["gap", "with agents", "bare etcd", "ratio of medians"], &[row]);
+    Some(())
+}
+
+fn power_loss(hosts: &Hosts, host: usize) -> Duration {
+    hosts.begin_load(RATE);
+    sleep(SECONDS(2));
+    hosts.turn("off", &[host]);
+    sleep(SECONDS(6));
+    hosts.end_load("power").longest_gap()
+}
+
+const HEAD: [&str; 5] = ["change", "took", "longest gap", "first tries failed", "failed after a retry"];
+
+fn change(hosts: &Hosts, name: &str, work: impl FnOnce()) -> Vec<String> {
+    let began = Instant::now();
+    hosts.begin_load(RATE);
+    work();
+    let (took, outcome) = (began.elapsed(), hosts.end_load(name));
+    vec![
+        name.into(),
+        s(took),
+        ms(outcome.longest_gap()),
+        outcome.first_failed.to_string(),
+        outcome.failed.to_string(),
+    ]
+}
+
+fn planned(report: &mut Report, hosts: &Hosts) {
+    let upgrade = format!("size: 3, version: {}", binary(Minor::V3_7).version);
+    let rows = [
+        change(hosts, "two hosts are added", || (4..=5).for_each(|host| hosts.add(host))),
+        change(hosts, "3 → 5", || hosts.carry_out(&["scale", "5"])),
+        change(hosts, "5 → 3", || hosts.carry_out(&["scale", "3"])),
+        change(hosts, "all are restarted", || hosts.carry_out(&["restart", "--all"])),
+        change(hosts, "3.6 → 3.7", || _ = hosts.up(&upgrade, 5)),
+        change(hosts, "the leader's host is removed", || {
+            hosts.carry_out(&["host", "remove", &format!("host{}", hosts.leader())])
+        }),
+    ];
+    report.table(&HEAD, &rows);
+}
+
+fn footprint(report: &mut Report, hosts: &Hosts) {
+    let mut up = Up::prepare(&hosts.binary, 3);
+    up.write_spec(&format!("{{size: 3, version: {}}}", hosts.binary.version));
+    up.run();
+    up.wait_ready(3);
+    let engine = hosts.engine();
+    let name = |host| if host == engine { "the agent with the engine" } else { "another agent" };
+    let all: Vec<_> =
+        (1..=3).map(|host| (name(host), agent(hosts, host))).chain([("`quorate up`", up.pid())]).collect();
+    // Without its folder nobody asks the agents for the status.
+    let aside = hosts.dir().with_extension("aside");
+    fs::rename(hosts.dir(), &aside).unwrap();
+    let before: Vec<_> = all.iter().map(|(_, pid)| cpu(*pid)).collect();
+    sleep(IDLE);
+    let row = |((name, pid), before): (&(&str, u32), f64)| {
+        vec![
+            name.to_string(),
+            format!("{:.2} %", 100.0 * (cpu(*pid) - before) / IDLE.as_secs_f64()),
+            mib(peak_kib(*pid)),
+        ]
+    };
+    report.table(
+        &["idle, under TLS", "of one core", "VmHWM"],
+        &all.iter().zip(before).map(row).collect::<Vec<_>>(),
+    );
+    fs::rename(aside, hosts.dir()).unwrap();
+}
+
+/// The process of a host's agent, by its number on this machine.
+fn agent(hosts: &Hosts, host: usize) -> u32 {
+    let namespace = hosts.sh(host, "readlink /proc/self/ns/pid");
+    let mut pids =
+        fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let is_agent = |pid: &u32| {
+        fs::read_link(format!("/proc/{pid}/ns/pid")).is_ok_and(|own| own.as_os_str() == &*namespace)
+            && fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"quorate\n")
+    };
+    pids.find(is_agent).unwrap()
+}

@@ -1,0 +1,78 @@
+//! The port of an agent.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{
+    Response,
+    body::{Bytes, Incoming},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::ServerConfig;
+use serde_json::Value;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+
+use super::Agent;
+use crate::hosts::{
+    error::{HostsError, Result},
+    protocol::{BODY_LIMIT, PARTS, REQUESTS},
+};
+
+/// How long a caller has to show its certificate.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How many connections are open at the most: strangers must not take the file descriptors that the member's files need.
+const CONNECTIONS: usize = 512;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Agent {
+    pub(super) async fn serve(&self, listener: &TcpListener, config: ServerConfig) -> Infallible {
+        let acceptor = TlsAcceptor::from(Arc::new(config));
+        let mut connections = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+                    Ok((stream, _)) => connections.push(self.connection(&acceptor, stream)),
+                    Err(_) => sleep(RETRY_INTERVAL).await,
+                },
+                Some(()) = connections.next() => {}
+            }
+        }
+    }
+
+    /// Whatever goes wrong with a connection is for the caller to tell.
+    async fn connection(&self, acceptor: &TlsAcceptor, stream: TcpStream) {
+        let _ = stream.set_nodelay(true);
+        let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else { return };
+        let service = service_fn(async |request| {
+            let answer = Box::pin(self.route(request)).await;
+            serde_json::to_vec(&answer).map(|json| Response::new(Full::<Bytes>::from(json)))
+        });
+        // With a timer, hyper closes a connection on which nothing is asked for 30 s.
+        let _ = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .serve_connection(TokioIo::new(stream), service)
+            .await;
+    }
+
+    async fn route(&self, request: hyper::Request<Incoming>) -> Result<Value> {
+        let (head, body) = request.into_parts();
+        let body = Limited::new(body, BODY_LIMIT).collect().await;
+        let body = body.map_err(|error| HostsError::Failed(error.to_string()))?.to_bytes();
+        if let Some(offset) = head.uri.path().strip_prefix(PARTS).and_then(|offset| offset.parse().ok()) {
+            return self.receive(offset, &body).await.map(|()| Value::Null);
+        }
+        match serde_json::from_slice(&body) {
+            Ok(request) if head.uri.path() == REQUESTS => self.answer(request).await,
+            _ => Err(HostsError::Failed(
+                "an agent does not know this request: `quorate up` installs one version on all hosts".into(),
+            )),
+        }
+    }
+}

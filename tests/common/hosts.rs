@@ -1,0 +1,377 @@
+//! A cluster over hosts that are namespaces of this machine, made by the script `three-hosts`. Each has a network of its own.
+
+use std::{
+    cell::RefCell,
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Output, Stdio},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{JoinHandle, sleep},
+    time::{Duration, Instant},
+};
+
+use quorate::{
+    hosts::{admin::Admin, folder::HostFolder},
+    plan::{
+        status::{ClusterStatus, MemberStatus},
+        version::Minor,
+    },
+};
+use tempfile::TempDir;
+
+use super::{
+    MILLIS, SECONDS,
+    etcd::{Binary, binaries, binary},
+    in_process::runtime,
+    load::{Load, Outcome},
+    up::{command, program},
+};
+
+pub const MEMBERS: &str = "/var/lib/quorate/members";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The script installs packages the first time.
+static SETTING_UP: Mutex<()> = Mutex::new(());
+
+/// Hosts 1 to n, and the folder of their admin.
+pub struct Hosts {
+    script: PathBuf,
+    net: String,
+    _net_lock: fs::File,
+    count: usize,
+    pub binary: Binary,
+    pub folder: TempDir,
+    /// Which host runs the engine, and what it shows.
+    shown: Arc<Mutex<Option<(usize, ClusterStatus)>>>,
+    stop: Arc<AtomicBool>,
+    follower: Option<JoinHandle<()>>,
+    load: RefCell<Option<Load>>,
+}
+
+impl Hosts {
+    /// Hosts with nothing on them; `None` where none can be made. `QUORATE_THREE_HOSTS` names the script.
+    pub fn bare(count: usize) -> Option<Self> {
+        let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/hosts/three-hosts");
+        let script = std::env::var_os("QUORATE_THREE_HOSTS").map_or(beside, PathBuf::from);
+        if !script.exists() || !rustix::process::geteuid().is_root() {
+            eprintln!("left out: hosts are made by {}, as root", script.display());
+            return None;
+        }
+        let free = |third| {
+            let lock = fs::File::create(format!("/run/quorate-test-net-{third}.lock")).unwrap();
+            lock.try_lock().ok().map(|()| (format!("10.9.{third}"), lock))
+        };
+        let (net, _net_lock) = (140..200).find_map(free).unwrap();
+        let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
+        let (shown, stop, load) = Default::default();
+        let mut hosts =
+            Self { script, net, _net_lock, count, binary, folder, shown, stop, follower: None, load };
+        let _alone = SETTING_UP.lock().unwrap_or_else(PoisonError::into_inner);
+        // Of a test that was killed.
+        hosts.script(&["down"]);
+        hosts.script(&["up", &count.to_string()]);
+        let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.shown), Arc::clone(&hosts.stop));
+        hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &shown, &stop))));
+        Some(hosts)
+    }
+
+    /// Hosts that have the programs already, as far as they see the folders in which those were built.
+    pub fn prepare(count: usize) -> Option<Self> {
+        let hosts = Self::bare(count)?;
+        let link = |from: &Path, to: String| format!("[ ! -e {0} ] || ln -s {0} {to}\n", from.display());
+        let mut script = link(&program(), "/usr/local/bin/quorate".into());
+        for Binary { path, version } in binaries() {
+            let place = format!("/usr/local/lib/quorate/etcd/{version}");
+            script += &format!("mkdir -p {place}\n");
+            script.extend(
+                ["etcd", "etcdutl"].map(|name| link(&path.with_file_name(name), format!("{place}/{name}"))),
+            );
+        }
+        (1..=count).for_each(|host| _ = hosts.sh(host, &script));
+        Some(hosts)
+    }
+
+    /// A cluster of three on so many hosts.
+    pub fn start(count: usize) -> Option<Self> {
+        let hosts = Self::prepare(count)?;
+        hosts.up("size: 3", count);
+        Some(hosts)
+    }
+
+    /// Writes a manifest with the first so many hosts, and gives its path.
+    pub fn manifest(&self, spec: &str, count: usize) -> String {
+        let version = if spec.contains("version:") {
+            String::new()
+        } else {
+            format!(", version: {}", self.binary.version)
+        };
+        let hosts: String =
+            (1..=count).map(|n| format!("- {{name: host{n}, address: {}}}\n", self.address(n))).collect();
+        let text = format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{{spec}{version}}}\n---\n\
+             apiVersion: quorate.dev/v1alpha1\nkind: EtcdHosts\nhosts:\n{hosts}"
+        );
+        let path = self.folder.path().join("cluster.yaml");
+        fs::write(&path, text).unwrap();
+        path.display().to_string()
+    }
+
+    /// `quorate up` with such a manifest, which waits for so many seconds.
+    pub fn try_up(&self, spec: &str, count: usize, seconds: u32) -> Output {
+        self.command(&[
+            "up",
+            "-f",
+            &self.manifest(spec, count),
+            "--etcd",
+            &etcds(),
+            "--timeout",
+            &seconds.to_string(),
+        ])
+    }
+
+    pub fn up(&self, spec: &str, count: usize) -> String {
+        let said = succeeded(self.try_up(spec, count, 180));
+        self.wait("the status shows it", |status| status.is("Ready"));
+        said
+    }
+
+    pub fn dir(&self) -> PathBuf {
+        self.folder.path().join("admin")
+    }
+
+    pub fn address(&self, host: usize) -> String {
+        format!("{}.{}", self.net, 200 + host)
+    }
+
+    /// `quorate` on the admin's machine.
+    pub fn command(&self, arguments: &[&str]) -> Output {
+        command(arguments, Some(&self.dir()))
+    }
+
+    pub fn succeed(&self, arguments: &[&str]) -> String {
+        succeeded(self.command(arguments))
+    }
+
+    /// The same with `--wait`.
+    pub fn carry_out(&self, arguments: &[&str]) {
+        self.succeed(&[arguments, &["--wait", "--timeout", "120"]].concat());
+        self.wait("the status shows it", |status| status.is("Ready"));
+    }
+
+    pub fn add(&self, host: usize) {
+        self.succeed(&["host", "add", &format!("host{host}={}", self.address(host))]);
+    }
+
+    /// etcdctl at the members that serve.
+    pub fn etcdctl(&self, arguments: &[&str]) -> String {
+        let urls = ready(&self.wait("a member serves", |status| status.ready_members > 0)).join(",");
+        let mut command = Command::new(self.binary.path.with_file_name("etcdctl"));
+        if urls.starts_with("https") {
+            command.current_dir(self.dir().join("tls")).args([
+                "--cacert=ca.crt",
+                "--cert=client.crt",
+                "--key=client.key",
+            ]);
+        }
+        succeeded(command.args(["--endpoints", &urls]).args(arguments).output().unwrap())
+    }
+
+    fn try_script(&self, arguments: &[&str]) -> Output {
+        let mut command = Command::new(&self.script);
+        command
+            .args(arguments)
+            .env("NET", &self.net)
+            .env_remove("QUORATE_DIR")
+            .current_dir("/")
+            .stdin(Stdio::null())
+            .output()
+            .unwrap()
+    }
+
+    fn script(&self, arguments: &[&str]) -> String {
+        succeeded(self.try_script(arguments))
+    }
+
+    /// `off`, `on`, `cut` or `mend`.
+    pub fn turn(&self, verb: &str, hosts: &[usize]) {
+        hosts.iter().for_each(|host| _ = self.script(&[verb, &host.to_string()]));
+    }
+
+    /// A shell script at the console of a host.
+    pub fn sh(&self, host: usize, script: &str) -> String {
+        self.script(&["exec", &host.to_string(), "sh", "-ec", script]).trim().to_owned()
+    }
+
+    /// Waits until a shell script succeeds there.
+    pub fn wait_on(&self, host: usize, script: &str) {
+        self.sh(
+            host,
+            &format!("for _ in $(seq 150); do if {script}; then exit; fi; sleep 0.2; done; exit 1"),
+        );
+    }
+
+    /// Starts etcd as a wiki page says.
+    pub fn start_by_hand(&self, hosts: &[usize]) {
+        let all: Vec<_> = hosts.iter().map(|n| format!("m{n}=http://{}:2380", self.address(*n))).collect();
+        for n in hosts {
+            self.sh(*n, &format!(
+                "setsid -f /usr/local/lib/quorate/etcd/{}/etcd --name m{n} --data-dir /var/lib/etcd --initial-cluster {} \
+                 --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://{address}:2380 \
+                 --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://{address}:2379 >>/var/log/etcd.log 2>&1",
+                self.binary.version,
+                all.join(","),
+                address = self.address(*n)
+            ));
+        }
+        hosts
+            .iter()
+            .for_each(|n| self.wait_on(*n, "grep -q 'ready to serve client requests' /var/log/etcd.log"));
+    }
+
+    /// What the engine showed a moment ago, if there is one.
+    pub fn shown(&self) -> Option<(usize, ClusterStatus)> {
+        self.shown.lock().unwrap().clone()
+    }
+
+    fn wait_shown(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> (usize, ClusterStatus) {
+        let began = Instant::now();
+        self.shown.lock().unwrap().take();
+        loop {
+            match self.shown() {
+                Some(shown) if done(&shown.1) => return shown,
+                shown => assert!(
+                    began.elapsed() < SECONDS(120),
+                    "never: {what}\n{:#?}",
+                    shown.map(|(_, status)| status.conditions)
+                ),
+            }
+            sleep(MILLIS(50));
+        }
+    }
+
+    pub fn wait(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+        self.wait_shown(what, done).1
+    }
+
+    /// Waits until three members are ready and nothing is wrong, and gives their names.
+    pub fn wait_well(&self) -> Vec<String> {
+        let status = self
+            .wait("all is well", |status| status.is("Ready") && !status.is("Degraded") && status.size == 3);
+        status.members.into_iter().map(|one| one.name).collect()
+    }
+
+    /// Waits until a condition says something.
+    pub fn wait_told(&self, words: &str) -> ClusterStatus {
+        self.wait(words, |status| status.conditions.iter().any(|one| one.message.contains(words)))
+    }
+
+    /// The host that runs the engine.
+    pub fn engine(&self) -> usize {
+        self.wait_shown("there is an engine", |_| true).0
+    }
+
+    /// The host of etcd's leader.
+    pub fn leader(&self) -> usize {
+        let status = self.wait("there is a leader", |status| status.leader.is_some());
+        number(&status.members.iter().find(|one| one.role == "leader").unwrap().node)
+    }
+
+    pub fn member_on(&self, host: usize) -> MemberStatus {
+        let on = |one: &MemberStatus| one.node == format!("host{host}");
+        self.wait("it has a member", |status| status.members.iter().any(on))
+            .members
+            .into_iter()
+            .find(on)
+            .unwrap()
+    }
+
+    /// Begins to write to the members that the status shows as ready; until there is one, to etcd's port of hosts 1 to 3.
+    pub fn begin_load(&self, rate: u32) {
+        let (shown, last) = (
+            Arc::clone(&self.shown),
+            Mutex::new([1, 2, 3].map(|n| format!("http://{}:2379", self.address(n))).to_vec()),
+        );
+        let endpoints = move || {
+            let mut last = last.lock().unwrap();
+            if let Some((_, status)) =
+                shown.lock().unwrap().as_ref().filter(|(_, status)| status.ready_members > 0)
+            {
+                *last = ready(status);
+            }
+            last.clone()
+        };
+        endpoints();
+        self.load.replace(Some(Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate)));
+    }
+
+    /// Ends the load; no acknowledged write may be lost.
+    pub fn end_load(&self, what: &str) -> Outcome {
+        let outcome = self.load.take().unwrap().finish();
+        eprintln!("{what}: {outcome}");
+        assert!(outcome.acknowledged() > 0 && outcome.lost == 0, "{what}: {outcome}");
+        outcome
+    }
+}
+
+impl Drop for Hosts {
+    fn drop(&mut self) {
+        // Whatever dials the hosts ends first: afterwards their addresses are anybody's.
+        self.stop.store(true, Ordering::Relaxed);
+        self.load.take().into_iter().for_each(Load::abandon);
+        let _ = self.follower.take().map(JoinHandle::join);
+        for host in (1..=self.count).filter(|_| std::thread::panicking()) {
+            let log =
+                self.try_script(&["exec", &host.to_string(), "tail", "-n", "25", "/var/log/quorate.log"]);
+            eprintln!("--- host{host}\n{}", String::from_utf8_lossy(&log.stdout));
+        }
+        self.try_script(&["down"]);
+    }
+}
+
+/// All programs of etcd, for `--etcd`.
+pub fn etcds() -> String {
+    binaries().iter().map(|one| one.path.display().to_string()).collect::<Vec<_>>().join(":")
+}
+
+/// What a command printed that had to succeed.
+#[track_caller]
+pub fn succeeded(output: Output) -> String {
+    let [said, complained] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    assert!(output.status.success(), "{}\n{said}{complained}", output.status);
+    said
+}
+
+/// A command has to end with this code, and say this.
+#[track_caller]
+pub fn assert_refused(output: &Output, code: i32, words: &str) {
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && said.contains(words), "{words}: {}\n{said}", output.status);
+}
+
+fn number(host: &str) -> usize {
+    host.trim_start_matches("host").parse().unwrap()
+}
+
+fn ready(status: &ClusterStatus) -> Vec<String> {
+    status.members.iter().filter(|one| one.ready).map(|one| one.client_url.clone()).collect()
+}
+
+/// Asks as `quorate status` does, again and again.
+async fn follow(dir: &Path, shown: &Mutex<Option<(usize, ClusterStatus)>>, stop: &AtomicBool) {
+    let mut admin = None;
+    while !stop.load(Ordering::Relaxed) {
+        // An admin's folder that is gone is not written again.
+        admin = HostFolder::at(dir).and_then(|folder| admin.or_else(|| Admin::open(folder).ok()));
+        let engine = match &admin {
+            Some(admin) => admin.survey().await.ok().and_then(|survey| survey.engine.ok()),
+            None => None,
+        };
+        admin = admin.filter(|_| engine.is_some());
+        *shown.lock().unwrap() = engine.map(|(host, status)| (number(&host.name), status));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

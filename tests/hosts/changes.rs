@@ -1,0 +1,53 @@
+//! Planned changes.
+
+use super::{RATE, end_planned};
+use crate::common::hosts::{Hosts, MEMBERS};
+
+#[test]
+fn a_fourth_joins_a_member_moves_and_an_address_changes() {
+    let Some(hosts) = Hosts::prepare(4) else { return };
+    hosts.up("size: 3", 3);
+    hosts.begin_load(RATE);
+    hosts.add(4);
+    let engine = hosts.engine().min(3);
+    let moved = hosts.member_on(engine).name;
+    hosts.carry_out(&["host", "remove", &format!("host{engine}")]);
+    hosts.wait_on(
+        engine,
+        &format!("[ -d {MEMBERS}/.removed/{moved} ] && [ ! -e /var/lib/quorate/agents.pem ]"),
+    );
+    hosts.add(engine);
+    assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
+    end_planned(&hosts, "a member moves");
+
+    let (members, old, new) = (hosts.wait_well(), hosts.address(4), hosts.address(14));
+    hosts.begin_load(RATE);
+    hosts.sh(4, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
+    hosts.succeed(&["host", "add", &format!("host4={new}")]);
+    hosts.wait("it is reached there", |status| {
+        status.is("Ready") && status.members.iter().any(|one| one.client_url.contains(&new))
+    });
+    assert_eq!(hosts.wait_well(), members);
+    assert!(hosts.etcdctl(&["member", "list"]).contains(&format!("https://{new}:2380, https://{new}:2379")));
+    hosts.end_load("another address");
+}
+
+#[test]
+fn authorities_are_replaced() {
+    let Some(hosts) = Hosts::start(3) else { return };
+    let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
+    let before = keys(1);
+    hosts.begin_load(RATE);
+    hosts.succeed(&["rotate-certificates"]);
+    hosts.wait_told("Drop: ");
+    hosts.wait("it is over", |status| {
+        status.is("Ready") && status.condition("CertificatesReady").unwrap().reason == "AsExpected"
+    });
+    end_planned(&hosts, "rotation");
+    let after = keys(1);
+    assert!(
+        after.lines().count() == 2 && after.lines().all(|key| !before.contains(key)),
+        "{before}\n{after}"
+    );
+    assert!(keys(2) == after && keys(3) == after);
+}

@@ -1,0 +1,47 @@
+//! Backups, restores, and a majority that is gone.
+
+use super::RATE;
+use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds};
+
+#[test]
+fn a_backup_comes_back_in_place_and_into_a_new_cluster() {
+    let Some(hosts) = Hosts::prepare(3) else { return };
+    hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
+    hosts.wait("the engine's host records", |status| status.is("Recording") && status.is("BackedUp"));
+    let store = hosts.folder.path().join("store").display().to_string();
+    let value = || hosts.etcdctl(&["get", "key", "--print-value-only"]);
+    hosts.etcdctl(&["put", "key", "kept"]);
+    assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
+    hosts.etcdctl(&["put", "key", "spoilt"]);
+
+    let old = hosts.member_on(2).name;
+    assert_refused(&hosts.command(&["restore", "--from", &store]), 3, "Add --yes");
+    hosts.succeed(&["restore", "--from", &store, "--yes"]);
+    assert!(!hosts.wait_well().contains(&old));
+    assert_eq!(value(), "kept\n");
+    hosts.sh(2, &format!("[ -f {MEMBERS}/.removed/{old}/data/member/snap/db ]"));
+
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+    assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");
+    hosts.succeed(&["restore", "-f", &hosts.manifest("size: 3", 3), "--from", &store, "--etcd", &etcds()]);
+    hosts.wait_well();
+    assert_eq!(value(), "kept\n");
+}
+
+#[test]
+fn the_last_host_goes_on_and_the_others_come_back_as_new_members() {
+    let Some(hosts) = Hosts::start(3) else { return };
+    let members = hosts.wait_well();
+    hosts.begin_load(RATE);
+    assert_refused(&hosts.command(&["recover", "--yes"]), 3, "serves");
+    // The leader has all that was acknowledged.
+    let leader = hosts.leader();
+    let others: Vec<_> = (1..=3).filter(|host| *host != leader).collect();
+    hosts.turn("off", &others);
+    assert_refused(&hosts.command(&["recover"]), 3, "are off and not just cut off");
+    hosts.sh(leader, "quorate recover --yes");
+    hosts.wait_told("no host is free");
+    hosts.turn("on", &others);
+    assert!(hosts.wait_well().iter().all(|name| !members.contains(name)));
+    hosts.end_load("recovered");
+}

@@ -1,0 +1,54 @@
+//! Disks that are emptied, full or not mounted.
+
+use super::RATE;
+use crate::common::hosts::{Hosts, MEMBERS};
+
+const KILL: &str = "pkill -KILL -x etcd";
+
+#[test]
+fn a_member_whose_data_is_gone_is_replaced() {
+    let Some(hosts) = Hosts::start(3) else { return };
+    hosts.begin_load(RATE);
+    let replaced = |old: &str| {
+        hosts.wait("it is replaced", |status| {
+            status.is("Ready") && status.members.iter().all(|one| one.name != old)
+        })
+    };
+    for (host, script) in [(1, format!("rm -r {MEMBERS}/*/data; {KILL}")), (2, format!("rm -r {MEMBERS}/*"))]
+    {
+        let old = hosts.member_on(host).name;
+        hosts.sh(host, &script);
+        replaced(&old);
+    }
+    let old = hosts.member_on(3).name;
+    hosts.sh(3, "mv /var/lib/quorate /var/lib/wiped");
+    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[3]));
+    hosts.wait_told("the agent of host3 does not answer");
+    hosts.add(3);
+    replaced(&old);
+    hosts.end_load("emptied").assert_most_acknowledged("emptied");
+}
+
+#[test]
+fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
+    let Some(hosts) = Hosts::prepare(3) else { return };
+    let mount = format!("mount --bind /srv/disk {MEMBERS}");
+    hosts.sh(1, &format!("mkdir -p /srv/disk {MEMBERS}; {mount}"));
+    hosts.sh(2, "mkdir /var/lib/quorate; mount -t tmpfs -o size=300m disk /var/lib/quorate");
+    hosts.up("size: 3", 3);
+    let members = hosts.wait_well();
+    hosts.begin_load(RATE);
+
+    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1]));
+    hosts.wait_told("is not the disk that it was made on");
+    assert_eq!(hosts.sh(1, &format!("ls -A {MEMBERS}")), "", "nothing is written in its place");
+    hosts.sh(1, &mount);
+    assert_eq!(hosts.wait_well(), members);
+
+    hosts.sh(2, &format!("cat /dev/zero >/var/lib/quorate/filling || {KILL} || true"));
+    hosts.wait_told("free some space");
+    hosts.succeed(&["scale", "3"]);
+    hosts.sh(2, "rm /var/lib/quorate/filling");
+    assert_eq!(hosts.wait_well(), members);
+    hosts.end_load("disks").assert_most_acknowledged("disks");
+}

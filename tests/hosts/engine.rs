@@ -1,0 +1,118 @@
+//! The engine goes on elsewhere, whatever becomes of its host and of its keys.
+
+use std::{collections::BTreeSet, thread::sleep, time::Instant};
+
+use quorate::plan::{status::ClusterStatus, version::Minor};
+
+use super::RATE;
+use crate::common::{
+    MILLIS, SECONDS,
+    etcd::{binary, wait_until},
+    hosts::Hosts,
+};
+
+/// Halts the agent as soon as it logs a step for which there is a file in `/srv`.
+const HALT: &str = r#"setsid -f sh -c 'tail -n 0 -f /var/log/quorate.log | while read -r line; do
+  step=${line#*INFO*done step=\"} && step=${step%%\"*}
+  [ -e "/srv/$step" ] && read -r pid </run/quorate-agent.pid && kill -STOP $pid && echo $step >/run/halted && break
+done' >/dev/null 2>&1"#;
+
+/// Takes the power of the engine's host once after each kind of step of a change.
+fn die_after(
+    hosts: &Hosts,
+    count: usize,
+    steps: &[&str],
+    begin: impl FnOnce(),
+    done: impl Fn(&ClusterStatus) -> bool,
+) {
+    let on_all = |script: &str| (1..=count).for_each(|host| _ = hosts.sh(host, script));
+    on_all(&format!("cd /srv; touch {}; pkill -x tail || true; {HALT}", steps.join(" ")));
+    let mut left: BTreeSet<_> = steps.iter().copied().collect();
+    begin();
+    let began = Instant::now();
+    while !hosts.shown().is_some_and(|(_, status)| status.is("Ready") && done(&status)) {
+        assert!(began.elapsed() < SECONDS(400), "{left:?} are left: {:#?}", hosts.shown());
+        sleep(MILLIS(500));
+        for host in (1..=count).filter(|_| hosts.shown().is_none()) {
+            let step = hosts.sh(host, "cat /run/halted || true");
+            if left.remove(&*step) {
+                ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[host]));
+                on_all(&format!("rm /srv/{step}"));
+                hosts.sh(host, HALT);
+            }
+        }
+    }
+    assert!(left.is_empty(), "no engine died after {left:?}");
+}
+
+#[test]
+fn its_host_dies_in_each_step_of_a_scale() {
+    let Some(hosts) = Hosts::start(5) else { return };
+    hosts.begin_load(RATE);
+    for (size, steps) in [
+        (5, &["Reserve", "AddLearner", "Admit", "Start", "Promote"][..]),
+        (3, &["Drain", "Remove", "Discard"]),
+    ] {
+        die_after(
+            &hosts,
+            5,
+            steps,
+            || _ = hosts.succeed(&["scale", &size.to_string()]),
+            |status| status.size == size,
+        );
+    }
+    assert_eq!(hosts.etcdctl(&["member", "list"]).lines().count(), 3);
+    hosts.end_load("scale").assert_most_acknowledged("scale");
+}
+
+#[test]
+fn its_host_dies_in_each_step_of_an_upgrade() {
+    let Some(hosts) = Hosts::prepare(3) else { return };
+    hosts.up(&format!("size: 3, version: {}", binary(Minor::V3_5).version), 3);
+    let members = hosts.wait_well();
+    hosts.begin_load(RATE);
+    let upgraded = |status: &ClusterStatus| status.version == Some(hosts.binary.version.to_string());
+    die_after(
+        &hosts,
+        3,
+        &["Snapshot", "Drain", "Renew", "Undrain"],
+        || _ = hosts.try_up("size: 3", 3, 0),
+        upgraded,
+    );
+    assert_eq!(hosts.wait_well(), members);
+    hosts.end_load("upgrade").assert_most_acknowledged("upgrade");
+}
+
+#[test]
+fn clients_delete_all_keys_change_them_and_fill_the_database() {
+    let Some(hosts) = Hosts::prepare(3) else { return };
+    hosts.up("size: 3, etcd: {quotaBackendBytes: 16777216}", 3);
+    let members = hosts.wait_well();
+    let get = |key| hosts.etcdctl(&["get", key, "--print-value-only"]);
+    let back = || {
+        wait_until("the keys are back", SECONDS(60), || {
+            get("/quorate/register").contains("\"size\":3") && get("/quorate/leader").starts_with("host")
+        })
+    };
+    hosts.etcdctl(&["del", "", "--prefix"]);
+    hosts.begin_load(RATE);
+    back();
+    let edited =
+        get("/quorate/register").replace("\"size\":3", "\"size\":7").replace("\"number\":", "\"number\":9");
+    hosts.etcdctl(&["put", "/quorate/leader", "nobody"]);
+    hosts.etcdctl(&["put", "/quorate/register", edited.trim()]);
+    back();
+    assert_eq!(hosts.wait_well(), members);
+    hosts.end_load("keys");
+
+    let etcdctl = hosts.binary.path.with_file_name("etcdctl");
+    hosts.sh(1, &format!(
+        "cd /var/lib/quorate/tls; while yes | head -c 1000000 | {} --endpoints https://127.0.0.1:2379 --cacert ca.crt --cert client.crt \
+         --key client.key put large; do :; done",
+        etcdctl.display()
+    ));
+    hosts.wait_told("NOSPACE");
+    hosts.up("size: 3, etcd: {quotaBackendBytes: 167772160}", 3);
+    hosts.etcdctl(&["alarm", "disarm"]);
+    hosts.etcdctl(&["put", "room", "again"]);
+}

@@ -1,0 +1,104 @@
+//! From nothing to a cluster, and what is said before anything is formed.
+
+use std::fs;
+
+use super::{RATE, end_planned};
+use crate::common::{
+    MILLIS, SECONDS,
+    hosts::{Hosts, assert_refused},
+};
+
+#[test]
+fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
+    let Some(hosts) = Hosts::bare(3) else { return };
+    assert!(hosts.up("size: 3", 3).contains(&format!("https://{}:2379", hosts.address(1))));
+    let members = hosts.wait_well();
+    assert!(hosts.succeed(&["explain"]).contains("--listen-peer-urls=https://0.0.0.0:2380"));
+    assert_eq!(hosts.succeed(&["host", "list"]).matches(" well").count(), 3);
+    assert_eq!(hosts.sh(2, "ps -o user= -C quorate,etcd | sort -u"), "quorate");
+
+    let all = || hosts.etcdctl(&["get", "", "--prefix", "-w", "fields"]);
+    let revision =
+        |said: String| said.lines().find(|line| line.starts_with("\"Revision")).unwrap().to_owned();
+    let before = all();
+    let kept = [
+        before.clone(),
+        fs::read_to_string(hosts.dir().join("register.json")).unwrap(),
+        hosts.sh(1, "cat /var/log/quorate.log"),
+    ];
+    assert!(before.contains("/quorate/register") && !kept.concat().contains("PRIVATE KEY"));
+    std::thread::sleep(SECONDS(5));
+    assert_eq!(revision(all()), revision(before), "an idle cluster gets no writes");
+
+    // Twice, in case the test's own look was under way.
+    for _ in 0..2 {
+        quorate::files::remove_folder(&hosts.dir()).unwrap();
+        std::thread::sleep(MILLIS(400));
+    }
+    assert!(hosts.sh(2, "quorate status").contains("3 of 3 members are ready"));
+    hosts.sh(3, &format!("quorate restart {} --wait --timeout 60", members[0]));
+
+    // Another machine, with another build than one host has.
+    let pids = |name: &str| [1, 2, 3].map(|host| hosts.sh(host, &format!("pgrep -x {name}")));
+    let (etcd, agents) = (pids("etcd"), pids("quorate"));
+    hosts.sh(2, "rm /usr/local/bin/quorate");
+    hosts.up("size: 3", 3);
+    hosts.begin_load(RATE);
+    let old = fs::read(hosts.dir().join("agents.pem")).unwrap();
+    hosts.succeed(&["host", "rekey"]);
+    assert_eq!(hosts.wait_well(), members);
+    end_planned(&hosts, "new agents");
+    assert_eq!(pids("etcd"), etcd, "no member is restarted for an agent");
+    assert!(pids("quorate")[0] == agents[0] && pids("quorate")[1] != agents[1]);
+    fs::write(hosts.dir().join("agents.pem"), old).unwrap();
+    assert_refused(&hosts.command(&["status"]), 1, "certificate");
+}
+
+#[test]
+fn what_stands_in_the_way_is_said_before_anything_is_formed() {
+    let Some(hosts) = Hosts::prepare(3) else { return };
+    let refused = |code, causes: &[&str]| {
+        let output = hosts.try_up("size: 3", 3, 60);
+        causes.iter().for_each(|cause| assert_refused(&output, code, cause));
+        (1..=3).for_each(|host| _ = hosts.sh(host, "[ ! -e /var/lib/quorate/register.json ]"));
+    };
+    assert_refused(&hosts.try_up("size: 5", 3, 60), 3, "5 members need 5 hosts, and there would be 3");
+
+    // The hosts share a kernel, and so its clock: this one's `date` is an hour ahead.
+    hosts.sh(1, "printf '#!/bin/sh\\nexec /bin/date -d +1hour \"$@\"' >/usr/local/bin/date; chmod +x /usr/local/bin/date");
+    hosts.sh(2, "sed -i '1i AuthorizedKeysFile /none' /etc/ssh/sshd_config");
+    let reboot = || ["off", "on"].map(|verb| hosts.turn(verb, &[2]));
+    reboot();
+    refused(1, &["the clock of host1 is 60 min ahead", "host2: ssh does not get in", "Permission denied"]);
+    hosts.sh(3, "[ ! -e /var/lib/quorate ]");
+    hosts.sh(1, "rm /usr/local/bin/date");
+    hosts.sh(2, "sed -i 1d /etc/ssh/sshd_config");
+    reboot();
+
+    hosts.sh(2, "nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }; add rule inet t c tcp dport 2380 drop'");
+    hosts.sh(3, "/usr/sbin/sshd -p 2379 -o PidFile=/run/other.pid");
+    refused(
+        1,
+        &["host1 does not reach port 2380 of host2", "port 2379 of host3 is taken by another program"],
+    );
+    hosts.sh(2, "nft flush ruleset");
+    hosts.sh(3, "kill $(cat /run/other.pid)");
+
+    // Once the first host has the register, nothing needs the command, and all hosts may reboot.
+    assert_refused(&hosts.try_up("size: 3", 3, 0), 5, "it goes on");
+    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1, 2, 3]));
+    hosts.up("size: 3", 3);
+    assert_refused(&hosts.command(&["scale", "5"]), 3, "add a host first");
+    assert_refused(&hosts.command(&["scale", "4"]), 3, "spec.size");
+    assert_refused(&hosts.command(&["host", "remove", "host2"]), 3, "add a host first");
+    assert_refused(&hosts.command(&["host", "forget", "host2"]), 3, "it is not dead");
+    assert_refused(&hosts.command(&["host", "remove", "host9"]), 4, "there are host1, host2, host3");
+    assert_refused(&hosts.command(&["replace", "nobody"]), 4, "there is no member nobody");
+    assert_refused(&hosts.command(&["down"]), 3, "on ALL hosts");
+
+    let members = hosts.wait_well();
+    hosts.succeed(&["down", "--yes"]);
+    hosts.sh(1, "sleep 2; ! pgrep -x etcd");
+    hosts.succeed(&["up", "--timeout", "60"]);
+    assert_eq!(hosts.wait_well(), members);
+}
