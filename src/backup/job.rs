@@ -68,7 +68,7 @@ impl Job<'_> {
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
         let Self { store, owner, programs, scratch, keep } = self;
-        let (place, manifest) = take(member, store, owner, on_progress).await?;
+        let (place, manifest) = take(member, store, owner, programs.is_some(), on_progress).await?;
         let taken = Outcome { place: store.address(&place), manifest, unproven: None, older: None };
         let Some(programs) = programs else { return Ok(taken) };
         let manifest = match verify(store, &place, &taken.manifest, &programs, scratch, on_progress).await {

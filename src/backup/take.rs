@@ -37,7 +37,8 @@ pub fn source<'m, M>(members: impl IntoIterator<Item = (M, &'m Report)>) -> Opti
     voters.max_by_key(|(_, report)| rank(report)).map(|(member, _)| member)
 }
 
-/// Takes a backup through a member. It is there once its manifest is, and not verified yet.
+/// Takes a backup through a member. It is there once its manifest is, and not verified yet. Only one that is `hashed` can
+/// be, and the member applies no write while it hashes.
 ///
 /// # Errors
 /// When the member or the store fails. What is left in the store then has no manifest, so it is no backup.
@@ -45,14 +46,18 @@ pub(super) async fn take(
     member: &MemberClient,
     store: &Store,
     owner: Owner,
+    hashed: bool,
     on_progress: OnProgress<'_>,
 ) -> Result<(Place, Manifest), BackupError> {
     // Read linearizably, so that the member has by now all that was acknowledged before.
     member.members().await?;
     let before = member.report().await?.revision;
     // First, so that the snapshot has the revision of the hash.
-    on_progress("hashing", 0, 0);
-    let hash_kv = member.current_hash_kv().await.ok();
+    let mut hash_kv = None;
+    if hashed {
+        on_progress("hashing", 0, 0);
+        hash_kv = member.current_hash_kv().await.ok();
+    }
     let hash_kv = hash_kv.map(|(revision, (hash, compacted))| HashKv { revision, hash, compacted });
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
