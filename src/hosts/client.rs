@@ -80,7 +80,8 @@ impl Agents {
         answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
     }
 
-    async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
+    /// Asks for what is answered by a report.
+    pub async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
         let report: HostReport = self.ask(&host.spec, request).await?;
         if report.agent != host.agent {
             let HostSpec { name, address, .. } = &host.spec;

@@ -34,6 +34,9 @@ use crate::{
     },
 };
 
+/// After so many looks an engine ends whose host has lost its address: no command would reach it to tell the new one.
+const UNREACHED_LOOKS: u32 = 3;
+
 /// A cluster over hosts, for as long as one agent leads.
 #[derive(Debug)]
 pub(super) struct HostsPlatform {
@@ -49,6 +52,8 @@ pub(super) struct HostsPlatform {
     /// The last look.
     seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
     fenced: Cell<bool>,
+    /// In how many looks in a row this agent did not answer at the address of its own host.
+    unreached: Cell<u32>,
     wished: Notify,
     pub status: RefCell<Option<ClusterStatus>>,
     pub recording: Mutex<Option<Recording>>,
@@ -70,6 +75,7 @@ impl HostsPlatform {
             credentials: OperatorCredentials::default(),
             seen: RefCell::default(),
             fenced: Cell::default(),
+            unreached: Cell::default(),
             wished: Notify::new(),
             status: RefCell::default(),
             recording: Mutex::default(),
@@ -82,7 +88,9 @@ impl HostsPlatform {
 
     /// Whether it may act now.
     pub fn leads(&self) -> bool {
-        !self.fenced.get() && self.elected.as_ref().is_none_or(|(_, lease)| lease.holds())
+        !self.fenced.get()
+            && self.unreached.get() < UNREACHED_LOOKS
+            && self.elected.as_ref().is_none_or(|(_, lease)| lease.holds())
     }
 
     /// Goes on from the newest register that etcd or any host has: a client may have deleted the key, and a backup brings an old
@@ -203,6 +211,13 @@ impl Platform for Rc<HostsPlatform> {
             self.fenced.set(true);
             return Err(HostsError::NotLeading);
         }
+        let reached = replica
+            .register
+            .hosts
+            .iter()
+            .zip(&heard)
+            .any(|(host, heard)| host.agent == self.own && heard.is_ok());
+        self.unreached.set(if reached { 0 } else { self.unreached.get() + 1 });
         let credentials = observe::credentials(&replica, &self.credentials)?;
         let mut observed = observe::observed(&replica, &heard, credentials, Timestamp::now())?;
         observed.backups.get_or_insert_default().recording.clone_from(&self.recording.lock());

@@ -9,7 +9,7 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     hosts.up("size: 3", 3);
     hosts.begin_load(RATE);
     hosts.add(4);
-    let engine = hosts.engine().min(3);
+    let engine = hosts.engine();
     let moved = hosts.member_on(engine).name;
     hosts.carry_out(&["host", "remove", &format!("host{engine}")]);
     hosts.wait_on(
@@ -20,10 +20,14 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
     end_planned(&hosts, "a member moves");
 
-    let (members, old, new) = (hosts.wait_well(), hosts.address(4), hosts.address(14));
+    // That of the engine's host, which no command reaches then; the spare is off, so that this one has a member.
+    hosts.turn("off", &[engine]);
+    hosts.carry_out(&["host", "forget", &format!("host{engine}")]);
+    let (members, engine) = (hosts.wait_well(), hosts.engine());
+    let (old, new) = (hosts.address(engine), hosts.address(14));
     hosts.begin_load(RATE);
-    hosts.sh(4, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
-    hosts.succeed(&["host", "add", &format!("host4={new}")]);
+    hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
+    hosts.succeed(&["host", "add", &format!("host{engine}={new}")]);
     hosts.wait("it is reached there", |status| {
         status.is("Ready") && status.members.iter().any(|one| one.client_url.contains(&new))
     });

@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// How long a command waits for an engine: etcd elects a leader, and then the lease of the last one runs out.
-const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The way to the agents of a cluster.

@@ -15,6 +15,7 @@ use crate::{
         error::Result,
         observe,
         platform::HostsPlatform,
+        protocol::Request,
         register::{Register, Replica},
     },
     plan::Policy,
@@ -67,6 +68,8 @@ impl Agent {
         let Some(host) = register.host_of(&own).filter(|_| self.may_lead(register, cluster.is_some())) else {
             return Ok(None);
         };
+        // Commands have to reach it where the register says.
+        agents.hear(host, &Request::Report).await?;
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
             election.follow(register, &own, observe::credentials(&replica, credentials)?);

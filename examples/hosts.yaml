@@ -1,0 +1,12 @@
+# Three members on three Linux hosts: `quorate up -f examples/hosts.yaml`. See docs/hosts.md.
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdCluster
+metadata: {name: demo}
+spec: {size: 3}
+---
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdHosts
+hosts:
+  - {name: host1, address: 10.9.17.201}
+  - {name: host2, address: 10.9.17.202}
+  - {name: host3, address: 10.9.17.203}
