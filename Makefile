@@ -104,7 +104,7 @@ crds: setup ## write the custom resource definitions from the types
 	@mkdir -p crds "$$CARGO_TARGET_DIR"
 	# Through another file, so that a run that fails does not leave an empty definition behind.
 	new=$$CARGO_TARGET_DIR/crds.yaml
-	for kind in etcdbackups etcdclusters etcdmembers; do
+	for kind in etcdbackups etcdclusters etcdmembers etcdusers; do
 	  cargo run --locked --bin quorate -- crds "$$kind" >"$$new"
 	  mv "$$new" "crds/quorate.dev_$$kind.yaml"
 	done

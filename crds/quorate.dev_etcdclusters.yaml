@@ -52,6 +52,31 @@ spec:
           spec:
             description: What the cluster shall be.
             properties:
+              asleep:
+                description: Whether all members are stopped. They keep their data, names and certificates.
+                nullable: true
+                type: boolean
+              auth:
+                description: Whether clients have to be users of etcd.
+                nullable: true
+                properties:
+                  allowedNamespaces:
+                    description: >-
+                      Other namespaces whose EtcdUsers this cluster takes. Whoever may make one there
+                      can get at all keys.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  mode:
+                    description: "Enabled: a client may do what the user of its certificate may, which needs clients under TLS alone. Disabled: every client may do everything. When absent it stays as it is, and is off in a new cluster."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Enabled or Disabled
+                      rule: self in ['Enabled', 'Disabled']
+                type: object
               backup:
                 description: Backups that are taken regularly.
                 nullable: true
@@ -159,7 +184,7 @@ spec:
                 nullable: true
                 properties:
                   adopt:
-                    description: "Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data."
+                    description: "Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data. On hosts: whether an etcd that was started there by hand is taken in."
                     nullable: true
                     type: boolean
                   from:
@@ -463,6 +488,35 @@ spec:
                 x-kubernetes-validations:
                 - message: use Always, IfNotPresent or Never
                   rule: self in ['Always', 'IfNotPresent', 'Never']
+              maintenance:
+                description: What is done for the database without a person; everything when absent.
+                nullable: true
+                properties:
+                  defragment:
+                    description: "Automatic or Never: a member is defragmented once its file has 100 MB, of which 45 % are free."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Automatic or Never
+                      rule: self in ['Automatic', 'Never']
+                  makeSpace:
+                    description: "Automatic or Never: under the alarm NOSPACE, history beyond autoCompactionRetention is compacted, members are defragmented, and the alarm is disarmed."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Automatic or Never
+                      rule: self in ['Automatic', 'Never']
+                  replaceCorrupt:
+                    description: "Automatic or Never: a member whose data differs from that of a quorum is replaced, and its data deleted."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Automatic or Never
+                      rule: self in ['Automatic', 'Never']
+                type: object
               paused:
                 description: Whether the operator only looks and reports, and touches nothing.
                 nullable: true
@@ -583,6 +637,23 @@ spec:
                     description: A claim of a persistent volume for each member, under the member's name.
                     nullable: true
                     properties:
+                      metadata:
+                        description: >-
+                          Labels and annotations of the claims, also of those that are there. One that is
+                          removed here stays on them.
+                        nullable: true
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations.
+                            type: object
+                          labels:
+                            additionalProperties:
+                              type: string
+                            description: Labels.
+                            type: object
+                        type: object
                       spec:
                         description: The spec of the claim.
                         properties:
@@ -659,6 +730,23 @@ spec:
                         x-kubernetes-validations:
                         - message: a name has 1 to 253 characters; write that of an object
                           rule: size(self) > 0
+                      extraNames:
+                        description: >-
+                          More DNS names and IP addresses by which clients reach the members, for the
+                          certificates that the operator or cert-manager makes. A change restarts nobody.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 64
+                        nullable: true
+                        type: array
+                        x-kubernetes-validations:
+                        - message: >-
+                            write at most 64 DNS names or IP addresses in lower case, without a scheme or a
+                            port
+                          rule: >-
+                            self.all(name,
+                            name.matches('^(([*][.])?[-a-z0-9.]+|[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*)$'))
                       issuerRef:
                         description: "With the mode CertManager: the issuer."
                         nullable: true
@@ -817,6 +905,14 @@ spec:
                 bootstrap.token cannot be changed, added or removed after creation, since the
                 members carry it; put the former value back, or make a new cluster
               rule: "(has(self.bootstrap) && has(self.bootstrap.token) ? self.bootstrap.token : '') == (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.token) ? oldSelf.bootstrap.token : '')"
+            - fieldPath: .asleep
+              message: an emptyDir goes with its Pod, so all data would be lost; remove asleep
+              rule: "!has(self.asleep) || !self.asleep || !has(self.storage) || !has(self.storage.emptyDir)"
+            - fieldPath: .auth.mode
+              message: >-
+                users are known by their certificates, so Enabled needs clients under TLS
+                alone; remove Disabled and plaintext from spec.tls.client
+              rule: "!has(self.auth) || !has(self.auth.mode) || self.auth.mode != 'Enabled' || !has(self.tls) || !has(self.tls.client) || !(has(self.tls.client.mode) && self.tls.client.mode == 'Disabled' || has(self.tls.client.plaintext) && self.tls.client.plaintext)"
             - fieldPath: .etcd
               message: "an option is newer than the version: warningUnaryRequestDuration needs etcd 3.6; remove it, or use a later version"
               rule: "!has(self.etcd) || !has(self.version) || (!(has(self.etcd.warningUnaryRequestDuration) && self.version.startsWith('3.5.')))"
@@ -941,7 +1037,8 @@ spec:
                 default: []
                 description: >-
                   Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady,
-                  QuorumLost and Paused; with backups also BackedUp, Recording and Restored.
+                  QuorumLost and Paused; where there is something to say also BackedUp, Recording,
+                  Restored, AuthReady, AtRisk and Asleep.
                 items:
                   description: A condition, in the shape Kubernetes gives it.
                   properties:
@@ -1058,7 +1155,7 @@ spec:
                 properties:
                   kind:
                     default: ""
-                    description: "`Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover` or `Restore`."
+                    description: "`Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`, `Defragment`, `MakeSpace`, `Auth` or `Sleep`."
                     type: string
                   member:
                     description: The member it is about.

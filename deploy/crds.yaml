@@ -272,6 +272,31 @@ spec:
           spec:
             description: What the cluster shall be.
             properties:
+              asleep:
+                description: Whether all members are stopped. They keep their data, names and certificates.
+                nullable: true
+                type: boolean
+              auth:
+                description: Whether clients have to be users of etcd.
+                nullable: true
+                properties:
+                  allowedNamespaces:
+                    description: >-
+                      Other namespaces whose EtcdUsers this cluster takes. Whoever may make one there
+                      can get at all keys.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  mode:
+                    description: "Enabled: a client may do what the user of its certificate may, which needs clients under TLS alone. Disabled: every client may do everything. When absent it stays as it is, and is off in a new cluster."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Enabled or Disabled
+                      rule: self in ['Enabled', 'Disabled']
+                type: object
               backup:
                 description: Backups that are taken regularly.
                 nullable: true
@@ -379,7 +404,7 @@ spec:
                 nullable: true
                 properties:
                   adopt:
-                    description: "Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data."
+                    description: "Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data. On hosts: whether an etcd that was started there by hand is taken in."
                     nullable: true
                     type: boolean
                   from:
@@ -683,6 +708,35 @@ spec:
                 x-kubernetes-validations:
                 - message: use Always, IfNotPresent or Never
                   rule: self in ['Always', 'IfNotPresent', 'Never']
+              maintenance:
+                description: What is done for the database without a person; everything when absent.
+                nullable: true
+                properties:
+                  defragment:
+                    description: "Automatic or Never: a member is defragmented once its file has 100 MB, of which 45 % are free."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Automatic or Never
+                      rule: self in ['Automatic', 'Never']
+                  makeSpace:
+                    description: "Automatic or Never: under the alarm NOSPACE, history beyond autoCompactionRetention is compacted, members are defragmented, and the alarm is disarmed."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Automatic or Never
+                      rule: self in ['Automatic', 'Never']
+                  replaceCorrupt:
+                    description: "Automatic or Never: a member whose data differs from that of a quorum is replaced, and its data deleted."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use Automatic or Never
+                      rule: self in ['Automatic', 'Never']
+                type: object
               paused:
                 description: Whether the operator only looks and reports, and touches nothing.
                 nullable: true
@@ -803,6 +857,23 @@ spec:
                     description: A claim of a persistent volume for each member, under the member's name.
                     nullable: true
                     properties:
+                      metadata:
+                        description: >-
+                          Labels and annotations of the claims, also of those that are there. One that is
+                          removed here stays on them.
+                        nullable: true
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations.
+                            type: object
+                          labels:
+                            additionalProperties:
+                              type: string
+                            description: Labels.
+                            type: object
+                        type: object
                       spec:
                         description: The spec of the claim.
                         properties:
@@ -879,6 +950,23 @@ spec:
                         x-kubernetes-validations:
                         - message: a name has 1 to 253 characters; write that of an object
                           rule: size(self) > 0
+                      extraNames:
+                        description: >-
+                          More DNS names and IP addresses by which clients reach the members, for the
+                          certificates that the operator or cert-manager makes. A change restarts nobody.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 64
+                        nullable: true
+                        type: array
+                        x-kubernetes-validations:
+                        - message: >-
+                            write at most 64 DNS names or IP addresses in lower case, without a scheme or a
+                            port
+                          rule: >-
+                            self.all(name,
+                            name.matches('^(([*][.])?[-a-z0-9.]+|[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*)$'))
                       issuerRef:
                         description: "With the mode CertManager: the issuer."
                         nullable: true
@@ -1037,6 +1125,14 @@ spec:
                 bootstrap.token cannot be changed, added or removed after creation, since the
                 members carry it; put the former value back, or make a new cluster
               rule: "(has(self.bootstrap) && has(self.bootstrap.token) ? self.bootstrap.token : '') == (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.token) ? oldSelf.bootstrap.token : '')"
+            - fieldPath: .asleep
+              message: an emptyDir goes with its Pod, so all data would be lost; remove asleep
+              rule: "!has(self.asleep) || !self.asleep || !has(self.storage) || !has(self.storage.emptyDir)"
+            - fieldPath: .auth.mode
+              message: >-
+                users are known by their certificates, so Enabled needs clients under TLS
+                alone; remove Disabled and plaintext from spec.tls.client
+              rule: "!has(self.auth) || !has(self.auth.mode) || self.auth.mode != 'Enabled' || !has(self.tls) || !has(self.tls.client) || !(has(self.tls.client.mode) && self.tls.client.mode == 'Disabled' || has(self.tls.client.plaintext) && self.tls.client.plaintext)"
             - fieldPath: .etcd
               message: "an option is newer than the version: warningUnaryRequestDuration needs etcd 3.6; remove it, or use a later version"
               rule: "!has(self.etcd) || !has(self.version) || (!(has(self.etcd.warningUnaryRequestDuration) && self.version.startsWith('3.5.')))"
@@ -1161,7 +1257,8 @@ spec:
                 default: []
                 description: >-
                   Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady,
-                  QuorumLost and Paused; with backups also BackedUp, Recording and Restored.
+                  QuorumLost and Paused; where there is something to say also BackedUp, Recording,
+                  Restored, AuthReady, AtRisk and Asleep.
                 items:
                   description: A condition, in the shape Kubernetes gives it.
                   properties:
@@ -1278,7 +1375,7 @@ spec:
                 properties:
                   kind:
                     default: ""
-                    description: "`Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover` or `Restore`."
+                    description: "`Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`, `Defragment`, `MakeSpace`, `Auth` or `Sleep`."
                     type: string
                   member:
                     description: The member it is about.
@@ -1482,6 +1579,173 @@ spec:
         - spec
         title: EtcdMember
         type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Generated by `make crds` from src/api; edit that.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: etcdusers.quorate.dev
+spec:
+  group: quorate.dev
+  names:
+    categories:
+    - quorate
+    kind: EtcdUser
+    plural: etcdusers
+    singular: etcduser
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .status.expires
+      name: Expires
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          A user of an etcd cluster. All that its clients need is in the Secret
+          <name>-etcd.
+        properties:
+          spec:
+            description: What the user shall be.
+            properties:
+              access:
+                description: "The keys that the user may use: 1 to 32 prefixes or ranges."
+                items:
+                  description: Keys, and what may be done with them.
+                  properties:
+                    from:
+                      description: The first key of a range.
+                      maxLength: 256
+                      nullable: true
+                      type: string
+                    may:
+                      description: Read, Write or ReadWrite.
+                      enum:
+                      - Read
+                      - Write
+                      - ReadWrite
+                      type: string
+                    prefix:
+                      description: All keys that begin with this; all keys if it is empty.
+                      maxLength: 256
+                      nullable: true
+                      type: string
+                    to:
+                      description: The first key after it.
+                      maxLength: 256
+                      nullable: true
+                      type: string
+                  required:
+                  - may
+                  type: object
+                  x-kubernetes-validations:
+                  - message: write either prefix, or from and to
+                    rule: has(self.from) == has(self.to) && has(self.prefix) != has(self.from)
+                  - message: "the range ends before it begins: to has to sort after from"
+                    rule: "!has(self.from) || !has(self.to) || self.from < self.to"
+                maxItems: 32
+                minItems: 1
+                type: array
+                x-kubernetes-validations:
+                - message: one prefix begins with another, and etcd adds permissions up; keep one of them
+                  rule: >-
+                    self.all(a, !has(a.prefix) || self.exists_one(b, has(b.prefix) &&
+                    a.prefix.startsWith(b.prefix)))
+              cluster:
+                description: The EtcdCluster.
+                maxLength: 253
+                type: string
+                x-kubernetes-validations:
+                - message: a name has 1 to 253 characters; write that of an object
+                  rule: size(self) > 0
+              clusterNamespace:
+                description: >-
+                  Its namespace, where that is another one. Its spec.auth.allowedNamespaces has
+                  to name this one then, and etcd knows the user as <namespace>/<name>.
+                maxLength: 253
+                nullable: true
+                type: string
+            required:
+            - access
+            - cluster
+            type: object
+            x-kubernetes-validations:
+            - message: a user cannot move to another cluster; make a new one
+              rule: "self.cluster == oldSelf.cluster && (has(self.clusterNamespace) ? self.clusterNamespace : '') == (has(oldSelf.clusterNamespace) ? oldSelf.clusterNamespace : '')"
+          status:
+            description: What became of a user.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: Ready.
+                items:
+                  description: A condition, in the shape Kubernetes gives it.
+                  properties:
+                    lastTransitionTime:
+                      description: When `status` changed last.
+                      type: string
+                    message:
+                      description: A sentence for people.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the spec it speaks of.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    reason:
+                      description: One word that programs may rely on.
+                      type: string
+                    status:
+                      description: "`True`, `False` or `Unknown`."
+                      type: string
+                    type:
+                      description: Its name.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+              expires:
+                description: When its certificate ends. It is renewed after two thirds of its time.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: EtcdUser
+        type: object
+        x-kubernetes-validations:
+        - message: >-
+            the name of a user has 1 to 63 lower-case letters, digits, dots and dashes, and
+            begins with a letter or digit
+          rule: self.metadata.name.size() <= 63
+        - message: >-
+            root, client, quorate-operator and names that a member may get are reserved,
+            since other certificates have them; use another name
+          rule: "!(self.metadata.name in ['root', 'client', 'quorate-operator']) && !(self.metadata.name.size() == self.spec.cluster.size() + 6 && self.metadata.name.startsWith(self.spec.cluster) && self.metadata.name.matches('-[bcdfghjklmnpqrstvwxz2456789]{5}$'))"
     served: true
     storage: true
     subresources:

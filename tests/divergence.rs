@@ -1,4 +1,4 @@
-//! Members that hold different data: told with their names, never answered by a wipe.
+//! Members that hold different data: told with their names, and replaced where a quorum agrees.
 
 use std::{fs, time::Duration};
 
@@ -48,8 +48,13 @@ fn tamper(up: &mut Up) -> String {
 
 /// 3.5's own check at the start lets it pass; the comparison from outside finds it.
 #[test]
-fn a_difference_is_told_with_names_within_a_minute_and_held() {
-    let mut up = Up::start(&binary(Minor::V3_5), 3);
+fn a_difference_is_told_with_names_and_held_until_the_spec_lets_the_quorum_decide() {
+    let mut up = Up::prepare(&binary(Minor::V3_5), 3);
+    up.write_manifest(&format!(
+        "{{size: 3, version: {}, maintenance: {{replaceCorrupt: Never}}}}",
+        up.binary.version
+    ));
+    up.run();
     up.wait_ready(3);
     let names = up.names();
     let victim = tamper(&mut up);
@@ -59,16 +64,15 @@ fn a_difference_is_told_with_names_within_a_minute_and_held() {
     println!("told after {took:.1?}");
     let message = up.status().condition("Degraded").unwrap().message.clone();
     assert!(names.iter().all(|name| message.contains(name.as_str())), "{message}");
-    // Nobody knows whose data is right, so nothing is removed, not even when fewer or more are wanted.
+    // Nothing is removed, not even when fewer or more are wanted.
     up.succeed(&["scale", "5"]);
     std::thread::sleep(Duration::from_secs(8));
     assert_eq!(up.names(), names);
     let said = up.succeed(&["explain"]);
     assert!(said.contains("the members hold different data") && !said.contains("Reserve"), "{said}");
-    up.succeed(&["scale", "3"]);
-    up.succeed(&["replace", &victim, "--wait"]);
-    up.wait("agreement", Duration::from_secs(60), |status| !status.is("Degraded"));
-    assert!(!up.names().contains(&victim));
+    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
+    up.wait("agreement", Duration::from_secs(60), |status| status.is("Ready") && !status.is("Degraded"));
+    assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
 /// From 3.6 on the member itself refuses to start on data that differs: told, and not replaced by itself.

@@ -256,11 +256,14 @@ fn under_tls_the_operator_is_a_user_that_needs_a_role() {
     up.write_spec(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);
-    turn_on_authentication(&up);
+    // As a cluster is whose authentication was on before the operator made a user for itself.
+    etcdctl(&up, "auth enable");
+    etcdctl(&up, "user delete quorate-operator");
+    up.wait("the missing role to be told", Duration::from_secs(90), lacks_role);
     let message = up.status().condition("Degraded").unwrap().message.clone();
     assert!(message.contains("the user quorate-operator, which has not the role root"), "{message}");
     for arguments in ["user add quorate-operator --no-password", "user grant-role quorate-operator root"] {
-        etcdctl(&up, &format!("--user root:secret {arguments}"));
+        etcdctl(&up, arguments);
     }
     up.succeed(&["scale", "5"]);
     up.wait_ready(5);

@@ -27,6 +27,7 @@ mod formats;
 mod guard;
 mod hosts;
 mod leader_election;
+mod maintenance;
 mod observability;
 mod purity;
 mod registrator;
@@ -36,6 +37,7 @@ mod resize;
 mod rolling;
 mod scaling;
 mod tls;
+mod users;
 
 /// Cargo and the compiler say nothing of a file that nobody names.
 #[test]

@@ -21,6 +21,7 @@ use quorate::{
 use crate::common::{
     SECONDS,
     etcd::binary,
+    etcd::with_each_version,
     in_process::runtime,
     load::{Load, RATE},
     readiness::Watch,
@@ -58,16 +59,6 @@ fn start(minor: Minor, tls: &str) -> Up {
     up.run();
     up.wait_ready(3);
     up
-}
-
-/// The same check with each version, all at once: they wait most of the time.
-fn with_each_version(check: fn(Minor)) {
-    std::thread::scope(|scope| {
-        let checks = Minor::ALL.map(|minor| (minor, scope.spawn(move || check(minor))));
-        let failed: Vec<_> =
-            checks.into_iter().filter_map(|(minor, check)| check.join().is_err().then_some(minor)).collect();
-        assert!(failed.is_empty(), "failed with {failed:?}");
-    });
 }
 
 fn applied(generation: i64) -> impl Fn(&ClusterStatus) -> bool {

@@ -125,7 +125,7 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-async fn fill(url: &str, numbers: Range<usize>) {
+pub async fn fill(url: &str, numbers: Range<usize>) {
     let mut client = Client::connect([url], None).await.unwrap();
     for number in numbers {
         // No two are alike, in case something on the way would notice.

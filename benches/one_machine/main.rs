@@ -39,6 +39,7 @@ mod budget;
 mod common;
 mod footprint;
 mod machine;
+mod maintenance;
 mod planned;
 #[path = "../report/mod.rs"]
 mod report;
@@ -74,7 +75,7 @@ fn main() {
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
-const SECTIONS: [(&str, Section); 7] = [
+const SECTIONS: [(&str, Section); 9] = [
     ("beside", beside::measure),
     ("start", start::measure),
     ("planned", planned::measure),
@@ -82,6 +83,8 @@ const SECTIONS: [(&str, Section); 7] = [
     ("unplanned", unplanned::measure),
     ("footprint", footprint::measure),
     ("backups", backups::measure),
+    ("defragment", maintenance::defragment),
+    ("users", maintenance::users),
 ];
 
 /// How often each change and each fault is measured.

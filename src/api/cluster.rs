@@ -5,11 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     backup::{BackupPolicy, BackupSource},
+    maintenance::MaintenanceSpec,
     options::EtcdSpec,
     rules, scalars,
     storage::Storage,
     template::Template,
     tls::Tls,
+    user::Auth,
+    user_rules,
 };
 
 /// What the cluster shall be.
@@ -75,6 +78,8 @@ use super::{
 )]
 #[x_kube(
     validation = rules::token_stays(),
+    validation = rules::sleep_keeps_data(),
+    validation = user_rules::auth_needs_tls(),
     validation = rules::options_of_version(),
     validation = rules::storage_is_not_added_or_removed(),
     validation = rules::tls_goes_through_plain_text("peer"),
@@ -147,6 +152,14 @@ pub struct EtcdClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
+    /// Whether clients have to be users of etcd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<Auth>,
+
+    /// What is done for the database without a person; everything when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<MaintenanceSpec>,
+
     /// Backups that are taken regularly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupPolicy>,
@@ -159,6 +172,11 @@ pub struct EtcdClusterSpec {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub paused: bool,
+
+    /// Whether all members are stopped. They keep their data, names and certificates.
+    #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("nullable" = true))]
+    pub asleep: bool,
 }
 
 /// How the cluster comes into being.
@@ -172,7 +190,8 @@ pub struct Bootstrap {
     #[schemars(length(max = rules::TOKEN_LENGTH))]
     #[x_kube(validation = rules::token_shape())]
     pub token: Option<String>,
-    /// Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data.
+    /// Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data. On hosts:
+    /// whether an etcd that was started there by hand is taken in.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub adopt: bool,
@@ -206,9 +225,12 @@ impl EtcdClusterSpec {
             deletion_policy: None,
             etcd: None,
             tls: None,
+            auth: None,
+            maintenance: None,
             backup: None,
             bootstrap: None,
             paused: false,
+            asleep: false,
         }
     }
 

@@ -9,6 +9,7 @@ mod backup;
 pub mod cluster;
 pub mod crds;
 mod kept;
+mod maintenance;
 pub mod manifest;
 pub mod member;
 mod options;
@@ -17,6 +18,8 @@ mod rules;
 mod storage;
 mod template;
 mod tls;
+mod user;
+mod user_rules;
 pub mod validate;
 
 pub use backup::{
@@ -24,11 +27,15 @@ pub use backup::{
 };
 pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
 pub use kept::Kept;
+pub use maintenance::MaintenanceSpec;
 pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};
 pub use options::EtcdSpec;
 pub use quantity::{Amount, Quantity};
-pub use storage::{ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage};
+pub use storage::{
+    ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage,
+};
 pub use tls::{ClientTls, ExternalCertificates, IssuerRef, PeerTls, Tls};
+pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, permissions};
 
 use crate::plan::options::scalars;
 

@@ -47,6 +47,12 @@ const CLAIM_SIZE: &str = ".volumeClaimTemplate.spec.resources.requests.storage";
 /// How members that exist get to storage that was changed.
 pub(super) const RESIZE_POLICIES: [&str; 2] = ["Expand", "Replace"];
 
+/// Whether a part of the maintenance happens by itself.
+pub(super) const MAINTENANCE_MODES: [&str; 2] = ["Automatic", "Never"];
+pub(super) const SLEEP_LOSES_DATA: &str =
+    "an emptyDir goes with its Pod, so all data would be lost; remove asleep";
+pub(super) const EXTRA_NAME: &str =
+    "write at most 64 DNS names or IP addresses in lower case, without a scheme or a port";
 /// Who the certificates of a side may be from.
 pub(super) const TLS_MODES: [&str; 4] = ["Managed", "Secret", "CertManager", "Disabled"];
 
@@ -55,12 +61,12 @@ pub(super) fn map_value() -> Value {
     json!({ "type": "string", "maxLength": MAP_VALUE_LENGTH })
 }
 
-fn rule(expression: impl Into<String>, message: impl AsRef<str>) -> Rule {
+pub(super) fn rule(expression: impl Into<String>, message: impl AsRef<str>) -> Rule {
     Rule::new(expression).message(message.as_ref())
 }
 
 /// Texts as a list of CEL; none of them holds a quote.
-fn list(texts: &[&str]) -> String {
+pub(super) fn list(texts: &[&str]) -> String {
     format!("['{}']", texts.join("', '"))
 }
 
@@ -248,6 +254,21 @@ pub(super) fn plaintext_beside_tls() -> Rule {
         "plaintext asks for plain text beside TLS, and there is none with the mode Disabled; remove it",
     )
     .field_path(".plaintext")
+}
+
+pub(super) fn sleep_keeps_data() -> Rule {
+    rule(
+        "!has(self.asleep) || !self.asleep || !has(self.storage) || !has(self.storage.emptyDir)",
+        SLEEP_LOSES_DATA,
+    )
+    .field_path(".asleep")
+}
+
+pub(super) fn extra_names() -> Rule {
+    rule(
+        "self.all(name, name.matches('^(([*][.])?[-a-z0-9.]+|[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*)$'))",
+        EXTRA_NAME,
+    )
 }
 
 pub(super) fn object_name() -> Rule {

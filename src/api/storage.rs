@@ -1,6 +1,6 @@
 //! `spec.storage`: where members keep their data. The fields are those of Kubernetes' claims and volumes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -42,8 +42,22 @@ impl Storage {
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimTemplate {
+    /// Labels and annotations of the claims, also of those that are there. One that is removed here stays on them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ClaimMetadata>,
     /// The spec of the claim.
     pub spec: ClaimSpec,
+}
+
+/// What claims have beside the operator's own, which stay as they are.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClaimMetadata {
+    /// Labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// The spec of a claim: the part of Kubernetes' own that concerns a member.

@@ -1,5 +1,7 @@
 //! `spec.tls`: whether members and clients talk under TLS, and who their certificates are from.
 
+use std::net::IpAddr;
+
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +82,12 @@ pub struct ClientTls {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub plaintext: bool,
+    /// More DNS names and IP addresses by which clients reach the members, for the certificates that the operator or cert-manager
+    /// makes. A change restarts nobody.
+    #[serde(default, deserialize_with = "scalars::null_is_default", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = rules::MAP_SIZE), inner(length(max = rules::NAME_LENGTH)), extend("nullable" = true))]
+    #[x_kube(validation = rules::extra_names())]
+    pub extra_names: Vec<String>,
 }
 
 /// An issuer of cert-manager.
@@ -168,6 +176,15 @@ impl Tls {
             "CertManager" => Some(ExternalCertificates::Issuer(said.issuer?.clone())),
             _ => None,
         }
+    }
+
+    /// More names for the members' certificates, addresses written as they are read from one.
+    pub fn extra_names(spec: Option<&Self>) -> Vec<String> {
+        let names =
+            spec.and_then(|tls| tls.client.as_ref()).into_iter().flat_map(|client| &client.extra_names);
+        names
+            .map(|name| name.parse::<IpAddr>().map_or_else(|_| name.clone(), |address| address.to_string()))
+            .collect()
     }
 
     /// Whether clients are served in plain text beside TLS.

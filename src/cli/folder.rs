@@ -90,7 +90,15 @@ mod tests {
         };
         let read = manifest::read(&text(5)).unwrap();
         let (name, uid, spec) = ("demo".to_owned(), "1".to_owned(), read.spec.clone());
-        let record = RecordFile { name, uid, generation: 1, spec, restored: None, record: Record::default() };
+        let record = RecordFile {
+            name,
+            uid,
+            generation: 1,
+            spec,
+            users: [].into(),
+            restored: None,
+            record: Record::default(),
+        };
         files::write(&folder.manifest(), &text(3)).unwrap();
         for (file, size) in [(None, 3), (Some(Path::new("wanted.yaml")), 5)] {
             accept(&folder, record.clone(), &text(5), &read, file).unwrap();

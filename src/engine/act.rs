@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::{
+    auth::AuthCache,
+    maintenance::Caretaker,
     observe::{Clients, spokesman},
     platform::Platform,
 };
 use crate::{
     etcd::{Class, Failure, MemberClient},
-    plan::{MemberId, Membership, Step, World},
+    plan::{MemberId, Membership, Step, World, maintenance::NOSPACE},
 };
 
 /// How long to rest after a step that failed for no reason that passes quickly.
@@ -54,7 +56,9 @@ impl StepError {
 
 pub(super) async fn carry_out<P: Platform>(
     platform: &P,
-    clients: &mut Clients,
+    clients: &Clients,
+    auth: &mut AuthCache,
+    caretaker: &mut Caretaker,
     world: &World,
     step: &Step,
 ) -> Result<(), StepError> {
@@ -78,7 +82,7 @@ pub(super) async fn carry_out<P: Platform>(
         Step::Drain { name } => platform.drain(name, true).await,
         Step::Undrain { name } => platform.drain(name, false).await,
         Step::Discard { name } => {
-            disarm(clients, world).await?;
+            disarm_removed(clients, world).await?;
             platform.discard(name).await
         }
         Step::RecordFormed { cluster_id } => platform.record_formed(*cluster_id).await,
@@ -97,6 +101,17 @@ pub(super) async fn carry_out<P: Platform>(
             let client = leader.and_then(|one| clients.get(&one.name)).ok_or(StepError::NobodyToAsk)?;
             return done(client.move_leader(*to).await);
         }
+        Step::Defragment { name } => {
+            caretaker.defragment(name, clients.get(name).ok_or(StepError::NobodyToAsk)?.clone());
+            Ok(())
+        }
+        Step::Compact { revision } => {
+            return done(ask(clients, world, None)?.compact(*revision).await);
+        }
+        Step::DisarmNospace => {
+            return done(disarm(ask(clients, world, None)?, |_, alarm| alarm == NOSPACE).await);
+        }
+        Step::Auth(change) => return done(auth.change(ask(clients, world, None)?, change).await),
         // Another member is asked than the one that goes: its answer would end with its process.
         Step::Remove { id, .. } => return done(ask(clients, world, Some(*id))?.remove(*id).await),
     };
@@ -104,22 +119,23 @@ pub(super) async fn carry_out<P: Platform>(
 }
 
 /// An alarm outlives the member that it was raised for, and keeps the writes of all others out.
-async fn disarm(clients: &Clients, world: &World) -> Result<(), StepError> {
+async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepError> {
     let Membership::Known(list) = &world.membership else { return Ok(()) };
     let client = ask(clients, world, None)?;
-    let disarmed = async {
-        for (of, alarm) in client.alarms().await? {
-            if of != MemberId(0) && list.iter().all(|one| one.id != of) {
-                client.disarm(of, &alarm).await?;
-            }
-        }
-        Ok(())
-    };
-    match disarmed.await {
+    match disarm(client, |of, _| of != MemberId(0) && list.iter().all(|one| one.id != of)).await {
         // A person has to do it then, as all else that takes the role root.
         Err(Failure { class: Class::Forbidden, .. }) => Ok(()),
         result => done(result),
     }
+}
+
+async fn disarm(client: &MemberClient, which: impl Fn(MemberId, &str) -> bool) -> Result<(), Failure> {
+    for (of, alarm) in client.alarms().await? {
+        if which(of, &alarm) {
+            client.disarm(of, &alarm).await?;
+        }
+    }
+    Ok(())
 }
 
 fn ask<'c>(

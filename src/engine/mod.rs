@@ -2,11 +2,13 @@
 //!
 //! The engine adds what the members say of themselves to what the platform sees, hands the whole to
 //! [`plan`](crate::plan), carries the steps out through the same platform and the members' clients, and publishes the
-//! status. It decides nothing itself, and remembers nothing that a step depends on.
+//! status. It decides nothing itself, and remembers nothing that the safety of a step depends on.
 
 mod act;
+mod auth;
 mod compare;
 mod connection_limit;
+mod maintenance;
 mod observe;
 mod platform;
 mod poll_interval;
@@ -25,7 +27,9 @@ pub use self::{
     observe::{Clients, look},
     platform::{Observed, Platform},
 };
-use self::{connection_limit::Connections, poll_interval::PollInterval};
+use self::{
+    auth::AuthCache, connection_limit::Connections, maintenance::Caretaker, poll_interval::PollInterval,
+};
 use crate::{
     plan::{self, Decision, MemberName, Policy, Step, World, divergence::Divergence, status::ClusterStatus},
     telemetry::{complaint::Complaint, metrics::Metrics},
@@ -40,6 +44,8 @@ pub struct Engine<P> {
     connections: Connections,
     divergence: Option<Divergence>,
     comparing: Option<JoinHandle<Divergence>>,
+    auth: AuthCache,
+    caretaker: Caretaker,
     published: Option<ClusterStatus>,
     at_rest: bool,
     shown_at: Option<Instant>,
@@ -98,6 +104,8 @@ impl<P: Platform> Engine<P> {
             metrics,
             divergence: None,
             comparing: None,
+            auth: AuthCache::default(),
+            caretaker: Caretaker::default(),
             published,
             at_rest: false,
             shown_at: None,
@@ -177,6 +185,9 @@ impl<P: Platform> Engine<P> {
         let Acted { decision, outcomes, rest } = self.act(&world, decision).await;
         let status = plan::status::describe(&world, &decision, generation, self.published.as_ref(), now);
         self.serve(&world).await?;
+        if let Some(store) = &world.auth {
+            self.platform.hand_out(store, &world);
+        }
         self.metrics.pass(started.elapsed(), &world.desired, &status);
         self.publish(status.clone()).await?;
         Ok(Pass { status, decision, outcomes, rest })
@@ -226,7 +237,10 @@ impl<P: Platform> Engine<P> {
         let generation = observed.generation;
         let first_starts = std::mem::take(&mut observed.first_starts);
         self.collect_comparison().await;
-        let world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
+        self.caretaker.collect().await;
+        let mut world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
+        self.caretaker.look(&mut world, &self.clients).await;
+        self.auth.look(&mut world, &self.clients).await;
         self.compare(&world);
         Ok(Look { world, generation, first_starts })
     }
@@ -260,6 +274,9 @@ impl<P: Platform> Engine<P> {
             let operation = decision.operation().cloned();
             return Acted { decision: Decision::Wait { operation, reason, again: rest }, outcomes, rest };
         }
+        if decision == Decision::Settled {
+            self.caretaker.scan_if_full(world, &self.clients);
+        }
         let rest = self.poll_interval.rest(&decision, &self.policy);
         Acted { decision, outcomes, rest }
     }
@@ -278,7 +295,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// When it was refused, or its answer got lost. It is never retried here: the next look tells what became of it.
     pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        act::carry_out(&self.platform, &mut self.clients, world, step).await
+        act::carry_out(&self.platform, &self.clients, &mut self.auth, &mut self.caretaker, world, step).await
     }
 
     /// A step that is refused again and again for the same reason is told once.

@@ -11,6 +11,7 @@ use crate::{
         ClusterId, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership, MissingRole, Policy,
         Report, Scheme, Silence, World,
         divergence::{Divergence, Outcome},
+        maintenance::Findings,
         version,
     },
     telemetry::metrics::Metrics,
@@ -52,7 +53,7 @@ impl Clients {
     }
 
     /// The user that etcd takes the operator for; `None` while it talks to members in plain text.
-    fn user(&self) -> Option<String> {
+    pub(super) fn user(&self) -> Option<String> {
         let secured = |(endpoint, _): &(Endpoint, _)| Scheme::of(&endpoint.client_url) == Scheme::Https;
         self.http.credentials().user().filter(|_| self.by_name.values().all(secured))
     }
@@ -115,6 +116,8 @@ pub async fn look(
         restored: observed.restored,
         domain: observed.domain,
         hosts: observed.hosts,
+        auth: None,
+        findings: Findings::default(),
         policy,
     }
 }

@@ -4,14 +4,16 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
     future::Future,
+    sync::Arc,
 };
 
 use crate::{
     etcd::{Credentials, Endpoint},
     plan::{
         Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
-        Snapshot, Step, Successor, Transport, backups::Backups, certificates::Certificates, hosts::Host,
-        status::ClusterStatus, transport::AuthorityId, version::Minor,
+        Snapshot, Step, Successor, Transport, World, auth::AuthStore, backups::Backups,
+        certificates::Certificates, hosts::Host, status::ClusterStatus, transport::AuthorityId,
+        version::Minor,
     },
 };
 
@@ -121,6 +123,8 @@ pub trait Platform {
         open: &[MemberName],
         closed: &[MemberName],
     ) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Sees to it that the wanted users whom etcd has get their certificates. What fails of that keeps no member from being looked after.
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World);
     /// Shows the status to people.
     fn publish(&self, status: &ClusterStatus) -> impl Future<Output = Result<(), Self::Error>>;
     /// Ready as soon as something changed since the last look. It may be ready for no reason.

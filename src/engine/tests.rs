@@ -29,6 +29,8 @@ macro_rules! does_nothing {
 impl Platform for Nowhere {
     type Error = Infallible;
 
+    fn hand_out(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
+
     async fn ensure(&self) -> Result<Vec<String>, Infallible> {
         Ok(Vec::new())
     }

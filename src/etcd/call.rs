@@ -33,6 +33,10 @@ pub enum Call {
     Watch,
     /// KV.Range of one key.
     Get,
+    /// KV.Range of many keys.
+    Scan,
+    /// Auth.AuthStatus, and the calls that list and get users and roles.
+    ReadAuth,
     /// Cluster.MemberAdd as a learner.
     AddLearner,
     /// Cluster.MemberPromote.
@@ -51,11 +55,17 @@ pub enum Call {
     Replay,
     /// KV.Txn and the calls of Lease, by which agents elect one of them and keep their register.
     Coordinate,
+    /// The calls of Auth that change something.
+    ChangeAuth,
+    /// KV.Compact.
+    Compact,
+    /// Maintenance.Defragment.
+    Defragment,
 }
 
 impl Call {
     /// All calls, reads first.
-    pub const ALL: [Call; 23] = [
+    pub const ALL: [Call; 28] = [
         Call::Status,
         Call::Ready,
         Call::Alarms,
@@ -70,6 +80,8 @@ impl Call {
         Call::Snapshot,
         Call::Watch,
         Call::Get,
+        Call::Scan,
+        Call::ReadAuth,
         Call::AddLearner,
         Call::Promote,
         Call::Remove,
@@ -79,6 +91,9 @@ impl Call {
         Call::Disarm,
         Call::Replay,
         Call::Coordinate,
+        Call::ChangeAuth,
+        Call::Compact,
+        Call::Defragment,
     ];
 
     /// A stable name, for metrics and logs.
@@ -118,6 +133,12 @@ impl Call {
             // This is how long it may be silent.
             Call::Watch => read("watch", "watch the keys", 30_000),
             Call::Get => read("get", "read a key", 1_200),
+            Call::Scan => read("scan", "read the keys", 10_000),
+            Call::ReadAuth => read("read_auth", "read the users and roles", 5_000),
+            Call::ChangeAuth => change("change_auth", "change a user or a role", 5_000),
+            Call::Compact => change("compact", "compact the history", 30_000),
+            // A gigabyte in use takes some ten seconds, and the member goes on when the caller gives up.
+            Call::Defragment => change("defragment", "defragment the database", 600_000),
             Call::Coordinate => change("coordinate", "change a key or a lease", 1_200),
             Call::AddLearner => change("add_learner", "add a learner", 5_000),
             Call::Promote => change("promote", "promote a learner", 5_000),

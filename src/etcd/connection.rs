@@ -7,7 +7,7 @@ use std::{
 };
 
 use etcd_client::{
-    Channel, Client, ClusterClient, Error, KvClient, LeaseClient, MaintenanceClient, WatchClient,
+    AuthClient, Channel, Client, ClusterClient, Error, KvClient, LeaseClient, MaintenanceClient, WatchClient,
 };
 use http_body_util::Full;
 use hyper::{Request, Response, body::Bytes, header::HeaderValue};
@@ -36,6 +36,10 @@ pub(super) struct Connection {
     pub(super) kv: KvClient,
     pub(super) lease: LeaseClient,
     pub(super) watch: WatchClient,
+    /// In a box, like the next: every call carries a clone of all these.
+    pub(super) auth: Box<AuthClient>,
+    /// For what etcd-client lacks.
+    pub(super) bare: Box<tonic::transport::Channel>,
 }
 
 impl Connection {
@@ -63,6 +67,7 @@ impl Connection {
                 )));
             }
         };
+        let bare = Box::new(channel.clone());
         let channel = Channel::Custom(BoxCloneSyncService::new(Exact { inner: channel }));
         let client = Client::from_channel(channel, None).await?;
         Ok(Self {
@@ -71,6 +76,8 @@ impl Connection {
             kv: client.kv_client(),
             lease: client.lease_client(),
             watch: client.watch_client(),
+            auth: Box::new(client.auth_client()),
+            bare,
         })
     }
 }

@@ -12,7 +12,7 @@ impl<'a> Metrics<'a> {
         Self(String::from_utf8_lossy(body))
     }
 
-    /// The value of a metric that has no labels.
+    /// The value of a metric, by its name and all its labels.
     pub(super) fn value(&self, name: &str) -> Option<f64> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }

@@ -3,6 +3,7 @@
 //! This module may use the network and a clock. It decides nothing: it carries a question to one member and says what
 //! came back. It never asks twice by itself, because a change whose answer got lost may have happened.
 
+mod auth;
 mod call;
 mod causes;
 pub mod class;
@@ -14,6 +15,7 @@ mod history;
 pub mod http;
 mod identity;
 mod keys;
+mod maintenance;
 mod metrics;
 mod peer;
 mod public;

@@ -6,7 +6,7 @@ use etcd_client::Txn;
 use super::{
     Call, Endpoint, Failure, MemberClient, client::Result, http::Reply, metrics::Metrics, peer::PeerMember,
 };
-use crate::plan::{ClusterId, Listed, Report, Side, version::Minor};
+use crate::plan::{ClusterId, Listed, Report, Side, maintenance::Syncs, version::Minor};
 
 /// Counts the raft snapshots that were written to disk: one for each `.snap` file.
 const RAFT_SNAPSHOTS: &str = "etcd_snap_fsync_duration_seconds_count";
@@ -56,9 +56,36 @@ impl MemberClient {
     /// # Errors
     /// When its metrics do not tell it.
     pub async fn has_leader(&self) -> Result<bool> {
+        self.values(["etcd_server_has_leader"]).await.map(|[known]| known == 1.0)
+    }
+
+    /// Up to which revision the member has compacted.
+    ///
+    /// # Errors
+    /// When its metrics do not tell it.
+    pub async fn compacted(&self) -> Result<i64> {
+        self.values(["etcd_debugging_mvcc_compact_revision"]).await.map(|[revision]| revision as i64)
+    }
+
+    /// How often the member's process has synced its log.
+    ///
+    /// # Errors
+    /// When its metrics do not tell it.
+    pub async fn syncs(&self) -> Result<Syncs> {
+        let names = [
+            "etcd_disk_wal_fsync_duration_seconds_count",
+            r#"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.512"}"#,
+        ];
+        self.values(names).await.map(|[all, quick]| Syncs { all: all as u64, slow: (all - quick) as u64 })
+    }
+
+    async fn values<const N: usize>(&self, names: [&'static str; N]) -> Result<[f64; N]> {
         let read = |reply: &Reply| {
-            let known = Metrics::read(&reply.body).value("etcd_server_has_leader");
-            known.map(|known| known == 1.0).ok_or_else(|| "there is no etcd_server_has_leader".into())
+            let (metrics, mut values) = (Metrics::read(&reply.body), [0.0; N]);
+            for (value, name) in values.iter_mut().zip(names) {
+                *value = metrics.value(name).ok_or_else(|| format!("there is no {name}"))?;
+            }
+            Ok(values)
         };
         self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
     }

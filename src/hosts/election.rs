@@ -132,11 +132,13 @@ impl Election {
         Ok(self.ask(async |member| member.key(self.cluster, REGISTER).await).await?.map(|key| key.value))
     }
 
-    /// Writes it, and answers whether etcd had room for that.
+    /// Writes it, and answers whether etcd took it: under the alarms NOSPACE and CORRUPT it does not.
     pub async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
         let written = self.ask(async |member| {
             match member.put_if((LEADER, lease.id), REGISTER, Key { value: value.into(), lease: 0 }).await {
-                Err(full) if full.code == Some(tonic::Code::ResourceExhausted) => Ok(Some(false)),
+                Err(Failure {
+                    code: Some(tonic::Code::ResourceExhausted | tonic::Code::DataLoss), ..
+                }) => Ok(Some(false)),
                 answer => Ok(answer?.map(|_| true)),
             }
         });

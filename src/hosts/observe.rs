@@ -107,6 +107,9 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     spec.bootstrap = None;
     desired.not_applied =
         [desired.unfit.clone(), not_applied(&spec, &Folder::new(AGENT).members(), "on hosts")].concat();
+    if std::mem::take(&mut desired.asleep) {
+        desired.not_applied.push("spec.asleep is not applied on hosts: `quorate down` stops all members, and `quorate up` starts them".into());
+    }
     let url = spec.backup.and_then(|backup| backup.store.url);
     if let Some(url) = url.filter(|url| url.starts_with("file:")) {
         desired.warnings.push(format!(

@@ -4,6 +4,7 @@
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
+    sync::Arc,
 };
 
 use jiff::Timestamp;
@@ -24,7 +25,8 @@ use crate::{
     etcd::OperatorCredentials,
     pki::{Authorities, Entries},
     plan::{
-        Admission, ClusterId, Incarnation, MemberName, Recipe, Side, Step, Transport,
+        Admission, ClusterId, Incarnation, MemberName, Recipe, Side, Step, Transport, World,
+        auth::AuthStore,
         backups::Recording,
         hosts::{self, Host},
         quorum,
@@ -342,6 +344,9 @@ impl Platform for Rc<HostsPlatform> {
     async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<()> {
         Ok(())
     }
+
+    /// `quorate up` writes them, on the machine where a person needs them.
+    fn hand_out(&self, _: &Arc<AuthStore>, _: &World) {}
 
     /// Commands ask for it: in etcd it would be a write in every pass.
     async fn publish(&self, status: &ClusterStatus) -> Result<()> {

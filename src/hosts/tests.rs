@@ -22,7 +22,8 @@ fn host(spec: &str, agent: &str) -> HostEntry {
 
 /// Three hosts, whose agents and members are called as they are.
 fn register() -> Register {
-    let manifest = Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3) };
+    let manifest =
+        Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
     let hosts = vec![host("a=10.0.0.1", "a"), host("b=10.0.0.2", "b"), host("c=fd00::3", "c")];
     let mut register = Register::new(RecordFile::new(&manifest, Kept::of_new_cluster()), hosts.clone());
     register.cluster.record.cluster_id = Some(ClusterId(1));

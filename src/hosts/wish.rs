@@ -10,7 +10,7 @@ use super::{
 use crate::{
     api::{
         EtcdClusterSpec,
-        manifest::{Manifest, hosts},
+        manifest::{Manifest, UserSpecs, hosts},
     },
     plan::MemberName,
     process::{backups::BackupsFile, manifest::follow},
@@ -21,6 +21,8 @@ use crate::{
 pub enum Wish {
     /// Another spec, and hosts that are new or changed. Hosts that are not named stay.
     Apply(Option<Box<EtcdClusterSpec>>, Vec<HostEntry>),
+    /// These users, and no others.
+    Users(UserSpecs),
     /// Another size.
     Scale(i64),
     /// A host goes, once its member has moved to a spare.
@@ -46,6 +48,10 @@ impl Wish {
                 let all: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
                 hosts::check(&all).map_err(HostsError::Refused)?;
                 spec.map_or(Ok(()), |spec| accept(register, *spec))?;
+            }
+            Self::Users(users) => {
+                register.cluster.generation += i64::from(users != register.cluster.users);
+                register.cluster.users = users;
             }
             Self::Scale(size) => accept(register, EtcdClusterSpec { size, ..register.cluster.spec.clone() })?,
             Self::RemoveHost(name) => {
@@ -75,11 +81,13 @@ impl Wish {
 
 fn accept(register: &mut Register, spec: EtcdClusterSpec) -> Result<()> {
     let before = &register.cluster;
-    let spec = follow(before, &Manifest { name: before.name.clone(), namespace: None, spec }).map_err(
-        |problems| {
-            HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
-        },
-    )?;
+    let spec = follow(
+        before,
+        &Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() },
+    )
+    .map_err(|problems| {
+        HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+    })?;
     if register.takes_in() && spec.version != before.spec.version {
         return Err(HostsError::Refused(
             "spec.version: it stays until no member is left that was started by hand".into(),

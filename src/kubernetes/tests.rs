@@ -95,6 +95,7 @@ async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc
         cluster_domain: "cluster.local".into(),
         members_due: mpsc::unbounded_channel().0,
         setbacks: Mutex::default(),
+        users: Default::default(),
         backups: Mutex::default(),
     };
     (server, shared)

@@ -7,6 +7,7 @@ mod external;
 mod kept;
 mod read;
 mod secret;
+mod user;
 
 pub use authorities::{Authorities, Entries};
 pub use authority::{Authority, Issued, Request};
@@ -14,6 +15,7 @@ pub use external::ExternalCertificate;
 pub use kept::{in_use, kept};
 pub use read::{Certificate, blocks, bundle};
 pub use secret::SecretKey;
+pub use user::USER_FILES;
 
 /// Why a certificate can't be made or used. No message holds anything of a key.
 #[derive(Debug, thiserror::Error)]

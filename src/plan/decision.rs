@@ -32,6 +32,14 @@ pub enum OperationKind {
     Recover,
     /// Another cluster takes the place of this one, with other data.
     Restore,
+    /// A member gives the free pages of its database back.
+    Defragment,
+    /// The alarm NOSPACE is ended.
+    MakeSpace,
+    /// Users or roles change, or authentication goes on or off.
+    Auth,
+    /// All members are stopped.
+    Sleep,
 }
 
 impl OperationKind {
@@ -48,6 +56,10 @@ impl OperationKind {
             OperationKind::Downgrade => "Downgrade",
             OperationKind::Recover => "Recover",
             OperationKind::Restore => "Restore",
+            OperationKind::Defragment => "Defragment",
+            OperationKind::MakeSpace => "MakeSpace",
+            OperationKind::Auth => "Auth",
+            OperationKind::Sleep => "Sleep",
         }
     }
 }

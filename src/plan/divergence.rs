@@ -1,8 +1,7 @@
 //! Do all voters hold the same data? Compared from outside, by HashKV at one revision.
 //!
 //! etcd's own periodic check stops all writes of the cluster when it finds a difference, and on 3.5 can't name the
-//! culprit; comparing from outside gives the same news without the outage. A difference is told to people and never
-//! answered by a wipe.
+//! culprit; comparing from outside gives the same news without the outage.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

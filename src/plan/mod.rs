@@ -4,6 +4,7 @@
 //! as a value. So every rule here can be put into a table, model-checked and explained to a person.
 
 mod answers;
+pub mod auth;
 pub mod backups;
 pub mod certificates;
 mod changes;
@@ -12,6 +13,7 @@ mod decision;
 pub mod divergence;
 pub mod evidence;
 pub mod hosts;
+pub mod maintenance;
 mod name;
 pub mod options;
 mod policy;
@@ -36,7 +38,7 @@ pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
 pub use quorum::{ClusterSize, SizeError, quorum};
-pub use rules::{RULES, Rule, Ruling, apply_rules};
+pub use rules::{RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
 pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;

@@ -35,6 +35,8 @@ pub struct Policy {
     pub sizes: Duration,
     /// The shortest time between two comparisons of the members' data.
     pub compare: Duration,
+    /// The time between two samples of the database and the disks.
+    pub sample: Duration,
     /// How long an authority of the cluster's own is valid; it is replaced after two thirds of that.
     pub authority_life: Duration,
     /// How long a certificate that it signs is valid; it is renewed after two thirds of that.
@@ -62,6 +64,7 @@ impl Default for Policy {
             words: Duration::ZERO,
             sizes: Duration::ZERO,
             compare: Duration::from_secs(45),
+            sample: Duration::from_secs(900),
             authority_life: DAY * 3650,
             leaf_life: DAY * 365,
             spread: Duration::from_secs(5),

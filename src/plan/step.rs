@@ -1,6 +1,7 @@
 //! Every effect there is.
 
 use super::{
+    auth::AuthChange,
     name::{ClusterId, MemberId, MemberName},
     transport::{AuthorityId, Side, Transport},
     version::Minor,
@@ -143,6 +144,20 @@ pub enum Step {
         /// Where its peers reach it from now on.
         peer_url: String,
     },
+    /// Have a member begin to write its database anew, without the free pages.
+    Defragment {
+        /// Which one; it does not lead.
+        name: MemberName,
+    },
+    /// Ask etcd to forget history.
+    Compact {
+        /// The oldest revision that stays.
+        revision: i64,
+    },
+    /// Ask etcd to disarm the alarm NOSPACE of every member.
+    DisarmNospace,
+    /// Change etcd's users or roles, or turn its authentication on or off.
+    Auth(AuthChange),
     /// Delete a member with its data. Only after etcd confirmed that it is not a member, or before the cluster formed.
     Discard {
         /// Which one.
@@ -174,6 +189,10 @@ impl Step {
             Step::UseAuthority { .. } => "UseAuthority",
             Step::DropAuthority { .. } => "DropAuthority",
             Step::UpdatePeerUrl { .. } => "UpdatePeerUrl",
+            Step::Defragment { .. } => "Defragment",
+            Step::Compact { .. } => "Compact",
+            Step::DisarmNospace => "DisarmNospace",
+            Step::Auth(change) => change.name(),
             Step::Discard { .. } => "Discard",
         }
     }
@@ -191,6 +210,7 @@ impl Step {
             | Step::Undrain { name }
             | Step::MoveLeader { to_name: name, .. }
             | Step::Stop { name }
+            | Step::Defragment { name }
             | Step::Recreate { name, .. }
             | Step::Snapshot { name, .. }
             | Step::UpdatePeerUrl { name, .. }
@@ -199,6 +219,9 @@ impl Step {
             Step::RecordFormed { .. }
             | Step::EnableDowngrade { .. }
             | Step::CancelDowngrade
+            | Step::Compact { .. }
+            | Step::DisarmNospace
+            | Step::Auth(_)
             | Step::AddAuthority { .. }
             | Step::UseAuthority { .. }
             | Step::DropAuthority { .. } => "",

@@ -3,18 +3,20 @@
 //! A platform and the etcd clients fill a [`World`] anew for every pass; nothing in it is remembered from the last one
 //! except the [`Record`], which holds the facts that can't be observed again.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
     answers::{MissingRole, Silence},
+    auth::{AuthStore, Users},
     backups::Backups,
     certificates::{Certificates, Source},
     divergence::Divergence,
     evidence,
     hosts::Host,
+    maintenance::{Findings, Maintenance, NOSPACE},
     name::{ClusterId, MemberId, MemberName},
     options::EtcdOptions,
     policy::Policy,
@@ -60,8 +62,27 @@ pub struct World {
     pub domain: Option<PeerDomain>,
     /// The hosts, each for one member; none where the platform finds places by itself.
     pub hosts: Vec<Host>,
+    /// etcd's users and roles; `None` while they can't be read, and in plain text.
+    pub auth: Option<Arc<AuthStore>>,
+    /// What was found out for the care of the database.
+    pub findings: Findings,
     /// How long to wait for what.
     pub policy: Policy,
+}
+
+impl World {
+    /// Whether the alarm NOSPACE is raised.
+    pub fn is_full(&self) -> bool {
+        let reports = self.incarnations.iter().filter_map(|one| one.report.as_ref());
+        reports.flat_map(|report| &report.alarms).any(|alarm| alarm == NOSPACE)
+    }
+
+    /// Whether no member runs because the spec says so.
+    pub(super) fn sleeps(&self) -> bool {
+        self.desired.asleep
+            && self.record.cluster_id.is_some()
+            && !self.incarnations.iter().any(Incarnation::running)
+    }
 }
 
 /// The first member of a cluster with other data, beside the members of the one whose place it takes.
@@ -137,6 +158,14 @@ pub struct Desired {
     pub restores: bool,
     /// Look and report, touch nothing.
     pub paused: bool,
+    /// No member runs.
+    pub asleep: bool,
+    /// What is done for the database without a person.
+    pub maintenance: Maintenance,
+    /// Whether etcd's authentication is on; `None` leaves that to people.
+    pub auth: Option<bool>,
+    /// The users; `None` while the platform does not know them yet.
+    pub users: Option<Users>,
     /// Replace members whose place differs from one that would be made now, where only another place mends that.
     pub replaces_misplaced: bool,
     /// What the spec says that can't be applied: one sentence each. It ends up in the condition `SpecApplied`.
@@ -145,6 +174,13 @@ pub struct Desired {
     pub warnings: Vec<String>,
     /// What is known to keep members from serving with it: one sentence each. Nothing is rolled out while there is any.
     pub unfit: Vec<String>,
+}
+
+impl Desired {
+    /// Whether every client has to show a certificate.
+    pub(super) fn knows_clients(&self) -> bool {
+        self.tls.client.under_tls() && !self.client_plaintext
+    }
 }
 
 /// The facts that can't be observed again. They are written down before anything relies on them.

@@ -24,6 +24,9 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         backup,
         bootstrap,
         paused: _,
+        asleep: _,
+        auth: _,
+        maintenance: _,
     } = spec;
     let given = |side| Tls::given(tls.as_ref(), side).is_some();
     let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);

@@ -1,20 +1,58 @@
 //! The certificates of a cluster on this machine, kept at every look.
 
+use std::time::{Duration, Instant};
+
 use super::{
     Members, ProcessError,
     folder::MemberFolder,
     observe::readable_members,
     state::MemberFile,
-    tls::{self, TlsError},
+    tls::{self, TlsError, UserFiles},
 };
 use crate::{
+    api::{EtcdClusterSpec, Tls},
     etcd::Credentials,
     files::FileError,
     pki::Authorities,
-    plan::{Side, Sides, certificates::Certificates, transport::Listen},
+    plan::{Side, Sides, World, auth::AuthStore, certificates::Certificates, transport::Listen},
 };
 
+/// How often the folders of users are read while nothing changes.
+const USERS_INTERVAL: Duration = Duration::from_secs(60);
+
 impl Members {
+    /// Lets the members' certificates have the extra names of a spec from now on.
+    pub(crate) fn name_as(&self, spec: &EtcdClusterSpec) {
+        *self.extra_names.lock() = Tls::extra_names(spec.tls.as_ref());
+    }
+
+    /// Keeps the folders of users.
+    pub(super) fn hand_out(&self, store: &AuthStore, world: &World) -> Result<(), TlsError> {
+        let users = world
+            .desired
+            .users
+            .iter()
+            .flatten()
+            .map(|(name, wanted)| (name.clone(), store.state(name, wanted)));
+        let voters = world
+            .incarnations
+            .iter()
+            .filter(|one| one.data.started && one.report.as_ref().is_none_or(|report| !report.learner));
+        let files = UserFiles {
+            users: users.collect(),
+            endpoints: voters.map(|one| one.client_url.clone()).collect(),
+        };
+        let known = tls::read_authorities(&self.folder, Side::Client)?;
+        let mut last = self.handed_out.lock();
+        if last.as_ref().is_some_and(|(same, mark, at)| {
+            *same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
+        }) {
+            return Ok(());
+        }
+        let (files, ..) = last.insert((files, known.mark(), Instant::now()));
+        files.keep(&self.folder, &known, self.policy.leaf_life)
+    }
+
     fn authorities(&self) -> Result<Sides<Authorities>, FileError> {
         let read = |side| tls::read_authorities(&self.folder, side);
         Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
@@ -70,7 +108,14 @@ impl Members {
         known: &Sides<Authorities>,
     ) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            tls::keep_leaf(folder, file, side, known.get(side), self.policy.leaf_life)?;
+            tls::keep_leaf(
+                folder,
+                file,
+                side,
+                known.get(side),
+                &self.extra_names.lock(),
+                self.policy.leaf_life,
+            )?;
         }
         Ok(())
     }

@@ -87,6 +87,11 @@ impl Folder {
         self.root.join("tls")
     }
 
+    /// The parent of the folders of all users.
+    pub fn users(&self) -> PathBuf {
+        self.root.join("users")
+    }
+
     /// The authorities of one side.
     pub fn authorities(&self, side: Side) -> PathBuf {
         self.tls().join("authorities").join(side.name())

@@ -8,6 +8,7 @@ use crate::{
     api::{
         EtcdClusterSpec, Kept, Tls,
         manifest::{self, Manifest},
+        permissions,
         validate::{self, Problem},
     },
     files::{self, FileError},
@@ -69,6 +70,8 @@ pub(crate) fn in_force(record: &RecordFile, members: &[Transport]) -> Result<Des
     });
     // The first member is made before any pass.
     desired.restores = false;
+    desired.users =
+        Some(record.users.iter().map(|(name, access)| (name.clone(), permissions(access))).collect());
     desired.unfit = member::unfit(&desired.options, desired.version);
     Ok(desired)
 }
@@ -80,10 +83,16 @@ fn judge(text: &str, record: &RecordFile) -> (Vec<String>, Option<RecordFile>) {
     };
     match follow(record, &manifest) {
         Err(problems) => (problems.iter().map(ToString::to_string).collect(), None),
-        Ok(spec) if spec == record.spec => (Vec::new(), None),
-        Ok(spec) => {
-            (Vec::new(), Some(RecordFile { spec, generation: record.generation + 1, ..record.clone() }))
-        }
+        Ok(spec) if spec == record.spec && manifest.users == record.users => (Vec::new(), None),
+        Ok(spec) => (
+            Vec::new(),
+            Some(RecordFile {
+                spec,
+                users: manifest.users,
+                generation: record.generation + 1,
+                ..record.clone()
+            }),
+        ),
     }
 }
 
@@ -120,6 +129,7 @@ mod tests {
             uid: "1".into(),
             generation: 1,
             spec: spec.clone(),
+            users: [].into(),
             restored: None,
             record: Record { cluster_id: formed.then_some(ClusterId(1)), ..Record::default() },
         };

@@ -1,6 +1,6 @@
 //! The members of a folder and their processes: all of a cluster on one machine, or the one of a host.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Instant};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use super::{
     life::Life,
     observe::{self, running},
     state::MemberFile,
+    tls::UserFiles,
 };
 use crate::{
     etcd::OperatorCredentials,
@@ -32,6 +33,9 @@ pub struct Members {
     pub(crate) ended: Arc<Notify>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(super) certificates: OperatorCredentials,
+    pub(super) extra_names: Mutex<Vec<String>>,
+    /// What the folders of users were written for last, under which authorities, and when.
+    pub(super) handed_out: Mutex<Option<(UserFiles, String, Instant)>>,
     pub(super) policy: Policy,
 }
 
@@ -45,6 +49,8 @@ impl Members {
             lives: Mutex::default(),
             ended: Arc::default(),
             certificates: OperatorCredentials::default(),
+            extra_names: Mutex::default(),
+            handed_out: Mutex::default(),
             policy: Policy::default(),
         }
     }

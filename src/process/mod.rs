@@ -40,7 +40,8 @@ use crate::{
     files::{self, FileError},
     pki::Authorities,
     plan::{
-        Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport,
+        Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport, World,
+        auth::AuthStore,
         backups::{Backups, Recording},
         status::ClusterStatus,
         transport::{AuthorityId, Listen},
@@ -136,9 +137,12 @@ impl Platform for ProcessPlatform {
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
         // Taken first: an edit that comes meanwhile shows as a difference and is looked at again.
         *self.seen.lock() = self.members.fingerprint();
+        let record = self.record_file()?;
+        let renewed = manifest::accept(&self.folder, &record)?.renewed;
+        self.members.name_as(&renewed.as_ref().unwrap_or(&record).spec);
         self.members.keep_certificates();
         self.members.end_unheard().await?;
-        if let Some(renewed) = manifest::accept(&self.folder, &self.record_file()?)?.renewed {
+        if let Some(renewed) = renewed {
             files::write_yaml(&self.folder.record(), &renewed)?;
         }
         Ok(Vec::new())
@@ -248,6 +252,12 @@ impl Platform for ProcessPlatform {
     /// Clients reach every member by its own address here; the status tells them which to use.
     async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<(), ProcessError> {
         Ok(())
+    }
+
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+        if let Err(error) = self.members.hand_out(store, world) {
+            tracing::warn!(%error, "the files of a user are due and can't be made");
+        }
     }
 
     async fn publish(&self, status: &ClusterStatus) -> Result<(), ProcessError> {

@@ -62,7 +62,9 @@ pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
 /// When the file system refuses.
 pub fn wipe(folder: &Folder) -> Result<(), FileError> {
     let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
-    for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
+    for path in
+        restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls(), folder.users()])
+    {
         files::remove_folder(&path)?;
     }
     // The record goes last: as long as members are there it says whose they are.

@@ -6,7 +6,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::{EtcdClusterSpec, Kept, manifest::Manifest},
+    api::{
+        EtcdClusterSpec, Kept,
+        manifest::{Manifest, UserSpecs},
+    },
     etcd::Endpoint,
     plan::{
         Admission, EtcdOptions, EtcdVersion, MemberName, Recipe, Record, Scheme, Side, Sides, Transport,
@@ -26,6 +29,9 @@ pub struct RecordFile {
     pub generation: i64,
     /// The spec that was accepted last. It stays in force while the manifest is invalid.
     pub spec: EtcdClusterSpec,
+    /// The users that were accepted with it.
+    #[serde(default, skip_serializing_if = "UserSpecs::is_empty")]
+    pub users: UserSpecs,
     /// The restore that the data is from, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restore>,
@@ -42,6 +48,7 @@ impl RecordFile {
             uid: uuid::Uuid::new_v4().to_string(),
             generation: 1,
             spec: manifest.spec.completed(kept),
+            users: manifest.users.clone(),
             restored: None,
             record: Record::default(),
         }

@@ -19,11 +19,9 @@ use prometheus_client::{
 
 use crate::plan::{
     Desired, Side,
-    status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
+    maintenance::quota,
+    status::{ASLEEP, CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
 };
-
-/// etcd's default of `--quota-backend-bytes`, in bytes (`etcdserver.DefaultQuotaBytes`).
-const DEFAULT_QUOTA: i64 = 2 << 30;
 
 /// All clusters that are looked after.
 #[derive(Debug, Clone, Default)]
@@ -53,6 +51,13 @@ struct Facts {
     status: ClusterStatus,
 }
 
+impl Facts {
+    /// The status, unless the cluster sleeps: alerts would take that for an outage.
+    fn awake(&self) -> Option<&ClusterStatus> {
+        Some(&self.status).filter(|status| !status.is(ASLEEP))
+    }
+}
+
 impl Clusters {
     /// One more cluster.
     pub(super) fn add(&self, namespace: &str, name: &str) -> Arc<Cluster> {
@@ -80,19 +85,10 @@ impl Cluster {
         *facts = Some(Facts {
             at: Timestamp::now().as_second(),
             wanted: i64::try_from(desired.size.get()).unwrap_or(i64::MAX),
-            quota: quota(desired.options.quota_backend_bytes),
+            quota: quota(&desired.options),
             leader_changes: before + u64::from(leader_changed),
             status: status.clone(),
         });
-    }
-}
-
-/// The size at which etcd stops writes, in bytes; nothing when there is no limit.
-fn quota(asked: Option<i64>) -> Option<i64> {
-    match asked {
-        None | Some(0) => Some(DEFAULT_QUOTA),
-        Some(bytes) if bytes < 0 => None,
-        Some(bytes) => Some(bytes),
     }
 }
 
@@ -102,10 +98,12 @@ impl Collector for Clusters {
         let facts: Vec<_> = clusters.iter().map(|(name, one)| (name, one.facts.lock())).collect();
         let known = facts.iter().filter_map(|(name, facts)| Some((*name, facts.as_ref()?))).collect();
         let mut page = Page { encoder: &mut encoder, known };
-        page.cluster("cluster_size_wanted", "Members that the spec asks for", |one| Some(one.wanted))?;
+        page.cluster("cluster_size_wanted", "Members that the spec asks for", |one| {
+            one.awake().and(Some(one.wanted))
+        })?;
         let quota = "The size of the database at which etcd stops writes";
         page.cluster("cluster_quota_bytes", quota, |one| one.quota)?;
-        let has_leader = |one: &Facts| Some(i64::from(one.status.leader.is_some()));
+        let has_leader = |one: &Facts| one.awake().map(|status| i64::from(status.leader.is_some()));
         page.cluster("cluster_has_leader", "1 while a member says who leads", has_leader)?;
         let last_pass = "When a pass ended well last";
         page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |one| Some(one.at))?;
@@ -114,7 +112,12 @@ impl Collector for Clusters {
             let of = |one: &Condition| {
                 (Some(("condition", one.kind.clone())), Some(i64::from(one.status == "True")))
             };
-            one.status.conditions.iter().map(of).collect()
+            one.status
+                .conditions
+                .iter()
+                .filter(|condition| one.awake().is_some() || condition.kind == ASLEEP)
+                .map(of)
+                .collect()
         })?;
         let leaf = "When the first of the certificates in use ends";
         page.certificate("certificate_expiry_timestamp_seconds", leaf, |one| &one.expires)?;
@@ -125,7 +128,7 @@ impl Collector for Clusters {
         page.cluster(
             "backup_last_success_timestamp_seconds",
             "The time of the newest verified backup",
-            |one| one.status.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second),
+            |one| one.awake()?.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second),
         )?;
         page.cluster("backup_last_success_size_bytes", "The size of the newest verified backup", |one| {
             Some(one.status.backup.as_ref()?.bytes)
@@ -181,7 +184,9 @@ impl Page<'_, '_> {
 
     fn member(&mut self, name: &str, help: &str, value: fn(&MemberStatus) -> Option<i64>) -> fmt::Result {
         let of = |one: &MemberStatus| (Some(("etcd_member", one.name.clone())), value(one));
-        self.gauge(name, help, |facts| facts.status.members.iter().map(of).collect())
+        self.gauge(name, help, |facts| {
+            facts.awake().iter().flat_map(|status| &status.members).map(of).collect()
+        })
     }
 
     fn leader_changes(&mut self) -> fmt::Result {
@@ -198,18 +203,4 @@ impl Page<'_, '_> {
 
 fn labels(cluster: &ClusterName) -> [(&'static str, String); 2] {
     [("etcd_namespace", cluster.namespace.clone()), ("etcd_cluster", cluster.name.clone())]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::quota;
-
-    #[test]
-    fn the_quota_is_what_etcd_makes_of_the_spec() {
-        for (asked, told) in
-            [(None, Some(2 << 30)), (Some(0), Some(2 << 30)), (Some(-1), None), (Some(7), Some(7))]
-        {
-            assert_eq!(quota(asked), told);
-        }
-    }
 }

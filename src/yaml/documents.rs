@@ -1,10 +1,33 @@
 //! Several documents in one file, as kubectl takes them.
 
-/// The documents of a text that hold something, in their order.
-///
-/// Each comes as the whole text with everything else blanked, so that lines, columns and byte offsets stay those of the
-/// file that the person sees.
+/// One document of a text.
+#[derive(Debug, Clone, Copy)]
+pub struct Document<'a> {
+    text: &'a str,
+    start: usize,
+    end: usize,
+}
+
+impl<'a> Document<'a> {
+    /// Its own lines.
+    pub fn alone(self) -> &'a str {
+        self.text.get(self.start..self.end).unwrap_or_default()
+    }
+
+    /// The whole text with everything else blanked, so that lines, columns and byte offsets stay those of the file that the person
+    /// sees. That is too much for each of a thousand.
+    pub fn in_place(self) -> String {
+        only(self.text, self.start, self.end)
+    }
+}
+
+/// The documents of a text that hold something, in their order, each in its place.
 pub fn documents(text: &str) -> Vec<String> {
+    split(text).map(Document::in_place).collect()
+}
+
+/// The same before they are put there.
+pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
     let mut documents = Vec::new();
     let mut start = 0;
     let mut offset = 0;
@@ -22,9 +45,8 @@ pub fn documents(text: &str) -> Vec<String> {
     documents.push((start, offset));
     documents
         .into_iter()
-        .filter(|&(start, end)| text.get(start..end).is_some_and(|part| part.lines().any(holds_something)))
-        .map(|(start, end)| only(text, start, end))
-        .collect()
+        .map(move |(start, end)| Document { text, start, end })
+        .filter(|one| one.alone().lines().any(holds_something))
 }
 
 /// YAML reserves these at the start of a line, inside of block texts too.

@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_saphyr::{Location, MessageFormatter, UserMessageFormatter};
 
-pub use documents::documents;
+pub use documents::{Document, documents, split};
 pub use encoding::decode;
 pub use outline::{Node, Shape, outline};
 

@@ -194,3 +194,17 @@ tests:
         summary: 'A certificate of demo in prod expires in 2d 23h 0m 0s'
         description: 'It should have been renewed by now. Members whose certificate has expired refuse each other and their clients.'
         runbook_url: docs/runbooks/EtcdCertificateNearExpiry.md
+- name: at risk for a while
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="AtRisk"}', values: '1x40'}
+  alert_rule_test:
+  - {eval_time: 20m, alertname: EtcdAtRisk}
+  - eval_time: 35m
+    alertname: EtcdAtRisk
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'demo in prod is heading for trouble'
+        description: 'The data will fill the quota, a disk is slow, a clock is off, or a member could not be defragmented. The condition AtRisk says which.'
+        runbook_url: docs/runbooks/EtcdAtRisk.md

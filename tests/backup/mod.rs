@@ -88,7 +88,12 @@ fn succeeds(output: &std::process::Output) -> String {
 }
 
 fn comes_back(minor: Minor) {
-    let up = Up::start(&binary(minor), 3);
+    let mut up = Up::prepare(&binary(minor), 3);
+    up.write_manifest(&format!(
+        "{{size: 3, version: {}, maintenance: {{makeSpace: Never}}}}",
+        up.binary.version
+    ));
+    up.run();
     up.wait_ready(3);
     let before = runtime().block_on(async {
         let mut client = keys::client(&up.dir()).await;

@@ -40,11 +40,6 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     up.run();
     up.wait_ready(3);
     ask(&up, fill);
-    // The last one is `up` itself; `client` is whoever has the certificate for people.
-    for user in ["root", "client", "quorate-operator"] {
-        etcdctl(&up, &["user", "add", user, "--no-password"]);
-        etcdctl(&up, &["user", "grant-role", user, "root"]);
-    }
     etcdctl(&up, &["auth", "enable"]);
     let before = ask(&up, keys::all);
     let store = tempfile::tempdir().unwrap();

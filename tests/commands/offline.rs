@@ -31,7 +31,7 @@ fn text(arguments: &[&str]) -> String {
 #[test]
 fn the_definitions_are_the_checked_in_ones() {
     let mut checked_in = Vec::new();
-    for plural in ["etcdbackups", "etcdclusters", "etcdmembers"] {
+    for plural in ["etcdbackups", "etcdclusters", "etcdmembers", "etcdusers"] {
         let file = format!("{}/crds/quorate.dev_{plural}.yaml", env!("CARGO_MANIFEST_DIR"));
         checked_in.push(std::fs::read_to_string(file).unwrap());
         assert_eq!(Some(&text(&["crds", plural])), checked_in.last());

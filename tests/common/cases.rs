@@ -405,6 +405,14 @@ fn pods(cases: &mut Vec<Case>) {
     let mut create = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, {fields}}}"), verdict));
     };
+    create("asleep: true, auth: {mode: Enabled}, maintenance: {defragment: Never}", Accepted);
+    create("asleep: true, storage: {emptyDir: {}}", Refused("all data would be lost"));
+    create("auth: {mode: Enabled}, tls: {client: {mode: Disabled}}", Refused("under TLS alone"));
+    create("auth: {mode: Enabled}, tls: {client: {plaintext: true}}", Refused("under TLS alone"));
+    create("auth: {mode: enabled}", Refused("use Enabled or Disabled"));
+    create("maintenance: {makeSpace: Daily}", Refused("use Automatic or Never"));
+    create("tls: {client: {extraNames: ['*.example.org', 10.0.0.1, 'fd00::1']}}", Accepted);
+    create("tls: {client: {extraNames: ['example.org:2379']}}", Refused("without a scheme or a port"));
     for image in
         ["etcd", "quay.io/coreos/etcd:v3.6.16", "a.b:5000/c/d@sha256:0123456789abcdef", "[::1]:5000/etcd"]
     {

@@ -284,3 +284,13 @@ impl Cluster {
         Etcd::prepare(&self.binary, name, self.folder.path())
     }
 }
+
+/// The same check with each version, all at once: they wait most of the time.
+pub fn with_each_version(check: fn(Minor)) {
+    std::thread::scope(|scope| {
+        let checks = Minor::ALL.map(|minor| (minor, scope.spawn(move || check(minor))));
+        let failed: Vec<_> =
+            checks.into_iter().filter_map(|(minor, check)| check.join().is_err().then_some(minor)).collect();
+        assert!(failed.is_empty(), "failed with {failed:?}");
+    });
+}

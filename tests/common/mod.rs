@@ -27,6 +27,7 @@ pub mod rows;
 pub mod schema;
 pub mod shell;
 pub mod up;
+pub mod users;
 pub mod volumes;
 
 use std::time::{Duration, Instant};

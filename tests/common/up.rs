@@ -76,6 +76,16 @@ impl Up {
         fs::write(self.dir().join("cluster.yaml"), text).unwrap();
     }
 
+    /// Replaces the manifest at once: three members under TLS with these fields, and documents beside them.
+    pub fn apply(&self, fields: &str, beside: &str) {
+        let text = format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3, version: {}, {fields}}}\n{beside}",
+            self.binary.version
+        );
+        fs::write(self.dir().join("new.yaml"), text).unwrap();
+        fs::rename(self.dir().join("new.yaml"), self.dir().join("cluster.yaml")).unwrap();
+    }
+
     /// Starts `up` on the folder, as a person would.
     pub fn run(&mut self) {
         self.run_with(&[]);

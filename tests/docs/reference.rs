@@ -42,12 +42,15 @@ fn cell(text: &str) -> String {
 #[test]
 fn the_pages_of_the_resources_are_those_of_the_types() {
     let intro = [
+        "One backup, on Kubernetes: [Bring data back](../backup.md).",
         "What a person writes: the resource of a cluster, on Kubernetes and in `cluster.yaml` on one machine (there some \
          fields are checked and not applied: [one machine](../one-machine.md#the-manifest)). What the status means is in \
          [operations](../operations.md#what-one-sees).",
         "One life of a member on Kubernetes. The operator makes it; people read it, and ask for a restart or a replacement \
          by its annotations ([operations](../operations.md#commands)).",
+        "A user and its keys, on every platform: [Users](../users.md).",
     ];
+    assert_eq!(intro.len(), crds::PLURALS.len());
     for (definition, intro) in crds::definitions().unwrap().iter().zip(intro) {
         let names = &definition.spec.names;
         let version = &definition.spec.versions[0];

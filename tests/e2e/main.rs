@@ -33,6 +33,8 @@ mod operator;
 mod rolling_change;
 mod rules;
 mod scaling;
+mod sleep;
 mod storage;
 mod tls;
 mod update_in_place;
+mod users;

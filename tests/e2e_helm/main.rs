@@ -29,6 +29,7 @@ use release::{Older, Other, Release};
 /// A release that watches everything; what a machine has no time for is no fault of the chart.
 const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(120);
 const CRD: &str = "crd/etcdclusters.quorate.dev";
+const USER_CRD: &str = "crd/etcdusers.quorate.dev";
 const BACKUP_CRD: &str = "crd/etcdbackups.quorate.dev";
 
 /// Name and UID of every Pod of the cluster, by name.
@@ -68,8 +69,8 @@ fn a_release_comes_and_goes_and_the_cluster_stays() {
     let release = Release::new(helm);
 
     let older = Older::find();
-    // The older build did not have this one: the upgrade has to bring it.
-    clusters.must(&["delete", BACKUP_CRD], "");
+    // The older build did not have these: the upgrade has to bring them.
+    clusters.must(&["delete", BACKUP_CRD, USER_CRD], "");
     // The other definitions are there already, and are the manifest's.
     let first = ["--take-ownership", "--force-conflicts", "--set=replicas=1,log.level=trace"];
     release.run(
@@ -98,7 +99,7 @@ fn a_release_comes_and_goes_and_the_cluster_stays() {
 
     release.run(&["upgrade", "quorate", "charts/quorate", "--set=replicas=2,log.format=json"]);
     assert!(!is_outdated(&clusters), "an upgrade brings the definitions up to date");
-    clusters.must(&["get", BACKUP_CRD], "");
+    clusters.must(&["get", BACKUP_CRD, USER_CRD], "");
     let path = "jsonpath={.status.readyReplicas} {.spec.template.spec.containers[0].args}";
     let deployment = ["get", "deployment/quorate", "--namespace", release.namespace(), "--output", path];
     assert_eq!(clusters.must(&deployment, ""), r#"2 ["operator","--log-format=json"]"#);

@@ -112,7 +112,13 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
         etcdctl.display()
     ));
     hosts.wait_told("NOSPACE");
-    hosts.up("size: 3, etcd: {quotaBackendBytes: 167772160}", 3);
-    hosts.etcdctl(&["alarm", "disarm"]);
+    let manifest = hosts.manifest("size: 3, auth: {mode: Enabled}, etcd: {quotaBackendBytes: 167772160}", 3);
+    let text = std::fs::read_to_string(&manifest).unwrap() + &crate::common::users::many(1);
+    std::fs::write(&manifest, text).unwrap();
+    hosts.succeed(&["up", "-f", &manifest, "--etcd", &crate::common::hosts::etcds()]);
     hosts.etcdctl(&["put", "room", "again"]);
+    assert!(
+        hosts.etcdctl(&["auth", "status"]).contains("true")
+            && hosts.dir().join("users/user0/tls.key").exists()
+    );
 }

@@ -97,6 +97,9 @@ impl Model {
             Step::Snapshot { name, to } => Ok(self.begin_snapshot(name, *to)),
             Step::EnableDowngrade { to } => Ok(self.enable_downgrade(*to)),
             Step::CancelDowngrade => Ok(self.cancel_downgrade()),
+            Step::Defragment { .. } | Step::Compact { .. } | Step::DisarmNospace | Step::Auth(_) => {
+                panic!("{step:?}: the model asks for no maintenance and has no users")
+            }
             Step::Drain { name } => {
                 self.cover.hit("drain");
                 Ok(self.set_draining(name, Some(now)))

@@ -141,6 +141,8 @@ impl Model {
             successor: None,
             backups: None,
             hosts: Vec::new(),
+            auth: None,
+            findings: Default::default(),
             restored: None,
             snapshots: self.shown_snapshots(),
             cluster: "demo".into(),

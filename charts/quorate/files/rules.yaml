@@ -77,6 +77,14 @@ groups:
       summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is degraded'
       description: 'Something has been wrong for a quarter of an hour: a member, an alarm of etcd, or data that differ between members. The condition Degraded says what.'
       runbook_url: docs/runbooks/EtcdDegraded.md
+  - alert: EtcdAtRisk
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="AtRisk"}) == 1
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is heading for trouble'
+      description: 'The data will fill the quota, a disk is slow, a clock is off, or a member could not be defragmented. The condition AtRisk says which.'
+      runbook_url: docs/runbooks/EtcdAtRisk.md
   - alert: EtcdSpecNotApplied
     expr: >-
       max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="SpecApplied"}) == 0 unless max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Paused"}) == 1

@@ -4,7 +4,7 @@ use std::{net::IpAddr, str::FromStr};
 
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
-use super::{API_VERSION, Header, ManifestError, error};
+use super::{API_VERSION, ManifestError, error, kind_of};
 use crate::yaml;
 
 const KIND: &str = "EtcdHosts";
@@ -62,9 +62,8 @@ pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
     let invalid =
         |field: &str, message| ManifestError::Invalid { at: None, field: field.to_owned(), message };
     let mut all: Option<Vec<_>> = None;
-    for document in yaml::documents(text) {
-        let kind =
-            yaml::from_str::<Header>(&document).ok().and_then(|header| header.kind).unwrap_or_default();
+    for document in yaml::split(text) {
+        let kind = kind_of(document);
         if kind != KIND {
             // Passed over like other kinds, it would make a cluster on this machine.
             if kind.trim_end_matches('s').eq_ignore_ascii_case("EtcdHost") {
@@ -72,6 +71,7 @@ pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
             }
             continue;
         }
+        let document = document.in_place();
         let (read, ignored) = yaml::from_str_with_ignored::<Document>(&document)
             .map_err(|why| error::of_yaml(why, &document))?;
         if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {

@@ -3,11 +3,13 @@
 mod edit;
 mod error;
 pub mod hosts;
+mod users;
 
 use serde::Deserialize;
 
 pub use edit::with_size;
 pub use error::{ManifestError, UnknownField};
+pub use users::UserSpecs;
 
 use super::{API_VERSION, EtcdClusterSpec, KIND, crds};
 use crate::yaml::{self, Node};
@@ -21,6 +23,8 @@ pub struct Manifest {
     pub namespace: Option<String>,
     /// What the cluster shall be; whether the values make sense is for [`super::validate::check`] to say.
     pub spec: EtcdClusterSpec,
+    /// The EtcdUsers beside it.
+    pub users: UserSpecs,
 }
 
 /// Reads the one EtcdCluster of a text. Documents of other kinds may stand beside it.
@@ -65,7 +69,8 @@ fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
     let metadata = whole.metadata.unwrap_or_default();
     let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
     let spec = whole.spec.ok_or(ManifestError::NoSpec)?;
-    Ok((Manifest { name, namespace: metadata.namespace, spec }, document))
+    let users = users::read(text, &name)?;
+    Ok((Manifest { name, namespace: metadata.namespace, spec, users }, document))
 }
 
 /// A document of the right kind, strictly.
@@ -96,17 +101,25 @@ struct Header {
     kind: Option<String>,
 }
 
+/// Empty if it has none, or can't be read.
+fn kind_of(document: yaml::Document<'_>) -> String {
+    yaml::from_str::<Header>(document.alone()).ok().and_then(|header| header.kind).unwrap_or_default()
+}
+
 /// The document of a text that is an EtcdCluster, in its place.
 fn the_cluster(text: &str) -> Result<String, ManifestError> {
     let mut clusters = Vec::new();
     let mut others = Vec::new();
-    for document in yaml::documents(text) {
-        let header = yaml::from_str::<Option<Header>>(&document);
-        let Some(header) = header.map_err(|error| error::of_yaml(error, &document))? else { continue };
+    for document in yaml::split(text) {
+        let header = yaml::from_str::<Option<Header>>(document.alone())
+            .or_else(|_| yaml::from_str(&document.in_place()));
+        let Some(header) = header.map_err(|error| error::of_yaml(error, &document.in_place()))? else {
+            continue;
+        };
         let kind = header.kind.unwrap_or_default();
         let api_version = header.api_version.unwrap_or_default();
         if kind == KIND && api_version == API_VERSION {
-            clusters.push(document);
+            clusters.push(document.in_place());
         } else {
             others.push((api_version, kind));
         }

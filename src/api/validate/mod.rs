@@ -10,9 +10,9 @@ use std::fmt;
 
 pub use self::backup::check_source;
 
-use super::{EtcdClusterSpec, Storage, Tls, rules};
+use super::{EtcdClusterSpec, MaintenanceSpec, Storage, Tls, rules, user_rules};
 use crate::plan::{
-    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Sides,
+    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Side, Sides,
     certificates::Source,
     version::{self, DEFAULT_VERSION},
 };
@@ -86,6 +86,8 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
         backup::check_policy(policy, &mut problems);
     }
     pods::check(spec, &mut problems);
+    check_maintenance(spec, &mut problems);
+    let auth = check_auth(spec, &mut problems);
     match (size, version) {
         (Some(size), Some(version)) if problems.0.is_empty() => Ok(Desired {
             size,
@@ -96,6 +98,10 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             rotate: None,
             token: spec.token().map(str::to_owned),
             paused: spec.paused,
+            asleep: spec.asleep,
+            maintenance: spec.maintenance.clone().unwrap_or_default().into(),
+            auth,
+            users: None,
             replaces_misplaced: spec.storage.as_ref().is_some_and(Storage::replaces),
             adopt: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt),
             restores: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.from.is_some()),
@@ -148,6 +154,34 @@ pub fn check_update(
         );
     }
     problems.0
+}
+
+fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
+    let MaintenanceSpec { defragment, make_space, replace_corrupt } =
+        spec.maintenance.clone().unwrap_or_default();
+    for (field, mode) in
+        [("defragment", defragment), ("makeSpace", make_space), ("replaceCorrupt", replace_corrupt)]
+    {
+        problems.one_of(
+            format!("spec.maintenance.{field}"),
+            mode.as_deref(),
+            &rules::MAINTENANCE_MODES,
+            "when it is done",
+        );
+    }
+    if spec.asleep && spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()) {
+        problems.add("spec.asleep", rules::SLEEP_LOSES_DATA);
+    }
+}
+
+fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
+    let (mode, tls) = (spec.auth.as_ref()?.mode.as_deref()?, spec.tls.as_ref());
+    problems.one_of("spec.auth.mode", Some(mode), &user_rules::MODES, "whether authentication is on");
+    let enabled = mode == "Enabled";
+    if enabled && (Tls::client_plaintext(tls) || Tls::asked(tls, Side::Client) == Some(Source::None)) {
+        problems.add("spec.auth.mode", user_rules::NEEDS_TLS);
+    }
+    Some(enabled)
 }
 
 fn check_name(name: &str, problems: &mut Problems) {

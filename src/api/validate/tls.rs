@@ -43,6 +43,11 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
             }
         }
     }
+    if let Some(names) = tls.client.as_ref().map(|client| &client.extra_names)
+        && (names.len() > rules::MAP_SIZE || !names.iter().all(|name| is_name(name)))
+    {
+        problems.add("spec.tls.client.extraNames", rules::EXTRA_NAME);
+    }
     if let Some(client) = tls.client.as_ref().filter(|client| client.mode.as_deref() == Some("Disabled"))
         && client.plaintext
     {
@@ -51,6 +56,14 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
             "plaintext asks for plain text beside TLS, and there is none with the mode Disabled; remove it",
         );
     }
+}
+
+fn is_name(name: &str) -> bool {
+    let host = name.strip_prefix("*.").unwrap_or(name);
+    let host = !host.is_empty() && host.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '.' | '-'));
+    let address =
+        name.matches(':').count() >= 2 && name.chars().all(|c| matches!(c, 'a'..='f' | '0'..='9' | ':'));
+    name.len() <= rules::NAME_LENGTH && (host || address)
 }
 
 /// Members that trust one authority and members that trust another one do not talk to each other.

@@ -77,7 +77,7 @@ async fn changed(
             generation.mark_changed();
             continue;
         };
-        let wanted = spec.backup.filter(|_| !spec.paused).map(|policy| (name, policy));
+        let wanted = spec.backup.filter(|_| !spec.paused && !spec.asleep).map(|policy| (name, policy));
         if wanted.as_ref() != policy {
             return Ok(wanted);
         }

@@ -27,6 +27,7 @@ use crate::{
         folder::HostFolder,
         register::{HostEntry, Register},
     },
+    plan::status::AUTH_READY,
     process::{folder::Folder, manifest::follow, state::RecordFile},
 };
 
@@ -54,7 +55,12 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         status.is("Available") && (status.is("Ready") || settled || status.is("Paused"))
     })
     .await?;
-    let status = admin.status(&admin.survey().await?).await?;
+    let survey = admin.survey().await?;
+    let status = admin.status(&survey).await?;
+    match status.condition(AUTH_READY).filter(|one| one.status != "True") {
+        Some(unready) => exit::note(&format!("warning: no user gets its files: {}", unready.message)),
+        None => admin.hand_out(&survey.replica, &status)?,
+    }
     if let Some(applied) =
         status.condition("SpecApplied").filter(|one| one.status != "True" || one.message.contains(';'))
     {
@@ -205,6 +211,10 @@ async fn update(
     }
     if let Err(silent) = admin.down(&register, false).await {
         silent.to_string().lines().for_each(exit::note);
+    }
+    // Before the spec, which may turn authentication on.
+    if let Some((_, manifest)) = wanted.filter(|(_, manifest)| manifest.users != cluster.users) {
+        admin.wish(Wish::Users(manifest.users.clone())).await?;
     }
     admin.wish(Wish::Apply(wanted.map(|_| Box::new(cluster.spec)), entries)).await?;
     Ok(())

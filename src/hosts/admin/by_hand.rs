@@ -16,12 +16,12 @@ use crate::{
         error::{HostsError, Result},
         register::{HostEntry, MemberEntry, PORTS, Register},
     },
-    plan::{Admission, EtcdVersion, Listed, MemberName, Recipe, Report, Scheme, Transport, status::amount},
+    plan::{
+        Admission, EtcdVersion, Listed, MemberName, Recipe, Report, Scheme, Transport,
+        maintenance::DEFAULT_QUOTA, status::amount,
+    },
     process::state::{Ports, RecordFile},
 };
-
-/// etcd's quota where nobody names one.
-const DEFAULT_QUOTA: i64 = 2 << 30;
 
 /// A cluster that runs, and can be taken in.
 #[derive(Debug)]

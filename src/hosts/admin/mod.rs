@@ -28,8 +28,8 @@ use crate::{
     etcd::OperatorCredentials,
     files::{self, FileError},
     pki::SecretKey,
-    plan::{self, Decision, MemberName, Policy, Side, World, status::ClusterStatus},
-    process::tls::keep_client_leaf,
+    plan::{self, Decision, MemberName, Policy, Side, World, auth::UserState, status::ClusterStatus},
+    process::tls::{UserFiles, keep_client_leaf},
 };
 
 /// How long a command waits for an engine: etcd elects a leader, and then the lease of the last one runs out.
@@ -144,6 +144,18 @@ impl Admin {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
         Ok(keep_client_leaf(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
+    }
+
+    /// Writes the files of all users into this folder.
+    ///
+    /// # Errors
+    /// When the file system refuses.
+    pub fn hand_out(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
+        let users =
+            replica.register.cluster.users.keys().map(|name| (name.clone(), UserState::Ready)).collect();
+        let files =
+            UserFiles { users, endpoints: status.members.iter().map(|one| one.client_url.clone()).collect() };
+        Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
     /// One look at the hosts, which tells them nothing.

@@ -49,6 +49,7 @@ impl Agent {
         // A member whose own disk is well runs also when that of the agent is full.
         let saved = self.save();
         let register = &replica.register;
+        self.members.name_as(&register.cluster.spec);
         let host = register.host_of(&self.id());
         let wanted = host.and_then(|host| register.member_on(host)).filter(|one| one.by_hand.is_none());
         // By their folders too: a disk may have come back with a member that was given up.

@@ -195,6 +195,8 @@ pub struct ClaimView {
     pub transport: Transport,
     /// Whether the garbage collector deletes it with its EtcdCluster.
     pub goes_with_cluster: bool,
+    /// Of the labels and annotations that it got from the spec.
+    pub fingerprint: Option<String>,
 }
 
 impl ClaimView {
@@ -221,6 +223,7 @@ impl ClaimView {
                 .and_then(|text| serde_json::from_str(&text).ok())
                 .unwrap_or_default(),
             version: annotation(labels::VERSION),
+            fingerprint: annotation(labels::FINGERPRINT),
             requested_by_operator: asked_for_size(&claim.metadata),
             phase: claim.status.phase,
             volume: claim.spec.volume_name,

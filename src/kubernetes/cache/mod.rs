@@ -4,4 +4,5 @@ pub mod cached;
 pub(crate) mod managed_fields;
 pub(crate) mod partial_types;
 pub mod store;
+pub mod users;
 pub mod watch;

@@ -2,9 +2,10 @@
 //!
 //! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the authorities of a side, see [`crate::pki::Authorities`];
 //! * `<member>-tls`: what is mounted into a member's Pod, see [`crate::member::guard::protocol`];
-//! * `<cluster>-client`: a certificate for clients, and whom they are to trust.
+//! * `<cluster>-client`: a certificate for clients, and whom they are to trust;
+//! * `<user>-etcd`: the same for one EtcdUser, in its namespace.
 //!
-//! What others make (the modes Secret and CertManager) is copied into the last two, once it is seen to be of use: whatever
+//! What others make (the modes Secret and CertManager) is copied into those of members and clients, once it is seen to be of use: whatever
 //! becomes of the original, members and clients have something that works.
 //!
 //! The cluster controller keeps the authorities and the Secret for clients, the member controller the Secret of each member.
@@ -16,6 +17,7 @@ mod external;
 mod leaves;
 mod secrets;
 mod source;
+mod users;
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,7 +37,7 @@ use super::{
     render::{self, Held},
 };
 use crate::{
-    api::EtcdCluster,
+    api::{EtcdCluster, Tls},
     etcd::{Credentials, OperatorCredentials, OperatorIdentity},
     pki::Entries,
     plan::{
@@ -112,11 +114,29 @@ impl ClusterCertificates<'_> {
         }
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let (cluster, namespace) = (&member.object.spec.cluster, &member.identity.namespace);
-        let names = |side| render::certificate_names(cluster, namespace, self.cluster_domain, holder, side);
+        let outside = self.names_from_outside().await?;
+        let names = |side| {
+            let mut names = render::certificate_names(cluster, namespace, self.cluster_domain, holder, side);
+            names.extend(outside.iter().filter(|_| side == Side::Client).cloned());
+            names
+        };
         let life = Policy::kubernetes().leaf_life;
         let entries = leaves::of_member(&member.object, &held, &known, names, Timestamp::now(), life)?;
         let make = |held| render::member_secret(&member.object, name.clone(), held);
         self.write(found.as_ref(), entries, make).await
+    }
+
+    /// The extra names of the spec, and the addresses of a load balancer for clients.
+    async fn names_from_outside(&self) -> Result<Vec<String>, KubernetesError> {
+        let spec = &self.cluster.spec;
+        let mut names = Tls::extra_names(spec.tls.as_ref());
+        let kind =
+            spec.services.as_ref().and_then(|services| services.client.as_ref()?.pointer("/spec/type"));
+        if kind.is_some_and(|kind| kind == "LoadBalancer") {
+            let service = labels::client_service(&self.cluster.name_any());
+            names.extend(self.secrets.writer.load_balancer(&self.namespace(), &service).await?);
+        }
+        Ok(names)
     }
 
     /// Keeps the Secret for clients, as long as clients are to talk under TLS.

@@ -6,3 +6,4 @@ pub mod cluster;
 pub mod member;
 pub mod queue;
 pub mod run;
+mod user;

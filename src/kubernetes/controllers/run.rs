@@ -14,11 +14,15 @@ use super::{
     cluster::{self, ClusterController},
     member::{self, apply::MemberController},
     queue::WorkQueue,
+    user,
 };
 use crate::{
     kubernetes::{
         api_server::writes::ApiWriter,
-        cache::watch::{self, OnChange, Stores},
+        cache::{
+            users::UserStore,
+            watch::{self, OnChange, Stores},
+        },
         certificates::Secrets,
         events,
         platform::{cluster::Shared, guards::Guards},
@@ -96,6 +100,7 @@ pub async fn run(context: Context) -> Result<(), RunError> {
         members_due,
         setbacks: Mutex::default(),
         backups: Mutex::default(),
+        users: UserStore::new(&context.namespaces),
     });
     let mut spawn = |name: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
         let guard = health.task(name);
@@ -108,6 +113,11 @@ pub async fn run(context: Context) -> Result<(), RunError> {
     spawn("events", Box::pin(sender.run()));
     let controller = Arc::new(MemberController::new(Arc::clone(&shared), Arc::clone(&queue)));
     spawn("members", Box::pin(member::run::run(controller, Arc::clone(&metrics), members, workers)));
+    spawn(
+        "watch of users",
+        Box::pin(user::watch::run(Arc::clone(&shared), Arc::clone(&queue), client.clone())),
+    );
+    spawn("users", Box::pin(user::secrets::run(Arc::clone(&shared))));
     let backups = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
     spawn("backups", Box::pin(backup::run::run(backups, client, context.namespaces)));
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };

@@ -8,8 +8,9 @@ use crate::{
     engine::Outcome,
     plan::{
         Decision, OperationKind, Step,
+        auth::AuthChange,
         status::{
-            ClusterStatus, Condition,
+            ASLEEP, AT_RISK, AUTH_READY, ClusterStatus, Condition,
             backups::{BACKED_UP, RECORDING, RESTORED},
         },
     },
@@ -20,7 +21,7 @@ const MEMBERS_UNHEALTHY: &str = "MembersUnhealthy";
 /// The reason of conditions when the cluster could not be looked at.
 const NOT_OBSERVED: &str = "NotObserved";
 /// The conditions whose changes are told.
-const CONDITIONS: [&str; 9] = [
+const CONDITIONS: [&str; 12] = [
     "QuorumLost",
     "Available",
     "Degraded",
@@ -30,6 +31,9 @@ const CONDITIONS: [&str; 9] = [
     BACKED_UP,
     RECORDING,
     RESTORED,
+    ASLEEP,
+    AT_RISK,
+    AUTH_READY,
 ];
 
 /// How serious an event is: the `type` of an Event.
@@ -202,7 +206,10 @@ impl Told {
         let blind = before.is_some_and(|old| old.reason == NOT_OBSERVED);
         let restarting = decision.operation().is_some_and(|one| one.kind == OperationKind::Restart);
         let kind = match (&*now.kind, &*now.status) {
-            ("QuorumLost", "True") => Kind::Warning,
+            (ASLEEP, _) => Kind::Normal,
+            _ if now.reason == ASLEEP => return None,
+            (AUTH_READY, "False") if now.reason == "NameTaken" => Kind::Warning,
+            ("QuorumLost" | AT_RISK, "True") => Kind::Warning,
             ("QuorumLost", "False") if was("True") => Kind::Normal,
             ("Available", "True") if !blind => Kind::Normal,
             ("Available", "False") if self.settled => Kind::Warning,
@@ -243,10 +250,15 @@ fn tells(operation: OperationKind, step: &Step) -> bool {
         | Step::UseAuthority { .. }
         | Step::DropAuthority { .. }
         | Step::UpdatePeerUrl { .. }
+        | Step::Defragment { .. }
+        | Step::Compact { .. }
+        | Step::DisarmNospace
+        | Step::Auth(AuthChange::Switch(_))
         | Step::Adopt { .. }
         | Step::Discard { .. } => true,
         Step::Start { .. } => matches!(operation, OperationKind::Recover | OperationKind::Restart),
         Step::Reserve { .. }
+        | Step::Auth(_)
         | Step::Admit { .. }
         | Step::RecordFormed { .. }
         | Step::Drain { .. }

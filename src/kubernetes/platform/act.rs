@@ -24,8 +24,8 @@ use crate::{
     member::guard::protocol::Phase,
     pki::{Authorities, Entries},
     plan::{
-        Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, status::ClusterStatus,
-        transport::AuthorityId, version::Minor,
+        Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, World, auth::AuthStore,
+        status::ClusterStatus, transport::AuthorityId, version::Minor,
     },
 };
 
@@ -252,6 +252,14 @@ impl Platform for KubernetesPlatform {
             }
         }
         Ok(())
+    }
+
+    /// The controller of users does it, beside the passes.
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+        self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
+        if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
+            self.shared.users.changed.notify_one();
+        }
     }
 
     async fn publish(&self, status: &ClusterStatus) -> Result<(), KubernetesError> {

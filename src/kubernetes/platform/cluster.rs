@@ -12,7 +12,7 @@ use crate::{
     etcd::OperatorCredentials,
     kubernetes::{
         api_server::{cluster::ClusterObjects, writes::ApiWriter},
-        cache::store::Key,
+        cache::{store::Key, users::UserStore},
         certificates::{CertificateRequests, ClusterCertificates, Secrets},
         render::Surroundings,
         resources::update_in_place::InPlaceUpdates,
@@ -38,6 +38,8 @@ pub struct Shared {
     pub setbacks: Mutex<BTreeMap<Key, String>>,
     /// How the backups of each cluster go, once the backup controller has looked.
     pub backups: Mutex<BTreeMap<Key, Backups>>,
+    /// The EtcdUsers.
+    pub users: UserStore,
 }
 
 impl Shared {
@@ -100,5 +102,11 @@ impl KubernetesPlatform {
     /// The status that is shown, also while one of the cluster's members can't be read.
     pub fn shown(&self) -> Option<ClusterStatus> {
         self.objects.status()
+    }
+}
+
+impl Drop for KubernetesPlatform {
+    fn drop(&mut self) {
+        self.shared.users.in_etcd.lock().remove(&self.objects.uid);
     }
 }

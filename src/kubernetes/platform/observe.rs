@@ -26,6 +26,7 @@ impl KubernetesPlatform {
         let cluster = self.objects.cluster()?;
         let members = self.objects.members();
         let mut desired = desired(&self.objects, &cluster)?;
+        desired.users = self.shared.users.of_cluster(&cluster);
         let domain = PeerDomain(render::peer_domain(
             &self.objects.name,
             &self.objects.namespace,

@@ -75,8 +75,10 @@ pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certific
     let name = cluster.name_any();
     let mut all = Vec::new();
     for (side, issuer) in issuers(cluster) {
-        let names = names_of_all(cluster, cluster_domain, side).into_iter();
-        let (addresses, mut dns_names): (Vec<_>, Vec<_>) = names.partition(|name| name == "127.0.0.1");
+        let extra = Tls::extra_names(cluster.spec.tls.as_ref().filter(|_| side == Side::Client));
+        let names = names_of_all(cluster, cluster_domain, side).into_iter().chain(extra);
+        let (addresses, mut dns_names): (Vec<_>, Vec<_>) =
+            names.partition(|name| name.parse::<core::net::IpAddr>().is_ok());
         dns_names.push("localhost".to_owned());
         if side == Side::Client {
             let namespace = cluster.namespace().unwrap_or_default();

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 
 use super::meta;
 use crate::{
-    api::{ClaimSpec, DEFAULT_MODE, EtcdCluster, EtcdMember},
+    api::{ClaimMetadata, ClaimSpec, DEFAULT_MODE, EtcdCluster, EtcdMember, Storage},
     kubernetes::labels,
     plan::Transport,
 };
@@ -32,6 +32,8 @@ pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     let mut labels = meta::member_labels(member);
     // Argo CD, among others, takes an object without an owner that bears it for one of its own, and deletes it with the rest.
     labels.remove(labels::APP_INSTANCE);
+    let more = claim_metadata(member.spec.storage.as_ref()).unwrap_or_default();
+    labels.extend(more.labels);
     let annotations = [
         (labels::SERIAL, Some(member.spec.serial.to_string())),
         (labels::VERSION, Some(member.spec.version.to_string())),
@@ -43,13 +45,25 @@ pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
             name: Some(member.name_any()),
             namespace: member.namespace(),
             labels: Some(labels),
-            annotations: Some(annotations.collect()),
+            annotations: Some(annotations.chain(more.annotations).collect()),
             owner_references: owner,
             ..ObjectMeta::default()
         },
         spec: Some(claim_spec(spec)),
         status: None,
     })
+}
+
+/// The labels and annotations that the spec gives to claims, but for those of the operator, with a mark by which a claim is known
+/// to have them.
+pub fn claim_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
+    let mut more = storage?.volume_claim_template.as_ref()?.metadata.clone()?;
+    for entries in [&mut more.labels, &mut more.annotations] {
+        entries.retain(|name, _| !name.starts_with("quorate.dev/"));
+    }
+    let mark = meta::fingerprint(&more);
+    more.annotations.insert(labels::FINGERPRINT.to_owned(), mark);
+    Some(more)
 }
 
 /// Whether the claims of a cluster go with it, as its spec says now.

@@ -23,7 +23,7 @@ mod template;
 pub use backup::{backup_pod, recorder, scheduled_backup};
 pub use budget::budget;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, names_of_all};
-pub use claim::{claim, claims_go_with, transport_annotation};
+pub use claim::{claim, claim_metadata, claims_go_with, transport_annotation};
 pub use in_place::{InPlaceFields, differ_in_place};
 pub use member::{difference, image, member_spec};
 pub use meta::{fingerprint, owners_to_wait};
@@ -31,7 +31,9 @@ pub(super) use meta::{owner, waiting_owner};
 pub use pod::{assignment, pod, pod_fingerprint, told_client_listen, without_user};
 pub use reserved::{ignored, ignored_of_service};
 pub use restore::{data_request, first_data, succeeds};
-pub use secret::{Held, authority_secret, certificate_names, client_secret, client_urls, member_secret};
+pub use secret::{
+    Held, authority_secret, certificate_names, client_secret, client_urls, member_secret, user_secret,
+};
 pub use service::{client_service, peer_service};
 pub use template::{check, check_service};
 

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use super::meta;
 use crate::{
-    api::{EtcdCluster, EtcdMember},
+    api::{EtcdCluster, EtcdMember, EtcdUser},
     kubernetes::labels,
     member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT},
     plan::{Scheme, Side, transport::Listen},
@@ -36,6 +36,19 @@ pub fn member_secret(member: &EtcdMember, name: String, held: Held) -> Secret {
         ..ObjectMeta::default()
     };
     secret(metadata, "Opaque", held)
+}
+
+/// The Secret of the EtcdUser with this name and UID, with which it goes.
+pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), held: Held) -> Secret {
+    let mut owner = meta::waits::<EtcdUser>(user.to_owned(), uid.to_owned());
+    owner.block_owner_deletion = None;
+    let metadata = ObjectMeta {
+        name: Some(name),
+        namespace: Some(namespace.to_owned()),
+        owner_references: Some(vec![owner]),
+        ..ObjectMeta::default()
+    };
+    secret(metadata, "kubernetes.io/tls", held)
 }
 
 fn secret(metadata: ObjectMeta, kind: &str, held: Held) -> Secret {

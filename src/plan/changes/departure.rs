@@ -19,6 +19,8 @@ pub enum Purpose {
     Replace,
     /// It comes back on its own data, from another recipe where the spec changed.
     Change,
+    /// It runs on, and answers nobody for a while. A leader would let the leases of all clients run out meanwhile.
+    Defragment,
 }
 
 /// The next act of taking `seat` down. Nothing goes around the gate.
@@ -64,6 +66,8 @@ pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> 
     }
     let step = match (purpose, seat.incarnation) {
         (Purpose::Change, Some(one)) => recreate::change(view.world, one),
+        (Purpose::Defragment, Some(one)) => Step::Defragment { name: one.name.clone() },
+        (Purpose::Defragment, None) => return wait(format!("{why}, but nothing of it exists")),
         // Nothing of it exists that could be changed.
         (Purpose::Change, None) | (Purpose::ScaleIn | Purpose::Replace, _) => {
             Step::Remove { id: seat.listed.id, name: seat.label() }
@@ -128,6 +132,7 @@ fn operation(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose) -> Operation {
     let kind = match purpose {
         Purpose::ScaleIn => OperationKind::ScaleIn,
         Purpose::Replace => OperationKind::Replace,
+        Purpose::Defragment => OperationKind::Defragment,
         Purpose::Change => recipe::kind(view.world, seat.incarnation),
     };
     Operation::on_draining(kind, seat.incarnation)

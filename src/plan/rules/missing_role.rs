@@ -11,7 +11,8 @@ use crate::plan::{
 pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let missing = view.world.missing_role.as_ref()?;
     let kind = decision.operation().map(|operation| operation.kind);
-    let for_good = matches!(kind, Some(OperationKind::ScaleIn | OperationKind::Replace));
+    let in_vain =
+        matches!(kind, Some(OperationKind::ScaleIn | OperationKind::Replace | OperationKind::Defragment));
     let refused = |step: &Step| match step {
         Step::Reserve { .. }
         | Step::AddLearner { .. }
@@ -21,8 +22,12 @@ pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::UpdatePeerUrl { .. }
         | Step::Snapshot { .. }
         | Step::EnableDowngrade { .. }
+        | Step::Defragment { .. }
+        | Step::Compact { .. }
+        | Step::DisarmNospace
+        | Step::Auth(_)
         | Step::CancelDowngrade => true,
-        Step::Drain { .. } => for_good,
+        Step::Drain { .. } => in_vain,
         Step::Adopt { .. }
         | Step::Admit { .. }
         | Step::Start { .. }

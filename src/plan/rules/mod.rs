@@ -4,9 +4,11 @@
 //! take names and reasons from here. No rule asks another one: what several of them need is in `changes`.
 
 pub mod adopt;
+pub mod auth;
 pub mod authorities;
 pub mod bootstrap;
 pub mod learner;
+pub mod maintenance;
 pub mod missing_role;
 pub mod outage;
 pub mod peer_urls;
@@ -15,6 +17,7 @@ pub mod repair;
 pub mod replace_data;
 pub mod resize;
 pub mod rollout;
+pub mod sleep;
 pub mod start;
 pub mod undrain;
 
@@ -92,6 +95,11 @@ pub const RULES: &[Rule] = &[
         decide: BeforeFormed(bootstrap::decide),
     },
     Rule {
+        name: "sleep",
+        why: "`spec.asleep` is true, so a member that does not run is no fault",
+        decide: AfterFormed(sleep::decide),
+    },
+    Rule {
         name: "replace-data",
         why: "a person asked for other data, and until a member serves those the others go on",
         decide: AfterFormed(replace_data::decide),
@@ -125,6 +133,11 @@ pub const RULES: &[Rule] = &[
         name: "wait-after-data-loss",
         why: "the data of a majority of the voters is gone, so any removal could take its last copy",
         decide: WithQuorum(outage::wait_after_data_loss),
+    },
+    Rule {
+        name: "wait-for-defragment",
+        why: "the member answers nobody until it is done, and is not ill",
+        decide: WithQuorum(maintenance::wait),
     },
     Rule {
         name: "delete-removed",
@@ -162,6 +175,11 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(resize::shrink_by_unhealthy),
     },
     Rule {
+        name: "users",
+        why: "it takes no member down, and authentication has to be off before a roll takes TLS away",
+        decide: WithQuorum(auth::decide),
+    },
+    Rule {
         name: "roll-unhealthy",
         why: "a voter that runs and does not serve is recreated first: the change may be what it needs",
         decide: WithQuorum(rollout::mend),
@@ -185,6 +203,11 @@ pub const RULES: &[Rule] = &[
         name: "replace-healthy",
         why: "a person asked for it, and all voters are there to make up for the one that goes",
         decide: WithQuorum(repair::replace_requested_healthy),
+    },
+    Rule {
+        name: "replace-corrupt",
+        why: "a quorum of the voters has one HashKV, and this one has another",
+        decide: WithQuorum(repair::replace_corrupt),
     },
     Rule {
         name: "wait-while-data-differs",
@@ -212,6 +235,16 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(rollout::next),
     },
     Rule {
+        name: "make-space",
+        why: "etcd refuses writes under NOSPACE, and the members have the quota of the spec by now",
+        decide: WithQuorum(maintenance::make_space),
+    },
+    Rule {
+        name: "end-watches",
+        why: "etcd checks a watch only when it is made, so it ends only with its connection",
+        decide: WithQuorum(auth::end_watches),
+    },
+    Rule {
         name: "finish-upgrade",
         why: "all members run the new minor version, and etcd brings cluster version and data after it",
         decide: WithQuorum(upgrade::finish),
@@ -225,6 +258,11 @@ pub const RULES: &[Rule] = &[
         name: "replace-storage",
         why: "a volume that can't be changed in place, or a host that leaves, costs a whole member, so nothing else may be left to do",
         decide: WithQuorum(storage_replacement::next),
+    },
+    Rule {
+        name: "defragment",
+        why: "the file never shrinks by itself, and that can wait for all else",
+        decide: WithQuorum(maintenance::defragment),
     },
     Rule {
         name: "wait-for-data",

@@ -6,6 +6,8 @@ use crate::plan::{
         start,
     },
     decision::{Decision, Operation, OperationKind},
+    divergence::{self, Outcome},
+    quorum::quorum,
     view::{Seat, View},
     world::waited,
 };
@@ -57,7 +59,25 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     ))
 }
 
-/// While members hold different data, nobody knows whose is right: only a person's request removes one of them.
+/// Replaces a voter whose data differs from that of a quorum: the leader first, since it would give its data to whoever joins.
+pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
+    let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else { return None };
+    // Releases of etcd have differed in what they hash.
+    let versions: Vec<_> = view.world.incarnations.iter().map(|one| one.version).collect();
+    if !view.world.desired.maintenance.replace_corrupt || versions.iter().min() != versions.iter().max() {
+        return None;
+    }
+    let hash_of = |seat: &Seat<'_>| hashes.iter().find(|(name, _)| seat.is(name)).map(|(_, hash)| *hash);
+    let holders = |hash| view.voters.iter().filter(|seat| hash_of(seat) == Some(hash)).count();
+    let right =
+        view.voters.iter().filter_map(hash_of).find(|hash| holders(*hash) >= quorum(view.voters.len()))?;
+    let odd = view.voters.iter().filter(|seat| hash_of(seat).is_some_and(|hash| hash != right));
+    let seat = odd.min_by_key(|seat| (!seat.begun(), view.leader() != Some(seat.listed.id)))?;
+    let why = format!("{} is replaced: {}", seat.label(), divergence::describe(hashes));
+    Some(departure::decide(view, seat, Purpose::Replace, &why))
+}
+
+/// While nobody knows whose data is right, only a person's request removes a member.
 pub fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
     let reason = "the members hold different data, so the membership is left alone; compare them, then `quorate replace` the \
                   one whose data is wrong";

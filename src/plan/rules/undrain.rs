@@ -18,6 +18,7 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
                 OperationKind::ScaleIn
                 | OperationKind::Replace
                 | OperationKind::Restart
+                | OperationKind::Defragment
                 | OperationKind::Roll
                 | OperationKind::Upgrade
                 | OperationKind::Downgrade,
@@ -28,6 +29,9 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
             kind:
                 OperationKind::Bootstrap
                 | OperationKind::ScaleOut
+                | OperationKind::MakeSpace
+                | OperationKind::Auth
+                | OperationKind::Sleep
                 | OperationKind::Recover
                 | OperationKind::Restore,
             ..

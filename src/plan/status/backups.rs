@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, amount, conditions::Fact};
+use super::{ClusterStatus, amount, fact::Fact};
 use crate::plan::{
     World,
     backups::{Backups, Recording},

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{ClusterStatus, Condition, moment, trouble};
+use super::{ASLEEP, ClusterStatus, auth, fact::Fact, maintenance, moment, trouble};
 use crate::plan::{
     Decision, Incarnation, Membership, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
@@ -33,49 +33,6 @@ const CORRUPT: &str = "CORRUPT";
 /// The members hold different data.
 pub(super) const DIVERGED: &str = "DataDiverged";
 
-/// A condition before it has a time.
-pub(super) struct Fact {
-    kind: &'static str,
-    status: &'static str,
-    reason: &'static str,
-    message: String,
-}
-
-impl Fact {
-    pub(super) fn new(
-        kind: &'static str,
-        holds: bool,
-        reason: &'static str,
-        message: impl Into<String>,
-    ) -> Self {
-        let status = if holds { "True" } else { "False" };
-        Self { kind, status, reason, message: message.into() }
-    }
-
-    pub(super) fn unknown(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { kind, status: "Unknown", reason, message: message.into() }
-    }
-
-    /// The time changes only with the status, so that one can read since when.
-    pub(super) fn into_condition(
-        self,
-        generation: Option<i64>,
-        previous: Option<&ClusterStatus>,
-        now: Timestamp,
-    ) -> Condition {
-        let before =
-            previous.and_then(|status| status.condition(self.kind)).filter(|old| old.status == self.status);
-        Condition {
-            kind: self.kind.to_owned(),
-            status: self.status.to_owned(),
-            reason: self.reason.to_owned(),
-            message: self.message,
-            last_transition_time: before.map_or_else(|| moment(now), |old| old.last_transition_time.clone()),
-            observed_generation: generation,
-        }
-    }
-}
-
 pub(super) fn all(
     view: &View<'_>,
     confirmed: bool,
@@ -83,11 +40,23 @@ pub(super) fn all(
     status: &ClusterStatus,
     now: Timestamp,
 ) -> Vec<Fact> {
+    if view.world.sleeps() {
+        let fact = |kind| {
+            Fact::new(
+                kind,
+                kind == ASLEEP,
+                ASLEEP,
+                "spec.asleep is true: no member runs, and all keep their data",
+            )
+        };
+        let asleep = ["Ready", "Available", "Progressing", "Degraded", "QuorumLost", ASLEEP].map(fact);
+        return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
+    }
     let lost = quorum_lost(view, confirmed);
     let applied = spec_applied(view);
-    let degraded = degraded(view, &lost, now);
+    let degraded = degraded(view, &lost, decision, now);
     let available = available(view, confirmed, &lost);
-    vec![
+    let always = [
         ready(view, status, decision, [&available, &applied, &degraded]),
         available,
         progressing(view, decision),
@@ -96,7 +65,8 @@ pub(super) fn all(
         certificates(view),
         lost,
         paused(view),
-    ]
+    ];
+    always.into_iter().chain(auth::ready(view.world, now)).chain(maintenance::at_risk(view.world)).collect()
 }
 
 /// What can be said when the cluster could not be looked at. Whether it serves is unknown: its members run on.
@@ -137,6 +107,12 @@ fn ready(
     }
     match decision.operation() {
         Some(operation) => Fact::new("Ready", false, operation.kind.name(), decision.reason()),
+        None if complete
+            && view.world.desired.auth == Some(true)
+            && !view.world.auth.as_ref().is_some_and(|store| store.enabled) =>
+        {
+            Fact::new("Ready", false, "Auth", "etcd's authentication is not known to be on")
+        }
         None if complete => Fact::new("Ready", true, "AllMembersReady", members),
         None => Fact::new("Ready", false, "MembersNotReady", members),
     }
@@ -179,7 +155,7 @@ fn progressing(view: &View<'_>, decision: &Decision) -> Fact {
     }
 }
 
-fn degraded(view: &View<'_>, lost: &Fact, now: Timestamp) -> Fact {
+fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -> Fact {
     if let Some(Outcome::Differ(hashes)) = view.world.divergence.as_ref().map(|last| &last.outcome) {
         return Fact::new("Degraded", true, DIVERGED, divergence::describe(hashes));
     }
@@ -193,6 +169,7 @@ fn degraded(view: &View<'_>, lost: &Fact, now: Timestamp) -> Fact {
             message += "; writes are let in again once the member whose data is wrong is replaced (`quorate replace`), or after \
                         `etcdctl alarm disarm`";
         }
+        message.extend(maintenance::way_out(view.world, decision).map(|words| format!("; {words}")));
         return Fact::new("Degraded", true, "AlarmActive", message);
     }
     let formed = view.world.record.cluster_id.is_some();
@@ -219,6 +196,7 @@ fn trouble_in(view: &View<'_>, seat: &Seat<'_>) -> Option<String> {
     match seat.incarnation {
         None if seat.by_hand || seat.listed.learner => None,
         None => Some(format!("{}: nothing of it exists any more", seat.label())),
+        Some(one) if view.world.findings.defragmenting.as_ref() == Some(&one.name) => None,
         // One that joins takes its time, and one that keeps ending is in trouble.
         Some(one) if seat.listed.learner => one.keeps_ending().and_then(|_| trouble(one)),
         Some(one) if seat.healthy(view.world) => {
@@ -248,10 +226,12 @@ fn spec_applied(view: &View<'_>) -> Fact {
     }
     let places = storage_replacement::pending(world);
     let left = places.clone().filter(|_| !world.desired.replaces_misplaced);
+    let open = world.desired.auth == Some(true) && !world.desired.knows_clients();
     let not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
         .chain(world.incarnations.iter().filter_map(other_program))
         .chain(left)
+        .chain(open.then(|| format!("spec.auth is not applied: {}", auth::NEEDS_TLS)))
         .chain(world.desired.not_applied.iter().cloned())
         .collect();
     if !not_applied.is_empty() {

@@ -2,8 +2,11 @@
 //!
 //! No decision ever depends on it.
 
+mod auth;
 pub mod backups;
 mod conditions;
+mod fact;
+mod maintenance;
 pub mod notable;
 
 use jiff::Timestamp;
@@ -18,6 +21,13 @@ use super::{
     rules::authorities,
     view::{Seat, View},
 };
+
+/// The condition of a cluster that sleeps.
+pub const ASLEEP: &str = "Asleep";
+/// The condition that warns of trouble to come.
+pub const AT_RISK: &str = "AtRisk";
+/// Whether authentication and users are as they are wanted.
+pub const AUTH_READY: &str = "AuthReady";
 
 /// The status of an EtcdCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -62,8 +72,8 @@ pub struct ClusterStatus {
     /// The work in progress; absent when there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
-    /// Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and Paused; with backups also BackedUp,
-    /// Recording and Restored.
+    /// Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and Paused; where there is something to say
+    /// also BackedUp, Recording, Restored, AuthReady, AtRisk and Asleep.
     pub conditions: Vec<Condition>,
     /// Selects what belongs to the cluster, for the scale subresource.
     pub selector: String,
@@ -150,7 +160,8 @@ pub struct SideStatus {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OperationStatus {
-    /// `Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover` or `Restore`.
+    /// `Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`,
+    /// `Defragment`, `MakeSpace`, `Auth` or `Sleep`.
     pub kind: String,
     /// The member it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -219,6 +230,9 @@ pub fn describe(
         .chain(view.unlisted().map(existing))
         .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
+    if world.sleeps() {
+        members.iter_mut().for_each(|one| one.message = Some("it sleeps".into()));
+    }
     let reports = || world.incarnations.iter().filter_map(|one| one.report.as_ref());
     let newest = reports().max_by_key(|report| report.term);
     let ready = members.iter().filter(|one| one.ready).count();

@@ -1,5 +1,6 @@
 //! Tables: small worlds, and the decision on each.
 
+mod auth;
 mod bootstrap;
 mod builder;
 mod comparing;
@@ -7,6 +8,7 @@ mod hosts;
 mod joining;
 mod leaving;
 mod losing;
+mod maintenance;
 mod moving;
 mod platforms;
 mod properties;

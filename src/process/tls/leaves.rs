@@ -12,6 +12,7 @@ use crate::{
     pki::{self, Authorities, Issued, Request, SecretKey},
     plan::{
         MemberName, Side, Sides,
+        auth::CLIENT,
         certificates::{Kept, Leaf},
         transport::AuthorityId,
     },
@@ -24,8 +25,6 @@ use crate::{
 
 /// The names by which members are reached on one machine.
 const NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
-/// The holder of the certificate for people and their programs.
-const CLIENT: &str = "client";
 
 /// The certificate that is kept for a member on one side, as the plan sees it. `None` when it can't be used.
 pub(in crate::process) fn leaf(
@@ -43,11 +42,13 @@ pub(in crate::process) fn keep_leaf(
     file: &MemberFile,
     side: Side,
     known: &Authorities,
+    extra_names: &[String],
     life: Duration,
 ) -> Result<(), TlsError> {
     let folder = member.certificate(side);
     let kept = read(&folder, ["tls.crt", "tls.key"], known)?;
     let mut names = BTreeSet::from(NAMES.map(str::to_owned));
+    names.extend(extra_names.iter().filter(|_| side == Side::Client).cloned());
     if let Some(address) = file.ports.address {
         // etcd refuses a peer whose connection comes from an address that its certificate does not name.
         names.extend(addresses::of_this_host().iter().chain([&address]).map(ToString::to_string));

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <dir>/tls/ca.crt, client.crt, client.key              for people and their programs
+//! <dir>/users/<name>/                                   for the clients of one user
 //! <dir>/tls/authorities/<side>/<id>.crt, <id>.key       an authority
 //! <dir>/tls/authorities/<side>/issuer, newest           which of them signs, and which was made last
 //! <dir>/members/<name>/tls/<side>/tls.crt, tls.key      a member's certificate
@@ -11,11 +12,13 @@
 mod authorities;
 mod leaves;
 mod set;
+mod users;
 
 pub(crate) use authorities::mirror_authorities;
 pub(super) use authorities::{change_authorities, read_authorities};
 pub(crate) use leaves::keep_client_leaf;
 pub(super) use leaves::{certificate_files, client_leaf, identities, keep_leaf, leaf, write_trust};
+pub(crate) use users::UserFiles;
 
 use crate::{etcd::IdentityError, files::FileError, pki::PkiError};
 

@@ -12,6 +12,7 @@ mod clusters;
 mod members;
 mod reads;
 mod remembered;
+mod users;
 
 use std::{fmt::Debug, sync::Arc};
 

@@ -40,6 +40,13 @@ impl ApiWriter {
         Ok([cluster?, object?, pod?, claim?].into_iter().all(|same| same))
     }
 
+    /// The addresses and names that the load balancer of a Service has by now.
+    pub async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
+        let service = find(self.api::<k8s_openapi::api::core::v1::Service>(namespace), name).await?;
+        let all = service.and_then(|service| service.status?.load_balancer?.ingress).unwrap_or_default();
+        Ok(all.into_iter().flat_map(|one| [one.ip, one.hostname]).flatten().collect())
+    }
+
     async fn read<K: Remembered>(&self, namespace: &str, name: &str) -> Result<bool> {
         let store = K::store(&self.stores);
         let before = store.get(namespace, name);

@@ -88,7 +88,9 @@ impl<'p> Policies<'p> {
 
     /// Makes the backup of a cluster that is due, and deletes the objects of old ones.
     async fn schedule(&self, cluster: &EtcdCluster, mut made: Vec<Arc<EtcdBackup>>) -> Result<(), CallError> {
-        let Some(policy) = cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused) else {
+        let Some(policy) =
+            cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused && !cluster.spec.asleep)
+        else {
             return Ok(());
         };
         made.retain(|one| is_scheduled(one));
@@ -118,7 +120,10 @@ impl<'p> Policies<'p> {
             continuous(cluster)
                 .map(|_| pod.map_or(Recording::Starts, |pod| of_recorder(pod, Timestamp::now())))
         };
-        if cluster.spec.paused || !cluster.status.as_ref().is_some_and(|status| status.is("Available")) {
+        if cluster.spec.paused
+            || cluster.spec.asleep
+            || !cluster.status.as_ref().is_some_and(|status| status.is("Available"))
+        {
             return Ok(state(pods.pop()));
         }
         let wanted = continuous(cluster).and_then(|policy| {

@@ -116,7 +116,10 @@ impl MemberController {
 
     /// Makes what is missing of a member.
     async fn complete(&self, found: &Found) -> Result<(), KubernetesError> {
-        let Found { member, pod, claim, started, .. } = found;
+        let Found { member, pod, claim, started, cluster } = found;
+        // One that never ran gets its Pod: a cluster forms, and a learner joins, before it sleeps.
+        let asleep = *started
+            && cluster.object.as_ref().is_ok_and(|one| one.spec.asleep && formed::formed(one).is_some());
         let Identity { namespace, name, .. } = &member.identity;
         let key = member.identity.key();
         if pod.as_ref().is_some_and(|pod| pod.ready.is) {
@@ -147,7 +150,7 @@ impl MemberController {
                         return Ok(());
                     }
                 }
-                MemberPlan::MakePod if self.awaits_volume(namespace, name).await => {}
+                MemberPlan::MakePod if asleep || self.awaits_volume(namespace, name).await => {}
                 MemberPlan::MakePod => {
                     let pod = render::pod(&member.object, *started, &self.shared.surroundings(namespace))?;
                     self.make::<Pod>(member, &pod).await?;

@@ -22,7 +22,7 @@ use crate::{
             cached::{ClaimView, MemberView, PodView},
             partial_types::PersistentVolumeClaim,
         },
-        render,
+        labels, render,
     },
 };
 
@@ -123,6 +123,15 @@ impl Volumes {
             {
                 let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
                 refused.insert(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
+            }
+        }
+        if let Some(more) = render::claim_metadata(cluster.spec.storage.as_ref()) {
+            let mark = more.annotations.get(labels::FINGERPRINT);
+            for claim in claims.iter().filter(|claim| claim.fingerprint.as_ref() != mark) {
+                let changed = writer
+                    .change::<PersistentVolumeClaim>(&claim.identity, json!({ "metadata": more }))
+                    .await;
+                refused.extend(changed.err().map(|error| error.to_string()));
             }
         }
         for member in members {

@@ -1,0 +1,162 @@
+//! The Secret and the status of every EtcdUser.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use tracing::warn;
+
+use crate::{
+    api::{EtcdCluster, EtcdUserStatus},
+    kubernetes::{
+        cache::{store::Key, users::UserView},
+        platform::cluster::Shared,
+    },
+    pki::Authorities,
+    plan::{
+        auth::UserState,
+        status::{AUTH_READY, Condition},
+    },
+    telemetry::complaint::Complaint,
+};
+
+/// How often all users are looked at without any event, and how soon again after one.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
+const BREATH: Duration = Duration::from_millis(250);
+/// How long a Secret counts as being what was written: nothing watches Secrets.
+const TRUSTED_FOR: Duration = Duration::from_secs(600);
+
+/// Why a user is not ready, as a reason and a message. `None` while that is not known.
+type Unready = Option<(&'static str, String)>;
+
+/// What came of the last look at a user's Secret.
+struct Checked {
+    at: Instant,
+    /// The user's generation and [`Authorities::mark`].
+    of: (Option<i64>, String),
+    expires: Result<Timestamp, String>,
+}
+
+/// One look at all users.
+#[derive(Default)]
+struct Round {
+    /// By their UIDs.
+    before: BTreeMap<String, Checked>,
+    checked: BTreeMap<String, Checked>,
+    authorities: BTreeMap<Key, Authorities>,
+}
+
+/// Looks after all users for ever.
+pub async fn run(shared: Arc<Shared>) {
+    let (mut round, mut complaint) = (Round::default(), Complaint::default());
+    loop {
+        let keys: Vec<_> = shared.users.all.lock().keys().cloned().collect();
+        for key in keys {
+            let Some(user) = shared.users.all.lock().get(&key).filter(|one| !one.identity.deleting).cloned()
+            else {
+                continue;
+            };
+            let Some(status) = status(&user, Box::pin(round.look_after(&shared, &user)).await) else {
+                continue;
+            };
+            if status != user.status
+                && let Err(error) = shared.writer.show_user(&user.identity, &status).await
+                && complaint.is_new(&error.to_string())
+            {
+                warn!(%error, "the status of a user could not be shown");
+            }
+        }
+        round = Round { before: round.checked, ..Round::default() };
+        tokio::time::sleep(BREATH).await;
+        let _ = tokio::time::timeout(RESYNC_INTERVAL, shared.users.changed.notified()).await;
+    }
+}
+
+impl Round {
+    /// Answers when the user's certificate ends, and whether authentication is on.
+    async fn look_after(&mut self, shared: &Shared, user: &UserView) -> Result<(Timestamp, bool), Unready> {
+        let found = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
+        let found = found.ok_or_else(|| no_cluster(user))?;
+        let cluster = found.object.as_ref().map_err(|_| None)?;
+        let enabled = in_etcd(shared, user, cluster)?;
+        let certificates = shared.certificates(cluster);
+        if !self.authorities.contains_key(&user.cluster) {
+            self.authorities.insert(user.cluster.clone(), certificates.of_users().await.ok_or(None)?);
+        }
+        let authorities = self.authorities.get(&user.cluster).ok_or(None)?;
+        let of = (user.generation, authorities.mark());
+        let holds = |last: &Checked| {
+            last.of == of
+                && last.at.elapsed() < if last.expires.is_ok() { TRUSTED_FOR } else { RESYNC_INTERVAL }
+        };
+        let checked = match self.before.remove(&user.identity.uid).filter(holds) {
+            Some(last) => last,
+            None => Checked {
+                at: Instant::now(),
+                of,
+                expires: certificates.ensure_user_secret(user, authorities).await,
+            },
+        };
+        let expires = checked.expires.clone();
+        self.checked.insert(user.identity.uid.clone(), checked);
+        Ok((expires.map_err(|why| Some(("NoSecret", why)))?, enabled))
+    }
+}
+
+/// One that is not there and one that does not take the user read the same: what other namespaces have is theirs to know.
+fn no_cluster(user: &UserView) -> Unready {
+    let Key { namespace, name } = &user.cluster;
+    let mut message = format!("there is no EtcdCluster {name} in namespace {namespace}");
+    if *namespace != user.identity.namespace {
+        message += " whose spec.auth.allowedNamespaces names this one";
+    }
+    Some(("NoCluster", message))
+}
+
+/// Whether authentication is on, once etcd has the user as it is wanted.
+fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<bool, Unready> {
+    if !user.is_allowed(cluster) {
+        return Err(no_cluster(user));
+    }
+    let condition = cluster.status.as_ref().and_then(|status| status.condition(AUTH_READY));
+    if let Some(condition) = condition.filter(|one| ["PlainText", "RoleMissing"].contains(&&*one.reason)) {
+        return Err(Some(("ClusterNotReady", condition.message.clone())));
+    }
+    let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
+    let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
+    match store.state(&user.name(), &user.permissions) {
+        UserState::Ready => Ok(store.enabled),
+        // The generation of its condition says so, and a status for each of a thousand would hold them up.
+        UserState::Pending => Err(None),
+        UserState::Taken => {
+            Err(Some(("NameTaken", "etcd has a user of this name that people made; it is left alone".into())))
+        }
+    }
+}
+
+fn status(user: &UserView, outcome: Result<(Timestamp, bool), Unready>) -> Option<EtcdUserStatus> {
+    let expires = outcome.as_ref().ok().map(|(expires, _)| format!("{expires:.0}"));
+    let (status, (reason, message)) = match outcome {
+        Ok((_, true)) => ("True", ("Granted", "etcd has the user, and its Secret is there".into())),
+        Ok((_, false)) => (
+            "True",
+            ("AuthDisabled", "its Secret is there, and opens all keys while authentication is off".into()),
+        ),
+        Err(unready) => ("False", unready?),
+    };
+    let before = user.status.conditions.first().filter(|one| one.status == status);
+    let condition = Condition {
+        kind: "Ready".into(),
+        status: status.into(),
+        reason: reason.into(),
+        message,
+        last_transition_time: before
+            .map_or_else(|| format!("{:.0}", Timestamp::now()), |one| one.last_transition_time.clone()),
+        observed_generation: user.generation,
+    };
+    Some(EtcdUserStatus { expires, conditions: vec![condition] })
+}

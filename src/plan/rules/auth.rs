@@ -1,0 +1,169 @@
+//! Users, roles and the switch of etcd's authentication, brought to what is wanted.
+//!
+//! etcd checks a watch only when it is made, so members are restarted once somebody may read less. That this is owed stands in etcd
+//! itself, as an empty role: [`REVOKING`] from before the first such change, and [`REVOKED`] with a time from after the last.
+
+use std::borrow::Cow;
+
+use jiff::Timestamp;
+
+use crate::plan::{
+    auth::{AuthChange, AuthStore, CLIENT, May, OWN, Permission, ROOT, UserState, Users, role_of},
+    certificates::Source,
+    changes::{
+        departure::{self, Purpose},
+        roll::lagging,
+    },
+    decision::{Decision, Operation, OperationKind},
+    step::Step,
+    view::View,
+    world::{Desired, Process, World},
+};
+
+/// No user's name begins with a colon.
+const REVOKING: &str = "quorate::revoking";
+const REVOKED: &str = "quorate::revoked:";
+/// How many changes one pass makes.
+const BATCH: usize = 200;
+
+/// Writes what differs.
+pub fn decide(view: &View<'_>) -> Option<Decision> {
+    let changes = changes(view.world, view.now);
+    let reason = match changes.last()? {
+        AuthChange::Switch(true) => "etcd's authentication is turned on, once all users are there",
+        AuthChange::Switch(false) => "etcd's authentication is turned off",
+        _ => "etcd's users and roles are not yet as they are wanted",
+    };
+    Some(act(changes, reason))
+}
+
+/// Restarts the members that may serve a watch which would be refused now, the leader last.
+pub fn end_watches(view: &View<'_>) -> Option<Decision> {
+    let store = view.world.auth.as_deref()?;
+    // One of the future would never be done.
+    let (at, role) = revocations(store).filter(|(at, _)| *at <= view.now).max()?;
+    let older = view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?)));
+    let older = older
+        .filter(|(_, one)| store.enabled && matches!(one.process, Process::Running { since } if since <= at));
+    let leader = view.leader();
+    let Some((seat, one)) =
+        older.min_by_key(|(seat, one)| (!seat.begun(), leader == Some(seat.listed.id), one.created))
+    else {
+        return Some(act(
+            vec![AuthChange::RoleDelete(role.clone())],
+            "no watch is left of those who lost access",
+        ));
+    };
+    if let Some(reason) = lagging(view) {
+        return Some(Decision::wait(Operation::on_draining(OperationKind::Restart, Some(one)), reason));
+    }
+    let why = format!("{} is restarted, to end the watches of a user who lost access", one.name);
+    Some(departure::decide(view, seat, Purpose::Change, &why))
+}
+
+/// When access was taken away, as long as members may be older, with the roles that say so.
+pub fn revocations(store: &AuthStore) -> impl Iterator<Item = (Timestamp, &String)> {
+    store.roles.keys().filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
+}
+
+fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
+    let steps = changes.into_iter().take(BATCH).map(Step::Auth).collect();
+    Decision::act(Operation::on_cluster(OperationKind::Auth), steps, reason)
+}
+
+/// All that differs, in an order that may end anywhere.
+pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
+    let Some(store) = world.auth.as_deref() else { return Vec::new() };
+    if store.enabled && world.desired.auth == Some(false) {
+        return vec![AuthChange::Switch(false)];
+    }
+    let mut changes = administrators(store, &world.desired);
+    // Nobody is deleted or locked out for a list that is not there yet.
+    let Some(users) = &world.desired.users else { return changes };
+    let guards = guards(world, store);
+    let mut users = Cow::Borrowed(users);
+    guards.iter().for_each(|member| _ = users.to_mut().insert(member.clone(), Vec::new()));
+    match (store.enabled && takes_reading_away(store, &users), store.roles.contains_key(REVOKING)) {
+        (true, false) => changes.push(AuthChange::RoleAdd(REVOKING.into())),
+        (false, true) => {
+            changes.extend([
+                AuthChange::RoleAdd(format!("{REVOKED}{now:.3}")),
+                AuthChange::RoleDelete(REVOKING.into()),
+            ]);
+        }
+        (true, true) | (false, false) => {}
+    }
+    for (user, _) in owned(store).filter(|(user, _)| !users.contains_key(*user)) {
+        changes.extend(store.users.contains_key(user).then(|| AuthChange::UserDelete(user.into())));
+        changes.push(AuthChange::RoleDelete(role_of(user)));
+    }
+    let pending: Vec<_> =
+        users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending).collect();
+    // Each kind of change for all, then the next: at every change etcd reads each user anew, and each role that one has.
+    changes.extend(pending.iter().flat_map(|(user, wanted)| role(store, &role_of(user), wanted)));
+    changes.extend(pending.iter().filter_map(|(user, _)| add(store, user)));
+    changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
+    changes.extend(guards.iter().filter_map(|member| grant(store, member, ROOT.into())));
+    changes.extend((!store.enabled && world.desired.auth == Some(true)).then_some(AuthChange::Switch(true)));
+    changes
+}
+
+/// Those who have the role root, so that nothing fails when authentication comes on. While it is on, nobody gets more than people gave.
+fn administrators(store: &AuthStore, desired: &Desired) -> Vec<AuthChange> {
+    let mut names = vec![ROOT, store.operator.as_str()];
+    // Another authority may sign that name for anybody.
+    names.extend((desired.tls.client == Source::Managed).then_some(CLIENT));
+    names.dedup();
+    let needed = |user: &str| desired.auth == Some(true) && [ROOT, store.operator.as_str()].contains(&user);
+    names.retain(|user| !store.enabled && (needed(user) || store.users.get(*user).is_none_or(Vec::is_empty)));
+    names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]).flatten().collect()
+}
+
+/// In a Pod, the snapshot before another minor version is taken with the member's own certificate, which has the role root until the
+/// first member is changed. etcd's JSON gateway lends that certificate to clients without a name, and only others sign for such.
+fn guards(world: &World, store: &AuthStore) -> Vec<String> {
+    let due = store.enabled
+        && world.domain.is_some()
+        && world.desired.tls.client == Source::Managed
+        && world.incarnations.iter().all(|one| one.version.minor() != world.desired.version.minor());
+    let members = world.incarnations.iter().filter(|_| due).map(|one| one.name.0.clone());
+    members.filter(|member| store.state(member, &[]) != UserState::Taken).collect()
+}
+
+/// Quorate's users, with the permissions that they have.
+fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
+    let all = store.roles.iter().filter_map(|(role, held)| Some((role.strip_prefix(OWN)?, held)));
+    all.filter(|(user, _)| !user.starts_with(':') && ![ROOT, CLIENT, store.operator.as_str()].contains(user))
+}
+
+fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {
+    owned(store).any(|(user, held)| {
+        let stays = |one| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(one)));
+        held.iter().any(|one| one.may != May::Write && !stays(one))
+    })
+}
+
+/// What is granted comes before what is revoked: a user who gets more never has less in between.
+fn role(store: &AuthStore, role: &str, wanted: &[Permission]) -> Vec<AuthChange> {
+    let made = store.roles.get(role);
+    let held = made.map(Vec::as_slice).unwrap_or_default();
+    let missing: Vec<_> = wanted.iter().filter(|one| !held.contains(one)).collect();
+    let surplus =
+        held.iter().filter(|one| !wanted.contains(one) && !missing.iter().any(|new| new.has_range_of(one)));
+    let mut changes = Vec::from_iter(made.is_none().then(|| AuthChange::RoleAdd(role.into())));
+    changes.extend(missing.iter().map(|&one| AuthChange::RoleGrant(role.into(), one.clone())));
+    changes.extend(surplus.map(|one| AuthChange::RoleRevoke(role.into(), one.clone())));
+    changes
+}
+
+fn add(store: &AuthStore, user: &str) -> Option<AuthChange> {
+    (!store.users.contains_key(user)).then(|| AuthChange::UserAdd(user.into()))
+}
+
+fn grant(store: &AuthStore, user: &str, role: String) -> Option<AuthChange> {
+    store
+        .users
+        .get(user)
+        .is_none_or(|roles| !roles.contains(&role))
+        .then(|| AuthChange::UserGrant(user.into(), role))
+}

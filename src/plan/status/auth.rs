@@ -1,0 +1,52 @@
+//! The condition about authentication and users. A cluster has it only if it asks for either.
+
+use jiff::Timestamp;
+
+use super::{AUTH_READY, fact::Fact};
+use crate::plan::{World, auth::UserState, rules::auth};
+
+pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
+    let desired = &world.desired;
+    let users = || desired.users.iter().flatten();
+    if desired.auth.is_none() && users().next().is_none() {
+        return None;
+    }
+    let fact = |holds, reason, message: &str| Some(Fact::new(AUTH_READY, holds, reason, message));
+    let Some(store) = world.auth.as_deref().filter(|_| desired.users.is_some()) else {
+        return match &world.missing_role {
+            Some(missing) => fact(false, "RoleMissing", &missing.to_string()),
+            None if desired.knows_clients() => Some(Fact::unknown(
+                AUTH_READY,
+                "NotRead",
+                "etcd's users or the EtcdUsers could not be read yet",
+            )),
+            None if desired.auth == Some(false) && users().next().is_none() => None,
+            None => fact(false, "PlainText", NEEDS_TLS),
+        };
+    };
+    let taken = users().filter(|(user, wanted)| store.state(user, wanted) == UserState::Taken);
+    let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
+    if !auth::changes(world, now).is_empty() {
+        fact(false, "Changing", "etcd's users and roles are not yet as they are wanted")
+    } else if auth::revocations(store).next().is_some() {
+        fact(
+            false,
+            "EndingWatches",
+            "a user lost access, and may have watches until every member was restarted",
+        )
+    } else if !taken.is_empty() {
+        fact(
+            false,
+            "NameTaken",
+            &format!("people made these users, which are left alone: {}", taken.join(", ")),
+        )
+    } else if store.enabled {
+        fact(true, "Enabled", "authentication is on, and all users are there")
+    } else {
+        fact(true, "Disabled", "authentication is off, so every certificate of the cluster may do everything")
+    }
+}
+
+/// Why there is no authentication in plain text.
+pub(super) const NEEDS_TLS: &str =
+    "users are known by their certificates, so clients have to be under TLS alone: see spec.tls.client";

@@ -1,0 +1,68 @@
+//! Users and authentication, with an operator that ends after every single change.
+
+use std::sync::Arc;
+
+use super::builder::*;
+use crate::plan::{
+    World,
+    auth::{AuthChange, AuthStore, May, Permission},
+    auth_changes,
+};
+
+fn wanting(world: World, users: &[(&str, &str, May)]) -> World {
+    let users = users
+        .iter()
+        .map(|&(user, to, may)| (user.to_owned(), vec![Permission { from: "a".into(), to: to.into(), may }]));
+    world.with(|world| world.desired.users = Some(users.collect()))
+}
+
+/// The calls that are made until nothing differs.
+fn settle(world: &mut World) -> String {
+    let mut made = Vec::new();
+    while let Some(change) = auth_changes(world, ago(1)).first() {
+        Arc::make_mut(world.auth.as_mut().unwrap()).apply(change);
+        made.push(change.name());
+        assert!(made.len() < 100, "{made:?}");
+    }
+    made.join(" ")
+}
+
+fn enabled() -> World {
+    let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
+    store.apply(&AuthChange::UserAdd("peoples".into()));
+    let mut world = wanting(cluster(3, 3), &[("billing", "m", May::Read)]);
+    (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
+    let first = "UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd RoleGrantPermission UserAdd UserGrantRole AuthEnable";
+    assert_eq!(settle(&mut world), first);
+    world
+}
+
+#[test]
+fn members_are_restarted_only_for_who_may_read_less() {
+    for (users, calls, then) in [
+        (&[("billing", "m", May::Read)][..], "", "settled"),
+        (&[("billing", "m", May::ReadWrite)], "RoleGrantPermission", "settled"),
+        (&[("billing", "z", May::Read)], "RoleGrantPermission RoleRevokePermission", "settled"),
+        (&[("billing", "m", May::Write)], "RoleAdd RoleGrantPermission RoleAdd RoleDelete", "Drain 2"),
+        (
+            &[("billing", "c", May::Read)],
+            "RoleAdd RoleGrantPermission RoleRevokePermission RoleAdd RoleDelete",
+            "Drain 2",
+        ),
+        (&[], "RoleAdd UserDelete RoleDelete RoleAdd RoleDelete", "Drain 2"),
+    ] {
+        let mut world = wanting(enabled(), users);
+        assert_eq!((&*settle(&mut world), &*world.answer()), (calls, then), "{users:?}");
+    }
+}
+
+#[test]
+fn what_is_not_known_or_is_peoples_is_left_alone() {
+    let mut taken = wanting(enabled(), &[("billing", "m", May::Read), ("peoples", "m", May::Read)]);
+    assert_eq!((&*settle(&mut taken), &*taken.condition("AuthReady").reason), ("", "NameTaken"));
+    check([
+        ("no list of users", enabled().with(|world| world.desired.users = None), "settled"),
+        ("no mode", enabled().with(|world| world.desired.auth = None), "settled"),
+        ("off", enabled().with(|world| world.desired.auth = Some(false)), "AuthDisable"),
+    ]);
+}

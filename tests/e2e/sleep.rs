@@ -1,0 +1,49 @@
+//! A cluster without Pods, and what changes meanwhile.
+
+use quorate::pki::Certificate;
+
+use crate::{
+    adoption::etcdctl,
+    namespace::TestNamespace,
+    tls::{secret, soon},
+};
+
+#[test]
+fn a_cluster_wakes_with_its_data_and_with_the_names_and_labels_of_today() {
+    let namespace = TestNamespace::new("quorate-sleep");
+    let apply = |asleep: bool, team: &str| {
+        let claim = format!(
+            "metadata: {{labels: {{team: {team}}}}}, spec: {{resources: {{requests: {{storage: 1Gi}}}}}}"
+        );
+        let service = "services: {client: {spec: {type: LoadBalancer}}}";
+        let tls = format!("tls: {{client: {{extraNames: [{team}.example.org]}}}}");
+        namespace.apply(
+            "demo",
+            &format!(
+                "size: 3\nasleep: {asleep}\n{tls}\n{service}\nstorage: {{volumeClaimTemplate: {{{claim}}}}}"
+            ),
+        );
+    };
+    apply(false, "red");
+    namespace.wait_ready("demo", 3);
+    let names = namespace.names();
+    etcdctl(&namespace, &["put", "kept", "yes"]);
+    apply(true, "blue");
+    soon("no Pod is left", || namespace.pods().is_empty() && namespace.status("demo").is("Asleep"));
+    let address = r#"{"status":{"loadBalancer":{"ingress":[{"hostname":"balancer.example.org"}]}}}"#;
+    namespace.kubectl.must(&["patch", "service", "demo", "--subresource=status", "--patch", address], "");
+    apply(false, "blue");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(
+        (namespace.names(), &*etcdctl(&namespace, &["get", "kept", "--print-value-only"])),
+        (names.clone(), "yes")
+    );
+    assert_eq!(
+        namespace.kubectl.must(&["get", "pvc", "--selector=team=blue", "--output=name"], "").lines().count(),
+        3
+    );
+    let held = secret(&namespace, &format!("{}-tls", names[0])).unwrap();
+    let mut shown = Certificate::read(&held["client.crt"]).unwrap().names;
+    shown.retain(|name| name.ends_with("example.org"));
+    assert_eq!(shown, ["blue.example.org", "balancer.example.org"]);
+}

@@ -1,0 +1,118 @@
+//! Authentication and EtcdUsers.
+
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
+
+use crate::{
+    common::{
+        load::connect_with,
+        users::{many, refused, user},
+    },
+    namespace::TestNamespace,
+    operator,
+    tls::{secret, soon},
+};
+
+const APPLY: [&str; 3] = ["apply", "--filename", "-"];
+const LIMIT: Duration = Duration::from_secs(300);
+
+fn reasons(namespace: &TestNamespace) -> String {
+    namespace
+        .kubectl
+        .must(&["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[0].reason}"], "")
+}
+
+/// The Secret of the user `billing` of a namespace, as a question: may it put this key?
+fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> bool + use<'n> {
+    let (held, folder) = (secret(of, "billing-etcd").unwrap(), tempfile::tempdir().unwrap());
+    let (name, port) = held["endpoints"].trim_start_matches("https://").split_once(':').unwrap();
+    for (file, text) in [
+        ("name", name),
+        ("client.crt", &held["tls.crt"]),
+        ("client.key", &held["tls.key"]),
+        ("ca.crt", &held["ca.crt"]),
+    ] {
+        fs::write(folder.path().join(file), text).unwrap();
+    }
+    let port = port.to_owned();
+    move |key| {
+        let url = format!("https://{}:{port}", home.address(&home.leader()));
+        let put = home
+            .wait_for(async { connect_with(&url, folder.path()).await.unwrap().put(key, "1", None).await });
+        put.map_err(|error| assert!(error.to_string().contains("permission denied"), "{error}")).is_ok()
+    }
+}
+
+#[test]
+fn users_get_their_keys_and_lose_them_while_the_cluster_is_upgraded() {
+    let [home, other] = ["quorate-users", "quorate-guest"].map(TestNamespace::new);
+    for (text, words) in refused() {
+        let said = home.kubectl.run(&APPLY, &text);
+        assert!(!said.ok && said.err.contains(words), "{text}{}", said.err);
+    }
+    home.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: ReadWrite}"));
+    let elsewhere = format!("cluster: demo, clusterNamespace: {}", home.kubectl.name());
+    other.kubectl.must(
+        &APPLY,
+        &user("billing", "{prefix: /guest/, may: ReadWrite}").replace("cluster: demo", &elsewhere),
+    );
+    soon("there is no cluster yet", || reasons(&home) == "NoCluster");
+    let apply = |version: &str, allowed: &str| {
+        home.apply("demo", &format!("size: 3\nversion: {version}\ntls: {{}}\nauth: {{mode: Enabled, allowedNamespaces: [{allowed}]}}"));
+        home.wait("demo", version, LIMIT, |status| {
+            status.version.as_deref() == Some(version) && status.is("AuthReady")
+        });
+        home.wait_ready("demo", 3);
+    };
+    apply("3.5.35", "");
+    soon("the user is there", || reasons(&home) == "Granted");
+    assert_eq!((&*reasons(&other), secret(&other, "billing-etcd").is_some()), ("NoCluster", false));
+    apply("3.5.35", other.kubectl.name());
+    soon("the guest is there", || reasons(&other) == "Granted");
+    let (own, guest) = (client(&home, &home), client(&home, &other));
+    assert_eq!(
+        [own("/billing/a"), own("/guest/a"), guest("/billing/a"), guest("/guest/a")],
+        [true, false, false, true]
+    );
+
+    other.kubectl.must(&["delete", "etcduser", "billing"], "");
+    apply("3.6.16", other.kubectl.name());
+    assert_eq!([own("/billing/a"), guest("/guest/a")], [true, false]);
+    soon("its Secret goes", || secret(&other, "billing-etcd").is_none());
+    let member =
+        home.kubectl.run(&["exec", &home.leader(), "--container=etcd", "--", "etcdctl", "get", "a"], "");
+    assert!(
+        member.err.contains("permission denied"),
+        "no member keeps the role that its snapshot took: {}",
+        member.err
+    );
+}
+
+#[test]
+#[ignore = "it measures, for minutes"]
+fn figures_of_a_thousand_users() {
+    let home = TestNamespace::new("quorate-thousand");
+    let spec = "size: 3\ntls: {}\nauth: {mode: Enabled}";
+    home.apply("demo", spec);
+    home.wait_ready("demo", 3);
+    let before = operator::used();
+    home.apply("demo", &format!("{spec}\npaused: true"));
+    home.kubectl.must(&["create", "--filename", "-"], &many(1000));
+    let began = Instant::now();
+    home.apply("demo", spec);
+    home.wait("demo", "etcd has them", LIMIT, |status| {
+        status.is("AuthReady") && status.observed_generation == Some(3)
+    });
+    let in_etcd = began.elapsed();
+    while reasons(&home).matches("Granted").count() < 1000 {
+        assert!(began.elapsed() < LIMIT);
+        std::thread::sleep(Duration::from_secs(3));
+    }
+    println!("in etcd after {in_etcd:.1?}, all Secrets after {:.1?}", began.elapsed());
+    let calls = operator::calls(&home.kubectl);
+    std::thread::sleep(Duration::from_secs(30));
+    println!("idle for 30 s: {:?}", operator::between(&calls, &operator::calls(&home.kubectl)));
+    println!("the operator before: {before:?}, after: {:?}", operator::used());
+}

@@ -1,0 +1,147 @@
+//! A database that is fragmented or full, and a cluster that sleeps.
+
+use std::{fs, time::Duration};
+
+use etcd_client::{Client, CompactionOptions, DeleteOptions};
+use quorate::{
+    etcd::{Endpoint, MemberClient, http::Http},
+    pki::Certificate,
+    plan::version::Minor,
+};
+
+use crate::common::{
+    etcd::{binary, with_each_version},
+    in_process::runtime,
+    load::{Load, connect_with, endpoints},
+    up::Up,
+};
+
+const LIMIT: Duration = Duration::from_secs(150);
+const SMALL: &str = "quotaBackendBytes: 16777216";
+
+fn start(minor: Minor, fields: &str) -> Up {
+    let mut up = Up::prepare(&binary(minor), 3);
+    up.apply(fields, "");
+    up.run();
+    up.wait_ready(3);
+    up
+}
+
+fn ask<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
+    runtime().block_on(async {
+        work(connect_with(&endpoints(&up.dir())[0], &up.dir().join("tls")).await.unwrap()).await
+    })
+}
+
+/// Writes until etcd refuses, and gives the last revision.
+fn fill(up: &Up, key: fn(usize) -> String) -> i64 {
+    let revision = ask(up, async |mut client| {
+        for n in 0..1000 {
+            if client
+                .put(key(n), vec![7; 200_000], None)
+                .await
+                .is_err_and(|error| error.to_string().contains("space exceeded"))
+            {
+                break;
+            }
+        }
+        client.get("none", None).await.unwrap().header().unwrap().revision()
+    });
+    up.wait("the alarm", LIMIT, |status| {
+        status.condition("Degraded").is_some_and(|one| one.reason == "AlarmActive")
+    });
+    revision
+}
+
+fn wait_for_writes(up: &Up) {
+    up.wait("the alarm to end", LIMIT, |status| status.is("Ready") && !status.is("Degraded"));
+    ask(up, async |mut client| client.put("again", "yes", None).await.unwrap());
+}
+
+#[test]
+fn a_database_that_history_fills_takes_writes_again_by_itself() {
+    with_each_version(|minor| {
+        let fields = format!(
+            "auth: {{mode: Enabled}}, etcd: {{{SMALL}, autoCompactionMode: revision, autoCompactionRetention: '10'}}"
+        );
+        let mut up = start(minor, &fields);
+        let revision = fill(&up, |_| "same".into());
+        up.wait("one to be done", LIMIT, |status| {
+            status.members.iter().filter_map(|one| one.db_size).any(|size| size < 8 << 20)
+        });
+        up.kill();
+        up.run();
+        wait_for_writes(&up);
+        let oldest = etcd_client::GetOptions::new().with_revision(revision - 10);
+        assert_eq!(ask(&up, async |mut client| client.get("same", Some(oldest)).await.unwrap().count()), 1);
+    });
+}
+
+#[test]
+fn what_fills_a_database_is_told_and_not_deleted() {
+    let up = start(Minor::V3_6, &format!("etcd: {{{SMALL}}}"));
+    fill(&up, |n| format!("/{}/secret{n}", if n % 4 == 0 { "some" } else { "most" }));
+    let told = || up.status().condition("Degraded").unwrap().message.clone();
+    up.wait("the prefixes", LIMIT, |_| told().contains("values: \"/most/\" 1"));
+    assert!(!told().contains("secret"), "{}", told());
+    ask(&up, async |mut client| {
+        let deleted = client.delete("/most/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+        assert!(deleted.deleted() > 50);
+        client.compact(deleted.header().unwrap().revision(), None).await.unwrap();
+    });
+    wait_for_writes(&up);
+}
+
+#[test]
+fn a_fragmented_database_shrinks_under_load() {
+    let up = start(Minor::V3_7, "tls: {client: {mode: Disabled}}");
+    let pids = || up.names().iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
+    let before = pids();
+    ask(&up, async |mut client| {
+        let mut revision = 0;
+        while revision < 110 {
+            let put = client.put("same", vec![7; 1_000_000], None).await;
+            revision = put.map_or(revision, |put| put.header().unwrap().revision());
+        }
+        up.wait("the size", LIMIT, |status| status.members.iter().all(|one| one.db_size > Some(100_000_000)));
+        client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+        let endpoint = Endpoint {
+            client_url: endpoints(&up.dir()).remove(0),
+            peer_url: String::new(),
+            metrics_url: None,
+        };
+        let syncs = MemberClient::new(endpoint, Http::new(), None).syncs().await.unwrap();
+        assert!(syncs.slow < syncs.all, "{syncs:?}");
+    });
+    let load = Load::start(&up.dir(), 50);
+    up.wait("small files", LIMIT, |status| {
+        status.is("Ready") && status.members.iter().all(|one| one.db_size < Some(20_000_000))
+    });
+    let outcome = load.finish();
+    outcome.assert_most_acknowledged("defragmenting");
+    assert_eq!((outcome.lost, pids()), (0, before));
+}
+
+#[test]
+fn a_cluster_wakes_as_it_was() {
+    with_each_version(|minor| {
+        let mut up = start(minor, "");
+        let names = up.names();
+        ask(&up, async |mut client| client.put("kept", "yes", None).await.unwrap());
+        up.apply("asleep: true", "");
+        up.wait("sleep", LIMIT, |status| status.is("Asleep") && !status.is("Degraded"));
+        up.kill();
+        assert_eq!(up.processes(), [0; 0]);
+        up.apply("tls: {client: {extraNames: [etcd.example.org, 'fd00:0::1']}}", "");
+        up.run();
+        up.wait_ready(3);
+        assert_eq!(up.names(), names);
+        assert_eq!(ask(&up, async |mut client| client.get("kept", None).await.unwrap().count()), 1);
+        let shown = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
+        let shown = Certificate::read(&shown).unwrap().names;
+        assert!(
+            ["etcd.example.org", "fd00::1"].iter().all(|name| shown.iter().any(|one| one == name)),
+            "{shown:?}"
+        );
+    });
+}

@@ -1,0 +1,174 @@
+//! Authentication and users with `quorate up`, and etcdctl as their client.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    path::Path,
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use quorate::{
+    api::manifest,
+    plan::{Decision, Policy, version::Minor},
+};
+
+use crate::common::{
+    etcd::{binary, with_each_version},
+    in_process::{brisk, engine, runtime},
+    load::{Load, connect_with, endpoints},
+    up::Up,
+    users::{refused, user},
+};
+
+const LIMIT: Duration = Duration::from_secs(120);
+const ACCESS: &str = "{prefix: /billing/, may: ReadWrite}, {from: /shared/a, to: /shared/m, may: Read}";
+
+/// With nothing but the folder of a user.
+fn etcdctl(up: &Up, folder: &Path, words: &str) -> Command {
+    let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
+    command.current_dir(folder).args([
+        "--cacert=ca.crt",
+        "--cert=tls.crt",
+        "--key=tls.key",
+        "--command-timeout=30s",
+        "--dial-timeout=30s",
+    ]);
+    command
+        .arg("--endpoints")
+        .arg(fs::read_to_string(folder.join("endpoints")).unwrap())
+        .args(words.split(' '));
+    command
+}
+
+fn wait(up: &Up, generation: i64, reason: &str) {
+    up.wait(reason, LIMIT, |status| {
+        let told = status.condition("AuthReady").is_some_and(|one| one.reason == reason);
+        told && status.observed_generation == Some(generation) && status.is("Ready")
+    });
+}
+
+#[test]
+fn a_user_may_what_it_is_given_until_it_is_deleted() {
+    with_each_version(life_of_a_user);
+}
+
+fn life_of_a_user(minor: Minor) {
+    let mut up = Up::prepare(&binary(minor), 3);
+    let others = user("audit", "{prefix: '', may: Read}");
+    let both = user("billing", ACCESS) + &others;
+    up.apply("", &both);
+    up.run();
+    wait(&up, 1, "Disabled");
+    let load = Load::start(&up.dir(), 50);
+    up.apply("auth: {mode: Enabled}", &both);
+    wait(&up, 2, "Enabled");
+    let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
+    let may = |up: &Up, folder: &Path, words: &str| {
+        let output = etcdctl(up, folder, words).output().unwrap();
+        assert!(
+            output.status.success() || String::from_utf8_lossy(&output.stderr).contains("permission denied"),
+            "{output:?}"
+        );
+        output.status.success()
+    };
+    let tried = [
+        "put /billing/a 1",
+        "get /shared/b",
+        "put /shared/b 1",
+        "get /shared/m",
+        "put /billing0 1",
+        "user list",
+    ];
+    assert_eq!(tried.map(|words| may(&up, &billing, words)), [true, true, false, false, false, false]);
+    assert_eq!(tried.map(|words| may(&up, &audit, words)), [false, true, false, true, false, false]);
+    let outcome = load.finish();
+    assert_eq!((outcome.failed, outcome.lost), (0, 0), "{outcome}");
+
+    let mut watch = etcdctl(&up, &billing, "watch /billing/a --rev 1")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut events = BufReader::new(watch.stdout.take().unwrap()).lines();
+    assert_eq!(events.next().unwrap().unwrap(), "PUT");
+    runtime().block_on(async {
+        let mut root = connect_with(&endpoints(&up.dir())[0], &up.dir().join("tls")).await.unwrap();
+        root.user_add("peoples", "secret", None).await.unwrap();
+    });
+    let load = Load::start(&up.dir(), 50);
+    up.apply("auth: {mode: Enabled}", &(others.clone() + &user("peoples", ACCESS)));
+    up.wait("restarts", LIMIT, |status| status.operation.as_ref().is_some_and(|one| one.kind == "Restart"));
+    up.kill();
+    up.run();
+    wait(&up, 3, "NameTaken");
+    runtime().block_on(async {
+        let mut root = connect_with(&endpoints(&up.dir())[0], &up.dir().join("tls")).await.unwrap();
+        root.put("/billing/a", "later", None).await.unwrap();
+    });
+    // etcdctl does not end when its watch is refused, from 3.6 on.
+    std::thread::sleep(Duration::from_secs(2));
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+    assert_eq!(events.map(Result::unwrap).collect::<Vec<_>>(), ["/billing/a", "1"]);
+    assert!(!billing.exists() && !up.dir().join("users/peoples").exists());
+    up.apply("auth: {mode: Disabled}", &others);
+    wait(&up, 4, "Disabled");
+    assert!(may(&up, &audit, "user get peoples"));
+    assert_eq!(load.finish().lost, 0);
+}
+
+#[test]
+fn an_operator_that_ends_after_each_step_gets_there_and_then_writes_nothing() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.apply("", "");
+    up.run();
+    up.wait_ready(3);
+    up.kill();
+    up.apply("auth: {mode: Enabled}", &user("billing", ACCESS));
+    runtime().block_on(async {
+        let mut steps = Vec::new();
+        for _ in 0..20 {
+            let mut engine = engine(&up, brisk()).await;
+            engine.ensure().await.unwrap();
+            let (world, _) = engine.observe().await.unwrap();
+            if let Some(step) = quorate::plan::decide(&world, jiff::Timestamp::now()).steps().first() {
+                engine.carry_out(&world, step).await.unwrap();
+                steps.push(step.kind());
+            }
+        }
+        assert_eq!(
+            steps.join(" "),
+            "RoleAdd RoleGrantPermission RoleGrantPermission UserAdd UserGrantRole AuthEnable"
+        );
+        let mut engine =
+            engine(&up, Policy { compare: Duration::ZERO, sample: Duration::ZERO, ..brisk() }).await;
+        let mut indices = Vec::new();
+        while indices.len() < 10 {
+            let pass = engine.pass().await.unwrap();
+            assert!(pass.outcomes.is_empty());
+            let index = pass.status.members.iter().filter_map(|one| one.raft_index).max();
+            indices.extend(index.filter(|_| pass.decision == Decision::Settled));
+        }
+        assert_eq!(indices[5], indices[9], "{indices:?}");
+    });
+}
+
+#[test]
+fn bad_users_are_refused_with_the_cause() {
+    let good = user("a", ACCESS);
+    let more = [
+        (good.replace("demo", "other"), "there is no cluster \"other\""),
+        (good.replace("access:", "roles: [], access:"), "no field spec.roles"),
+        (good.replace("EtcdUser", "EtcdUsers"), "kind: EtcdUser"),
+        (user("../a", ACCESS), "the name of a user"),
+        (good.repeat(2), "twice"),
+    ];
+    for (text, words) in refused().into_iter().chain(more) {
+        let text = format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3}}\n{text}"
+        );
+        let said = manifest::read(&text).unwrap_err().to_string();
+        assert!(said.contains(words), "{text}{said}");
+    }
+}
