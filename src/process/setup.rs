@@ -7,6 +7,7 @@ use super::{
     folder::{Folder, MemberFolder},
     observe, restore,
     state::RecordFile,
+    tls,
 };
 use crate::{
     api::{Kept, manifest::Manifest},
@@ -62,11 +63,10 @@ pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
 /// When the file system refuses.
 pub fn wipe(folder: &Folder) -> Result<(), FileError> {
     let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
-    for path in
-        restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls(), folder.users()])
-    {
+    for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
         files::remove_folder(&path)?;
     }
+    tls::remove_users(folder, |_| true)?;
     // The record goes last: as long as members are there it says whose they are.
     for path in [folder.status(), folder.backups(), folder.down_request(), folder.record()] {
         files::remove(&path)?;

@@ -15,13 +15,11 @@ use crate::{
     pki::{self, Authorities, Entries, Issued, Request, SecretKey},
     plan::{
         Side, Sides,
+        auth::CLIENT,
         certificates::{Kept, Leaf, LeafFacts},
         transport::{AuthorityId, Listen},
     },
 };
-
-/// The holder of the certificate for clients.
-pub(super) const CLIENT: &str = "client";
 
 /// The sides of a member that listen under TLS.
 pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {

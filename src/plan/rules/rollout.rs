@@ -101,6 +101,7 @@ fn held_up_by<'v, 'a>(view: &'v View<'a>) -> Option<&'v Seat<'a>> {
             return false;
         };
         match seat.healthy(view.world) {
+            _ if view.world.findings.defragmenting.as_ref() == Some(&one.name) => false,
             true => others && one.closed.is_some(),
             false => others || one.draining.is_some(),
         }

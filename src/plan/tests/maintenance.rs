@@ -38,6 +38,8 @@ fn never(world: &mut World) {
 #[test]
 fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
     let busy = |world: &mut World| world.findings.defragmenting = Some(name(2));
+    let status = sized(100, 55).drained(2).with(busy).change(2, |one| one.report = None).status();
+    assert!(status.is("SpecApplied") && status.is("Progressing") && !status.is("Degraded"), "{status:?}");
     check([
         ("too small", sized(99, 1), "settled"),
         ("too little is free", sized(1000, 560), "settled"),

@@ -19,6 +19,7 @@ pub(super) use authorities::{change_authorities, read_authorities};
 pub(crate) use leaves::keep_client_leaf;
 pub(super) use leaves::{certificate_files, client_leaf, identities, keep_leaf, leaf, write_trust};
 pub(crate) use users::UserFiles;
+pub(super) use users::remove_users;
 
 use crate::{etcd::IdentityError, files::FileError, pki::PkiError};
 

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::{TlsError, set};
 use crate::{
-    files,
+    files::{self, FileError},
     pki::{Authorities, USER_FILES},
     plan::auth::UserState,
     process::folder::Folder,
@@ -27,12 +27,7 @@ impl UserFiles {
     pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
             (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
-        for name in files::names(&all)?.iter().filter(|name| !self.users.contains_key(*name)) {
-            // What people keep there is theirs.
-            if all.join(name).join("username").is_symlink() {
-                files::remove_folder(&all.join(name))?;
-            }
-        }
+        remove_users(folder, |name| !self.users.contains_key(name))?;
         for (user, _) in self.users.iter().filter(|(_, state)| **state == UserState::Ready) {
             let place = all.join(user);
             let read = |name: &str| Some((name.to_owned(), files::read(&place.join(name)).ok()??));
@@ -47,4 +42,16 @@ impl UserFiles {
         }
         Ok(())
     }
+}
+
+/// Deletes the folders of users. What people keep beside them is theirs.
+pub(in crate::process) fn remove_users(
+    folder: &Folder,
+    which: impl Fn(&str) -> bool,
+) -> Result<(), FileError> {
+    let all = folder.users();
+    let places = files::names(&all)?.into_iter().filter(|name| which(name)).map(|name| all.join(name));
+    places
+        .filter(|place| place.join("username").is_symlink())
+        .try_for_each(|place| files::remove_folder(&place))
 }
