@@ -43,7 +43,7 @@ fn a_cluster_wakes_with_its_data_and_with_the_names_and_labels_of_today() {
         3
     );
     let held = secret(&namespace, &format!("{}-tls", names[0])).unwrap();
-    let mut shown = Certificate::read(&held["client.crt"]).unwrap().names;
+    let mut shown = Certificate::read(&held["server.crt"]).unwrap().names;
     shown.retain(|name| name.ends_with("example.org"));
     assert_eq!(shown, ["blue.example.org", "balancer.example.org"]);
 }

@@ -83,16 +83,7 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     let guards = guards(world, store);
     let mut users = Cow::Borrowed(users);
     guards.iter().for_each(|member| _ = users.to_mut().insert(member.clone(), Vec::new()));
-    match (store.enabled && takes_reading_away(store, &users), store.roles.contains_key(REVOKING)) {
-        (true, false) => changes.push(AuthChange::RoleAdd(REVOKING.into())),
-        (false, true) => {
-            changes.extend([
-                AuthChange::RoleAdd(format!("{REVOKED}{now:.3}")),
-                AuthChange::RoleDelete(REVOKING.into()),
-            ]);
-        }
-        (true, true) | (false, false) => {}
-    }
+    changes.extend(marks(store, &users, now));
     for (user, _) in owned(store).filter(|(user, _)| !users.contains_key(*user)) {
         changes.extend(store.users.contains_key(user).then(|| AuthChange::UserDelete(user.into())));
         changes.push(AuthChange::RoleDelete(role_of(user)));
@@ -105,6 +96,20 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
     changes.extend(guards.iter().filter_map(|member| grant(store, member, ROOT.into())));
     changes.extend((!store.enabled && world.desired.auth == Some(true)).then_some(AuthChange::Switch(true)));
+    changes
+}
+
+/// What records that restarts are owed. A time is deleted before more is taken away, so one that is there is late enough.
+fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
+    let (begun, mut times) = (store.roles.contains_key(REVOKING), revocations(store));
+    let mut changes = Vec::new();
+    if store.enabled && takes_reading_away(store, users) {
+        changes.extend((!begun).then(|| AuthChange::RoleAdd(REVOKING.into())));
+        changes.extend(times.map(|(_, role)| AuthChange::RoleDelete(role.clone())));
+    } else if begun {
+        changes.extend(times.next().is_none().then(|| AuthChange::RoleAdd(format!("{REVOKED}{now:.3}"))));
+        changes.push(AuthChange::RoleDelete(REVOKING.into()));
+    }
     changes
 }
 

@@ -211,7 +211,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         name: "wait-while-data-differs",
-        why: "etcd's HashKV differs among the voters, and nobody but a person knows whose data is right",
+        why: "etcd's HashKV differs among the voters, and it is left to a person whose data is right",
         decide: WithQuorum(repair::wait_while_data_differs),
     },
     Rule {
