@@ -7,18 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use etcd_client::CompactionOptions;
+use etcd_client::{Client, CompactionOptions};
 
 use super::{
     backups::fill,
     budget::Budget,
-    common::{
-        etcd::Binary,
-        in_process::runtime,
-        load::{connect, endpoints},
-        up::Up,
-        users::many,
-    },
+    common::{etcd::Binary, in_process::runtime, load::endpoints, up::Up, users::many},
     report::{
         Report,
         process::{mib, peak_kib},
@@ -44,7 +38,7 @@ pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     runtime().block_on(async {
         fill(&url, 0..512).await;
         fill(&url, 0..512).await;
-        connect(&url)
+        Client::connect([&url], None)
             .await
             .unwrap()
             .compact(1025, Some(CompactionOptions::new().with_physical()))
