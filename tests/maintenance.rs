@@ -33,12 +33,12 @@ fn ask<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
     })
 }
 
-/// Writes until etcd refuses, and gives the last revision.
+/// Writes until etcd refuses, and gives the last revision. Larger values would leave a tenth of the file free.
 fn fill(up: &Up, key: fn(usize) -> String) -> i64 {
     let revision = ask(up, async |mut client| {
         for n in 0..1000 {
             if client
-                .put(key(n), vec![7; 200_000], None)
+                .put(key(n), vec![7; 40_000], None)
                 .await
                 .is_err_and(|error| error.to_string().contains("space exceeded"))
             {

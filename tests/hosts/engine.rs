@@ -11,8 +11,9 @@ use crate::common::{
     hosts::Hosts,
 };
 
-/// Halts the agent as soon as it logs a step for which there is a file in `/srv`.
-const HALT: &str = r#"setsid -f sh -c 'tail -n 0 -f /var/log/quorate.log | while read -r line; do
+/// Halts the agent as soon as it logs a step for which there is a file in `/srv`. On the hosts' file system `tail` polls, and
+/// steps are some twenty milliseconds apart.
+const HALT: &str = r#"setsid -f nice -n -20 sh -c 'tail -n 0 -s 0.005 -f /var/log/quorate.log | while read -r line; do
   step=${line#*INFO*done step=\"} && step=${step%%\"*}
   [ -e "/srv/$step" ] && read -r pid </run/quorate-agent.pid && kill -STOP $pid && echo $step >/run/halted && break
 done' >/dev/null 2>&1"#;
