@@ -1,11 +1,11 @@
 //! A database that is fragmented or full, and a cluster that sleeps.
 
-use std::{fs, time::Duration};
+use std::{fs, path::PathBuf, time::Duration};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions};
 use quorate::{
     etcd::{Endpoint, MemberClient, http::Http},
-    pki::Certificate,
+    pki::{Authority, Certificate, Request, SecretKey},
     plan::version::Minor,
 };
 
@@ -14,6 +14,7 @@ use crate::common::{
     in_process::runtime,
     load::{Load, connect_with, endpoints},
     up::Up,
+    users::user,
 };
 
 const LIMIT: Duration = Duration::from_secs(150);
@@ -144,4 +145,39 @@ fn a_cluster_wakes_as_it_was() {
             "{shown:?}"
         );
     });
+}
+
+#[test]
+fn a_cluster_wakes_when_all_its_certificates_have_run_out() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let billing = user("billing", "{prefix: '', may: Read}");
+    up.apply("auth: {mode: Enabled}", &billing);
+    up.run();
+    up.wait_ready(3);
+    up.apply("asleep: true", &billing);
+    up.wait("sleep", LIMIT, |status| status.is("Asleep"));
+    up.kill();
+    let mut files = vec![up.dir().join("tls/client.crt"), up.dir().join("users/billing/tls.crt")];
+    files.extend(up.names().iter().flat_map(|name| {
+        ["client", "peer"].map(|side| up.member_dir(name).join(format!("tls/{side}/tls.crt")))
+    }));
+    let read = |path: &PathBuf| fs::read_to_string(path).unwrap();
+    let (now, year) = (jiff::Timestamp::now(), Duration::from_secs(365 * 24 * 3600));
+    for path in &files {
+        let side = if path.ends_with("peer/tls.crt") { "peer" } else { "client" };
+        let authority = |name: String| read(&up.dir().join("tls/authorities").join(side).join(name));
+        let [certificate, key] =
+            ["crt", "key"].map(|kind| authority(format!("{}.{kind}", authority("issuer".into()))));
+        let Certificate { common_name, names, .. } = Certificate::read(&read(path)).unwrap();
+        let old = Authority::load(&certificate, SecretKey::new(key))
+            .unwrap()
+            .issue(&Request { common_name, names }, now - 2 * year, year)
+            .unwrap();
+        quorate::files::write(path, &old.certificate).unwrap();
+        quorate::files::write(&path.with_extension("key"), old.key.reveal()).unwrap();
+    }
+    up.apply("", &billing);
+    up.run();
+    up.wait("it serves", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
+    assert!(files.iter().all(|path| Certificate::read(&read(path)).unwrap().until > now));
 }

@@ -14,9 +14,10 @@ use quorate::{
 };
 
 use crate::common::{
-    etcd::{binary, with_each_version},
+    etcd::{binary, wait_until, with_each_version},
     in_process::{brisk, engine, runtime},
     load::{Load, connect_with, endpoints},
+    ports::free_port,
     up::Up,
     users::{refused, user},
 };
@@ -27,13 +28,12 @@ const ACCESS: &str = "{prefix: /billing/, may: ReadWrite}, {from: /shared/a, to:
 /// With nothing but the folder of a user.
 fn etcdctl(up: &Up, folder: &Path, words: &str) -> Command {
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
-    command.current_dir(folder).args([
-        "--cacert=ca.crt",
-        "--cert=tls.crt",
-        "--key=tls.key",
-        "--command-timeout=30s",
-        "--dial-timeout=30s",
-    ]);
+    command.current_dir(folder).args(["--command-timeout=30s", "--dial-timeout=30s"]);
+    let read = |name| fs::read_to_string(folder.join(name)).unwrap();
+    match read("endpoints").starts_with("https") {
+        true => command.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key"]),
+        false => command.env("ETCDCTL_USER", format!("{}:{}", read("username"), read("password"))),
+    };
     command
         .arg("--endpoints")
         .arg(fs::read_to_string(folder.join("endpoints")).unwrap())
@@ -116,6 +116,87 @@ fn life_of_a_user(minor: Minor) {
     wait(&up, 4, "Disabled");
     assert!(may(&up, &audit, "user get peoples"));
     assert_eq!(load.finish().lost, 0);
+}
+
+#[test]
+fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever() {
+    with_each_version(|minor| {
+        let mut up = Up::prepare(&binary(minor), 3);
+        let apply = |up: &Up, mode| {
+            up.apply(
+                &format!("auth: {{mode: Enabled}}, tls: {{client: {{mode: {mode}}}}}"),
+                &user("billing", ACCESS),
+            )
+        };
+        // One of them loses TLS while authentication is on.
+        let moves = minor == Minor::V3_6;
+        apply(&up, if moves { "Managed" } else { "Disabled" });
+        up.run();
+        wait(&up, 1, "Enabled");
+        apply(&up, "Disabled");
+        wait(&up, 1 + i64::from(moves), "Enabled");
+        up.succeed(&["replace", &up.leader(), "--wait", "--timeout=100"]);
+        let billing = up.dir().join("users/billing");
+        let may = |words| etcdctl(&up, &billing, words).output().unwrap().status.success();
+        assert_eq!(["put /billing/a 1", "put /other 1"].map(may), [true, false]);
+        let store = up.dir().join("store").display().to_string();
+        assert!(up.succeed(&["backup", "--to", &store]).contains("verified  yes"));
+        for folder in [billing, up.dir().join("login")] {
+            assert!(!up.log().contains(&fs::read_to_string(folder.join("password")).unwrap()));
+        }
+    });
+}
+
+/// Kubernetes' own client, which keeps transactions, watches and leases below a prefix.
+#[test]
+fn an_api_server_keeps_its_objects_as_a_user() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let program = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");
+    if !program.exists() {
+        return eprintln!("left out: there is no {}", program.display());
+    }
+    let kubernetes =
+        user("kubernetes", "{prefix: /registry/, may: ReadWrite}, {prefix: compact_rev_key, may: ReadWrite}");
+    up.apply("auth: {mode: Enabled}", &kubernetes);
+    up.run();
+    wait(&up, 1, "Enabled");
+    let (folder, port) = (up.dir().join("users/kubernetes"), free_port());
+    fs::write(folder.join("tokens"), "token,admin,1,system:masters\n").unwrap();
+    let flags = format!(
+        "--etcd-servers={} --etcd-cafile=ca.crt --etcd-certfile=tls.crt --etcd-keyfile=tls.key --etcd-compaction-interval=0 \
+         --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --secure-port={port} --cert-dir=own \
+         --token-auth-file=tokens --service-account-issuer=test --service-account-key-file=tls.crt \
+         --service-account-signing-key-file=tls.key",
+        fs::read_to_string(folder.join("endpoints")).unwrap()
+    );
+    let runtime = runtime();
+    let _entered = runtime.enter();
+    let _server = tokio::process::Command::new(&program)
+        .current_dir(&folder)
+        .args(flags.split(' '))
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let kubectl = |words: &str| {
+        let flags = format!(
+            "--kubeconfig=/dev/null --cache-dir=own -s https://127.0.0.1:{port} --insecure-skip-tls-verify --token=token {words}"
+        );
+        wait_until(words, LIMIT, || {
+            std::thread::sleep(Duration::from_millis(500));
+            Command::new(program.with_file_name("kubectl"))
+                .current_dir(&folder)
+                .args(flags.split(' '))
+                .output()
+                .unwrap()
+                .status
+                .success()
+        });
+    };
+    kubectl("create configmap before");
+    up.succeed(&["restart", &up.leader(), "--wait"]);
+    kubectl("create configmap after");
+    kubectl("get configmap before after");
 }
 
 #[test]

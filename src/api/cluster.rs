@@ -12,7 +12,6 @@ use super::{
     template::Template,
     tls::Tls,
     user::Auth,
-    user_rules,
 };
 
 /// What the cluster shall be.
@@ -79,7 +78,6 @@ use super::{
 #[x_kube(
     validation = rules::token_stays(),
     validation = rules::sleep_keeps_data(),
-    validation = user_rules::auth_needs_tls(),
     validation = rules::options_of_version(),
     validation = rules::storage_is_not_added_or_removed(),
     validation = rules::tls_goes_through_plain_text("peer"),

@@ -13,7 +13,7 @@ use crate::plan::{
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
-    /// Enabled: a client may do what the user of its certificate may, which needs clients under TLS alone. Disabled: every client
+    /// Enabled: a client may do what its user may, known by a certificate or, in plain text, a password. Disabled: every client
     /// may do everything. When absent it stays as it is, and is off in a new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]

@@ -11,6 +11,8 @@ pub const SETTINGS: &str = "/etc/quorate-store";
 pub const VOLUME: &str = "/backups";
 /// The certificate for clients of the cluster.
 pub const CERTIFICATES: &str = "/etc/quorate";
+/// The password of its administrator, if it has one.
+pub const LOGIN: &str = "/etc/quorate-login";
 /// Where a backup is tried out.
 pub const WORK: &str = "/work";
 /// After so long without success a recorder ends, with the reason as its termination message.

@@ -21,7 +21,11 @@ use crate::{
     api::{manifest::Manifest, validate},
     engine::Engine,
     files,
-    plan::{self, Decision, Policy, Scheme, status::ClusterStatus},
+    plan::{
+        self, Decision, Policy, Scheme,
+        auth::ADMIN,
+        status::{AUTH_READY, ClusterStatus},
+    },
     process::{
         ProcessPlatform,
         binaries::Binaries,
@@ -207,6 +211,9 @@ pub(super) fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
         let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
         let path = |file: &str| folder.tls().join(file).display().to_string();
         variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
+    }
+    if variables.len() == 1 && status.condition(AUTH_READY).is_some() {
+        variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", folder.login().join("password").display()));
     }
     format!("export {}", variables.join(" "))
 }

@@ -111,7 +111,9 @@ pub(super) async fn carry_out<P: Platform>(
         Step::DisarmNospace => {
             return done(disarm(ask(clients, world, None)?, |_, alarm| alarm == NOSPACE).await);
         }
-        Step::Auth(change) => return done(auth.change(ask(clients, world, None)?, change).await),
+        Step::Auth(change) => {
+            return done(auth.change(ask(clients, world, None)?, change, clients.password()).await);
+        }
         // Another member is asked than the one that goes: its answer would end with its process.
         Step::Remove { id, .. } => return done(ask(clients, world, Some(*id))?.remove(*id).await),
     };

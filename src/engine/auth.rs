@@ -10,9 +10,10 @@ use tracing::debug;
 use super::observe::{Clients, spokesman};
 use crate::{
     etcd::{Failure, MemberClient},
+    pki::Password,
     plan::{
         self, ClusterId, Membership, World,
-        auth::{AuthChange, AuthStore},
+        auth::{AuthChange, AuthStore, OWN},
     },
 };
 
@@ -44,18 +45,22 @@ impl AuthCache {
             return;
         };
         let cluster = world.record.cluster_id;
+        let password = clients.password().filter(|_| !world.desired.knows_clients());
+        let password_role = password.map(|password| format!("{OWN}:password:{}", password.fingerprint()));
         let reports = world.incarnations.iter().filter_map(|one| one.report.as_ref());
         let index = reports.map(|report| report.raft_index).max().unwrap_or_default();
-        if let Some(read) =
-            self.read.as_ref().filter(|read| read.cluster == cluster && read.store.operator == operator)
-        {
+        if let Some(read) = self.read.as_ref().filter(|read| {
+            read.cluster == cluster
+                && read.store.operator == operator
+                && read.store.password_role == password_role
+        }) {
             world.auth = Some(Arc::clone(&read.store));
             let recent = index == read.quiet_index || read.at.elapsed() < world.policy.compare;
             if recent && plan::auth_changes(world, Timestamp::now()).is_empty() {
                 return;
             }
         }
-        match Box::pin(read(client, operator, world.auth.take())).await {
+        match Box::pin(read(client, operator, password_role, world.auth.take())).await {
             Ok(store) => {
                 world.auth = Some(Arc::clone(&store));
                 self.read = Some(Read { store, cluster, at: Instant::now(), quiet_index: index + 1 });
@@ -68,8 +73,13 @@ impl AuthCache {
     }
 
     /// Makes a change in etcd, and here.
-    pub async fn change(&mut self, client: &MemberClient, change: &AuthChange) -> Result<(), Failure> {
-        let result = Box::pin(client.change_auth(change.clone())).await;
+    pub async fn change(
+        &mut self,
+        client: &MemberClient,
+        change: &AuthChange,
+        admin: Option<Password>,
+    ) -> Result<(), Failure> {
+        let result = Box::pin(client.change_auth(change.clone(), admin)).await;
         match (&result, &mut self.read) {
             (Ok(()), Some(read)) => Arc::make_mut(&mut read.store).apply(change),
             (Ok(()), None) => {}
@@ -82,6 +92,7 @@ impl AuthCache {
 async fn read(
     client: &MemberClient,
     operator: String,
+    password_role: Option<String>,
     known: Option<Arc<AuthStore>>,
 ) -> Result<Arc<AuthStore>, Failure> {
     // First: what changes while the rest is read shows as another revision the next time.
@@ -89,7 +100,7 @@ async fn read(
     if let Some(known) = known.filter(|known| (known.enabled, known.revision) == (enabled, revision)) {
         return Ok(known);
     }
-    let mut store = AuthStore { operator, enabled, revision, ..AuthStore::default() };
+    let mut store = AuthStore { operator, password_role, enabled, revision, ..AuthStore::default() };
     client.read_auth(&mut store).await?;
     Ok(Arc::new(store))
 }

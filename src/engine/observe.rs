@@ -7,9 +7,11 @@ use futures::future::join_all;
 use super::platform::Observed;
 use crate::{
     etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http},
+    pki::Password,
     plan::{
         ClusterId, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership, MissingRole, Policy,
         Report, Scheme, Silence, World,
+        auth::ADMIN,
         divergence::{Divergence, Outcome},
         maintenance::Findings,
         version,
@@ -52,10 +54,19 @@ impl Clients {
         self.by_name.clear();
     }
 
-    /// The user that etcd takes the operator for; `None` while it talks to members in plain text.
+    /// The user that etcd takes the operator for; `None` in plain text without a password.
     pub(super) fn user(&self) -> Option<String> {
         let secured = |(endpoint, _): &(Endpoint, _)| Scheme::of(&endpoint.client_url) == Scheme::Https;
-        self.http.credentials().user().filter(|_| self.by_name.values().all(secured))
+        self.http
+            .credentials()
+            .user()
+            .filter(|_| self.by_name.values().all(secured))
+            .or_else(|| self.password().map(|_| ADMIN.to_owned()))
+    }
+
+    /// That of the cluster's administrator.
+    pub(super) fn password(&self) -> Option<Password> {
+        Some(self.http.credentials().login.as_ref()?.password().clone())
     }
 
     /// The client of a member.
@@ -97,7 +108,9 @@ pub async fn look(
     };
     let reports = || incarnations.iter().filter_map(|one| one.report.as_ref());
     let forbidden = divergence.as_ref().is_some_and(|last| last.outcome == Outcome::Forbidden);
-    let missing_role = forbidden || reports().any(|report| report.term == 0);
+    // A member that does not serve can't be logged in to, whatever the password is.
+    let refuses = |report: &Report| report.term == 0 && (report.ready || clients.password().is_none());
+    let missing_role = forbidden || reports().any(refuses);
     World {
         cluster: observed.cluster,
         uid: observed.uid,

@@ -5,7 +5,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 
 use super::{Call, MemberClient, client::Result};
-use crate::plan::auth::{AuthChange, AuthStore, May, OWN, Permission};
+use crate::{
+    pki::Password,
+    plan::auth::{AuthChange, AuthStore, May, OWN, Permission},
+};
 
 /// How many questions are under way at a time: they share a sync of the log.
 const AT_ONCE: usize = 16;
@@ -27,7 +30,7 @@ impl MemberClient {
     pub async fn auth_status(&self) -> Result<(bool, u64)> {
         self.grpc(Call::ReadAuth, async move |etcd| {
             let mut grpc = tonic::client::Grpc::new(*etcd.bare);
-            grpc.ready().await?;
+            grpc.ready().await.map_err(tonic::Status::from_error)?;
             let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
             let answer =
                 grpc.unary(tonic::Request::new(()), path, tonic_prost::ProstCodec::default()).await?;
@@ -76,11 +79,11 @@ impl MemberClient {
         Ok((name, permissions.collect()))
     }
 
-    /// Makes one change.
+    /// Makes one change. Passwords follow from that of the administrator.
     ///
     /// # Errors
     /// By class, also when it was made already.
-    pub async fn change_auth(&self, change: AuthChange) -> Result<()> {
+    pub async fn change_auth(&self, change: AuthChange, admin: Option<Password>) -> Result<()> {
         self.grpc(Call::ChangeAuth, async move |etcd| {
             let mut auth = etcd.auth;
             match change {
@@ -96,6 +99,11 @@ impl MemberClient {
                 AuthChange::RoleDelete(role) => auth.role_delete(role).await.map(drop),
                 AuthChange::UserAdd(user) => {
                     auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd())).await.map(drop)
+                }
+                AuthChange::UserAddWithPassword(user) => {
+                    let admin = admin
+                        .ok_or_else(|| etcd_client::Error::InvalidArgs("there is no password".into()))?;
+                    auth.user_add(user.as_str(), admin.of_user(&user).reveal(), None).await.map(drop)
                 }
                 AuthChange::UserGrant(user, role) => auth.user_grant_role(user, role).await.map(drop),
                 AuthChange::UserDelete(user) => auth.user_delete(user).await.map(drop),

@@ -261,7 +261,7 @@ impl MemberClient {
     pub(super) async fn change<T>(
         &self,
         call: Call,
-        work: impl AsyncFnOnce(Connection) -> std::result::Result<T, etcd_client::Error>,
+        work: impl AsyncFnOnce(Connection) -> std::result::Result<T, etcd_client::Error> + Clone,
     ) -> Result<()> {
         self.grpc(call, work).await.map(drop)
     }
@@ -270,21 +270,25 @@ impl MemberClient {
     pub(super) async fn grpc<T>(
         &self,
         call: Call,
-        work: impl AsyncFnOnce(Connection) -> std::result::Result<T, etcd_client::Error>,
+        work: impl AsyncFnOnce(Connection) -> std::result::Result<T, etcd_client::Error> + Clone,
     ) -> Result<T> {
         let member = self.inner.endpoint.client_url.as_str();
         self.observed(call, async {
-            let asked = async {
-                let made = self
-                    .inner
-                    .connection
-                    .get_or_try_init(|| Connection::lazy(member, self.inner.http.credentials()))
-                    .await;
-                let connection = made.map_err(|error| Failure::bad_url(call, member, &error))?;
-                work(connection.clone()).await.map_err(|error| Failure::of_client(call, member, &error))
-            };
-            let answered = tokio::time::timeout(call.deadline(), asked).await;
-            answered.unwrap_or_else(|_| Err(Failure::no_answer(call, member)))
+            let credentials = self.inner.http.credentials();
+            let made = self.inner.connection.get_or_try_init(|| Connection::lazy(member, credentials)).await;
+            let connection = made.map_err(|error| Failure::bad_url(call, member, &error))?;
+            let (mut again, mut work) = (credentials.login.is_some().then(|| work.clone()), work);
+            loop {
+                let failure = match tokio::time::timeout(call.deadline(), work(connection.clone())).await {
+                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Err(error)) => Failure::of_client(call, member, &error),
+                    Err(_) => Failure::no_answer(call, member),
+                };
+                match again.take().filter(|_| failure.asks_for_login()) {
+                    Some(same) if connection.log_in().await => work = same,
+                    _ => return Err(failure),
+                }
+            }
         })
         .await
     }

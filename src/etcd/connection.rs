@@ -17,7 +17,10 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use tonic::body::Body;
 use tower::{BoxError, Service, util::BoxCloneSyncService};
 
-use super::credentials::{Credentials, speaking_h2};
+use super::{
+    credentials::{Credentials, speaking_h2},
+    login::Login,
+};
 use crate::plan::Scheme;
 
 /// How long making a TCP connection may take: less than any deadline, so that a call to a machine that is off fails as
@@ -39,10 +42,23 @@ pub(super) struct Connection {
     /// In a box, like the next: every call carries a clone of all these.
     pub(super) auth: Box<AuthClient>,
     /// For what etcd-client lacks.
-    pub(super) bare: Box<tonic::transport::Channel>,
+    pub(super) bare: Box<Exact>,
 }
 
 impl Connection {
+    /// One for a single stream, which can't be asked for again once it is refused.
+    pub(super) async fn logged_in(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
+        let connection = Self::lazy(client_url, credentials).await?;
+        connection.log_in().await;
+        Ok(connection)
+    }
+
+    /// Whether there is a password, and etcd took it.
+    pub(super) async fn log_in(&self) -> bool {
+        let Some(login) = &self.bare.login else { return false };
+        Box::pin(login.renew(AuthClient::clone(&self.auth))).await
+    }
+
     /// Prepares a connection; nothing is sent yet.
     ///
     /// # Errors
@@ -67,8 +83,8 @@ impl Connection {
                 )));
             }
         };
-        let bare = Box::new(channel.clone());
-        let channel = Channel::Custom(BoxCloneSyncService::new(Exact { inner: channel }));
+        let bare = Box::new(Exact { inner: channel, login: credentials.login.clone() });
+        let channel = Channel::Custom(BoxCloneSyncService::new(Exact::clone(&bare)));
         let client = Client::from_channel(channel, None).await?;
         Ok(Self {
             cluster: client.cluster_client(),
@@ -109,13 +125,15 @@ pub(crate) fn secured(
 }
 
 /// Asks for what etcd-client 0.21 leaves out: for a linearizable MemberList in place of the member's own, possibly old, one, and
-/// that a watch ends when the member has no leader, in place of being silent.
+/// that a watch ends when the member has no leader, in place of being silent. It adds the token too.
 #[derive(Clone)]
-struct Exact {
+pub(super) struct Exact {
+    login: Option<Login>,
     inner: tonic::transport::Channel,
 }
 
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
+const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// `MemberListRequest { linearizable: true }` as gRPC sends it: not compressed, two bytes long, field 1 = 1.
@@ -134,6 +152,11 @@ impl Service<Request<Body>> for Exact {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(token) =
+            self.login.as_ref().and_then(Login::token).filter(|_| request.uri().path() != AUTHENTICATE)
+        {
+            request.headers_mut().insert("token", token);
+        }
         match request.uri().path() {
             MEMBER_LIST => *request.body_mut() = Body::new(Full::<Bytes>::from(LINEARIZABLE_REQUEST)),
             WATCH => _ = request.headers_mut().insert("hasleader", HeaderValue::from_static("true")),

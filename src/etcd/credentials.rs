@@ -1,4 +1,4 @@
-//! How a cluster's members are talked to under TLS: whom to trust, and as whom.
+//! How a cluster's members are talked to: whom to trust, and as whom.
 
 use std::{fmt, sync::Arc};
 
@@ -8,7 +8,11 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 
-use crate::{pki::SecretKey, plan::Sides};
+use super::login::Login;
+use crate::{
+    pki::{Password, SecretKey},
+    plan::Sides,
+};
 
 /// What is needed to talk to the members of one cluster. The default is plain text.
 #[derive(Clone, Default)]
@@ -19,6 +23,8 @@ pub struct Credentials {
     pub peer: Option<Arc<ClientConfig>>,
     /// The name that every member's certificate has, where members are called by addresses that no certificate has.
     pub names: Sides<Option<ServerName<'static>>>,
+    /// For where a certificate makes no user.
+    pub login: Option<Login>,
 }
 
 /// Why a text can't be used for TLS. No message holds anything of a key.
@@ -39,6 +45,11 @@ pub enum CredentialsError {
 }
 
 impl Credentials {
+    /// The same with the password of the cluster's administrator, if it has one.
+    pub fn with_password(self, password: Option<Password>) -> Self {
+        Self { login: password.map(Login::of_admin), ..self }
+    }
+
     /// The user that etcd takes the caller for while its authentication is on: the common name of the certificate that clients
     /// show. `None` in plain text.
     pub fn user(&self) -> Option<String> {
@@ -64,7 +75,10 @@ impl PartialEq for Credentials {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),
             (one, other) => one.is_none() && other.is_none(),
         };
-        same(&self.client, &other.client) && same(&self.peer, &other.peer) && self.names == other.names
+        same(&self.client, &other.client)
+            && same(&self.peer, &other.peer)
+            && self.names == other.names
+            && self.login == other.login
     }
 }
 

@@ -43,6 +43,11 @@ impl Failure {
         self.class == Class::Forbidden
     }
 
+    /// Whether another token may help. A JSON Web Token ends with every change of a user.
+    pub(super) fn asks_for_login(&self) -> bool {
+        self.is_forbidden() || self.message.starts_with("revision")
+    }
+
     /// The deadline of the call passed.
     pub(super) fn no_answer(call: Call, member: &str) -> Self {
         let message = format!("no answer within {} s", call.deadline().as_secs_f64());

@@ -56,7 +56,8 @@ impl MemberClient {
     pub async fn history(&self, from: i64) -> Result<History> {
         let member = self.inner.endpoint.client_url.clone();
         let failed = |error| Failure::of_client(Call::Watch, &member, &error);
-        let connection = Connection::lazy(&member, self.inner.http.credentials()).await.map_err(failed)?;
+        let connection =
+            Connection::logged_in(&member, self.inner.http.credentials()).await.map_err(failed)?;
         // A revision may be as large as the cluster allows, which nobody here knows.
         let mut watch = connection.watch.max_decoding_message_size(usize::MAX);
         let options = WatchOptions::new().with_all_keys().with_start_revision(from).with_fragment();

@@ -101,6 +101,7 @@ impl OperatorCredentials {
             client: config(&made.client),
             peer: config(&made.peer),
             names: Sides { peer: name(&names.peer), client: name(&names.client) },
+            login: None,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Talking to etcd: one client a member, with a deadline on every call and a class for every failure.
 //!
 //! This module may use the network and a clock. It decides nothing: it carries a question to one member and says what
-//! came back. It never asks twice by itself, because a change whose answer got lost may have happened.
+//! came back. It asks twice only what etcd refused for want of a login: a change whose answer got lost may have happened.
 
 mod auth;
 mod call;
@@ -15,6 +15,7 @@ mod history;
 pub mod http;
 mod identity;
 mod keys;
+mod login;
 mod maintenance;
 mod metrics;
 mod peer;
@@ -32,4 +33,5 @@ pub use failure::Failure;
 pub use history::{Change, History, HistoryError, News};
 pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentity};
 pub use keys::Key;
+pub use login::Login;
 pub use peer::PeerMember;

@@ -91,7 +91,7 @@ impl MemberClient {
 impl Snapshot {
     async fn begin(client_url: &str, credentials: &Credentials) -> Result<Self, Failure> {
         let failed = |error| Failure::of_client(Call::Snapshot, client_url, &error);
-        let mut connection = Connection::lazy(client_url, credentials).await.map_err(failed)?;
+        let mut connection = Connection::logged_in(client_url, credentials).await.map_err(failed)?;
         let asked = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
         let stream = asked.map_err(|_| Failure::no_answer(Call::Snapshot, client_url))?.map_err(failed)?;
         let (member, sum) = (client_url.to_owned(), Sum::default());

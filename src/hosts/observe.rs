@@ -25,7 +25,9 @@ use crate::{
 /// How the members are talked to.
 pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
     let own = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
-    Ok(made.credentials(&own, &Sides::default(), Policy::default().leaf_life)?)
+    Ok(made
+        .credentials(&own, &Sides::default(), Policy::default().leaf_life)?
+        .with_password(replica.password.clone()))
 }
 
 /// `heard` is in the order of the register's hosts.
@@ -107,9 +109,8 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     spec.bootstrap = None;
     desired.not_applied =
         [desired.unfit.clone(), not_applied(&spec, &Folder::new(AGENT).members(), "on hosts")].concat();
-    if std::mem::take(&mut desired.asleep) {
-        desired.not_applied.push("spec.asleep is not applied on hosts: `quorate down` stops all members, and `quorate up` starts them".into());
-    }
+    // `up` stops the members for that: without them there is no engine to wake them.
+    desired.asleep = false;
     let url = spec.backup.and_then(|backup| backup.store.url);
     if let Some(url) = url.filter(|url| url.starts_with("file:")) {
         desired.warnings.push(format!(

@@ -135,7 +135,7 @@ impl HostsPlatform {
         let before = self.replica();
         if next.keys != before.keys {
             // First, so that no register lists an authority whose key went with one host.
-            self.spread(&Replica { register: before.register.clone(), keys: next.keys.clone() }).await?;
+            self.spread(&Replica { register: before.register.clone(), ..next.clone() }).await?;
         }
         // A write that failed may have reached somebody. The register as it was comes after it then.
         let mut unchanged = Replica::clone(&before);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::error::{HostsError, Result};
 use crate::{
     api::manifest::hosts::HostSpec,
-    pki::{Authorities, Entries},
+    pki::{Authorities, Entries, Password},
     plan::{Admission, MemberName, Policy, Recipe, Side, Sides, transport::Listen},
     process::{
         backups::BackupsFile,
@@ -219,6 +219,8 @@ pub struct Replica {
     /// What etcd has too.
     pub register: Register,
     pub(super) keys: Sides<BTreeMap<String, String>>,
+    /// That of the administrator. Every cluster has one from the start, so no two engines make one each.
+    pub(super) password: Option<Password>,
 }
 
 impl fmt::Debug for Replica {
@@ -229,7 +231,7 @@ impl fmt::Debug for Replica {
 
 impl From<Register> for Replica {
     fn from(register: Register) -> Self {
-        Self { register, keys: Sides::default() }
+        Self { register, keys: Sides::default(), password: None }
     }
 }
 
@@ -248,6 +250,7 @@ impl Replica {
                 older.keys.get(side).iter().filter(|(name, _)| same || newer.register.lists(side, name));
             newer.keys.get_mut(side).extend(wanted.map(|(name, key)| (name.clone(), key.clone())));
         }
+        newer.password = newer.password.or(older.password);
         newer
     }
 

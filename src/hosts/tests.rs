@@ -68,7 +68,7 @@ fn a_key_comes_before_its_authority_and_goes_with_it() {
     added.add_authority(Side::Peer, Timestamp::now()).unwrap();
     added.register.stamp.number = 1;
     // The engine ended after it had spread the key and written etcd.
-    let spread = Replica { register: before.register.clone(), keys: added.keys.clone() };
+    let spread = Replica { register: before.register.clone(), ..added.clone() };
     assert_eq!(before.merged(spread).merged(added.register.clone().into()), added);
     assert!(!format!("{added:?}").contains("PRIVATE KEY"));
 

@@ -87,6 +87,11 @@ pub fn client_secret(cluster: &str) -> String {
     format!("{cluster}-client")
 }
 
+/// The name of the Secret with the password of a cluster's administrator.
+pub fn login_secret(cluster: &str) -> String {
+    format!("{cluster}-login")
+}
+
 /// The Secret, and the Certificate of cert-manager, of what the members show on a side.
 pub fn issued_secret(cluster: &str, side: Side) -> String {
     format!("{cluster}-{side}-issued")

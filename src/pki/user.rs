@@ -4,37 +4,47 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{Authorities, PkiError, Request, SecretKey, kept};
+use super::{Authorities, Password, PkiError, Request, SecretKey, kept};
 
 /// Their names.
-pub const USER_FILES: [&str; 5] = ["ca.crt", "tls.crt", "tls.key", "endpoints", "username"];
+pub const USER_FILES: [&str; 6] = ["ca.crt", "tls.crt", "tls.key", "endpoints", "username", "password"];
 
 impl Authorities {
-    /// The files of a user. The certificate among those that are `held` stays until it is due.
+    /// The files of a user, with a password if that of the administrator is given. The certificate among those that are `held` stays until it is due.
     ///
     /// # Errors
-    /// When none of these authorities can sign.
+    /// When none of these authorities can sign, and there is no password either.
     pub fn user_files(
         &self,
         user: &str,
         endpoints: &str,
+        admin: Option<&Password>,
         held: &BTreeMap<String, String>,
         now: Timestamp,
         life: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
-        let issuer = self
-            .issuer()
-            .ok_or_else(|| PkiError::Unmade("the key of the clients' authority is not there".into()))?;
-        let [_, mut certificate, mut key, ..] =
-            USER_FILES.map(|name| held.get(name).cloned().unwrap_or_default());
-        let kept = kept(Some((&certificate, &SecretKey::new(key.as_str()))), &self.certificates());
+        let mut files = held.clone();
+        let mut put = |name: &str, text: &str| files.insert(name.to_owned(), text.to_owned());
+        put("endpoints", endpoints);
+        put("username", user);
+        if let Some(admin) = admin {
+            put("password", admin.of_user(user).reveal());
+        }
+        let Some(issuer) = self.issuer() else {
+            return admin
+                .and(Some(files))
+                .ok_or_else(|| PkiError::Unmade("the key of the clients' authority is not there".into()));
+        };
+        put("ca.crt", &self.bundle());
+        let [certificate, key] = ["tls.crt", "tls.key"].map(|name| held.get(name).map_or("", String::as_str));
+        let kept = kept(Some((certificate, &SecretKey::new(key))), &self.certificates());
         let request = Request { common_name: user.to_owned(), names: Vec::new() };
         if issuer.renews(&kept, &request, now).is_some() {
             let issued = issuer.issue(&request, now, life)?;
-            (certificate, key) = (issued.certificate, issued.key.reveal().to_owned());
+            put("tls.crt", &issued.certificate);
+            put("tls.key", issued.key.reveal());
         }
-        let texts = [self.bundle(), certificate, key, endpoints.to_owned(), user.to_owned()];
-        Ok(USER_FILES.map(str::to_owned).into_iter().zip(texts).collect())
+        Ok(files)
     }
 
     /// A text that is another one whenever users need other files for the sake of these.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::auth::ADMIN;
+
 /// Why a member that runs did not say how it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Silence {
@@ -14,7 +16,7 @@ pub enum Silence {
 /// etcd's authentication is on, and the operator has not the role `root`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingRole {
-    /// The user that etcd takes the operator for: the common name of its certificate. `None` in plain text.
+    /// The user that etcd takes the operator for: the common name of its certificate, or that of its password. `None` without both.
     pub user: Option<String>,
 }
 
@@ -25,8 +27,12 @@ pub const OPERATOR: &str = "quorate-operator";
 impl fmt::Display for MissingRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user.as_deref().unwrap_or(OPERATOR);
+        let password = if user == ADMIN { "" } else { " --no-password" };
         f.write_str("etcd's authentication is on, and the operator ")?;
         match &self.user {
+            Some(_) if user == ADMIN => {
+                f.write_str("can't log in with the password of the cluster's login (a Secret, or a folder)")?
+            }
             Some(user) => write!(f, "is the user {user}, which has not the role root")?,
             None => write!(
                 f,
@@ -35,7 +41,7 @@ impl fmt::Display for MissingRole {
         }
         write!(
             f,
-            " (`etcdctl user add {user} --no-password`, `etcdctl user grant-role {user} root`). Until then members are started \
+            " (`etcdctl user add {user}{password}`, `etcdctl user grant-role {user} root`). Until then members are started \
              and clients sent to them, and nobody joins or leaves"
         )
     }

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub const ROOT: &str = "root";
 /// The user of the certificate that all clients share, and with which backups are taken.
 pub const CLIENT: &str = "client";
+/// The user with a password and the role root: the operator, backups and people, wherever a certificate makes no user.
+pub const ADMIN: &str = "quorate-admin";
 /// How the names of all roles begin that Quorate makes.
 pub const OWN: &str = "quorate:";
 
@@ -58,6 +60,8 @@ pub type Users = BTreeMap<String, Vec<Permission>>;
 pub struct AuthStore {
     /// The user that etcd takes the operator for.
     pub operator: String,
+    /// While users are to have passwords: the empty role of those who have the one of today. etcd tells nothing of passwords.
+    pub password_role: Option<String>,
     /// Whether authentication is on.
     pub enabled: bool,
     /// Counts the changes.
@@ -81,6 +85,8 @@ pub enum AuthChange {
     RoleDelete(String),
     /// Make a user without a password.
     UserAdd(String),
+    /// Make a user with its password. One that was made without can never get any.
+    UserAddWithPassword(String),
     /// Give a user a role.
     UserGrant(String, String),
     /// Delete a user.
@@ -97,7 +103,7 @@ impl AuthChange {
             Self::RoleGrant(..) => "RoleGrantPermission",
             Self::RoleRevoke(..) => "RoleRevokePermission",
             Self::RoleDelete(_) => "RoleDelete",
-            Self::UserAdd(_) => "UserAdd",
+            Self::UserAdd(_) | Self::UserAddWithPassword(_) => "UserAdd",
             Self::UserGrant(..) => "UserGrantRole",
             Self::UserDelete(_) => "UserDelete",
             Self::Switch(true) => "AuthEnable",
@@ -130,9 +136,20 @@ impl AuthStore {
         match (self.users.get(user), self.roles.get(&role)) {
             _ if user == self.operator => UserState::Taken,
             (Some(_), None) => UserState::Taken,
-            (Some(roles), Some(held)) if roles.contains(&role) && same(held) => UserState::Ready,
+            (Some(roles), Some(held))
+                if roles.contains(&role) && same(held) && !self.lacks_password(user) =>
+            {
+                UserState::Ready
+            }
             _ => UserState::Pending,
         }
+    }
+
+    /// Whether a user is to have a password, and is not known to have that of today.
+    pub(super) fn lacks_password(&self, user: &str) -> bool {
+        self.password_role
+            .as_ref()
+            .is_some_and(|role| self.users.get(user).is_none_or(|roles| !roles.contains(role)))
     }
 
     /// Does what etcd did, so that a thousand users need not be read again.
@@ -152,7 +169,9 @@ impl AuthStore {
                 self.roles.remove(&role);
                 self.users.values_mut().for_each(|roles| roles.retain(|one| *one != role));
             }
-            AuthChange::UserAdd(user) => _ = self.users.entry(user).or_default(),
+            AuthChange::UserAdd(user) | AuthChange::UserAddWithPassword(user) => {
+                _ = self.users.entry(user).or_default()
+            }
             AuthChange::UserGrant(user, role) => self.users.entry(user).or_default().push(role),
             AuthChange::UserDelete(user) => _ = self.users.remove(&user),
             AuthChange::Switch(on) => self.enabled = on,

@@ -62,7 +62,7 @@ pub struct World {
     pub domain: Option<PeerDomain>,
     /// The hosts, each for one member; none where the platform finds places by itself.
     pub hosts: Vec<Host>,
-    /// etcd's users and roles; `None` while they can't be read, and in plain text.
+    /// etcd's users and roles; `None` while they can't be read, and where the operator has neither a certificate nor a password.
     pub auth: Option<Arc<AuthStore>>,
     /// What was found out for the care of the database.
     pub findings: Findings,
@@ -178,8 +178,14 @@ pub struct Desired {
 
 impl Desired {
     /// Whether every client has to show a certificate.
-    pub(super) fn knows_clients(&self) -> bool {
+    pub fn knows_clients(&self) -> bool {
         self.tls.client.under_tls() && !self.client_plaintext
+    }
+
+    /// Whether the cluster has to have a password.
+    pub fn needs_password(&self) -> bool {
+        !self.knows_clients()
+            && (self.auth == Some(true) || self.users.as_ref().is_some_and(|users| !users.is_empty()))
     }
 }
 

@@ -40,6 +40,7 @@ impl Members {
             .filter(|one| one.data.started && one.report.as_ref().is_none_or(|report| !report.learner));
         let files = UserFiles {
             users: users.collect(),
+            password: tls::read_password(&self.folder)?.filter(|_| store.password_role.is_some()),
             endpoints: voters.map(|one| one.client_url.clone()).collect(),
         };
         let known = tls::read_authorities(&self.folder, Side::Client)?;
@@ -62,7 +63,7 @@ impl Members {
     pub(super) fn credentials(&self) -> Result<Credentials, ProcessError> {
         let own = tls::identities(&self.folder, self.authorities()?)?;
         let made = self.certificates.credentials(&own, &Sides::default(), self.policy.leaf_life);
-        Ok(made.map_err(TlsError::from)?)
+        Ok(made.map_err(TlsError::from)?.with_password(tls::read_password(&self.folder)?))
     }
 
     /// What the plan is told of them.

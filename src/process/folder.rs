@@ -87,6 +87,11 @@ impl Folder {
         self.root.join("tls")
     }
 
+    /// The user and the password for people and their programs.
+    pub fn login(&self) -> PathBuf {
+        self.root.join("login")
+    }
+
     /// The parent of the folders of all users.
     pub fn users(&self) -> PathBuf {
         self.root.join("users")

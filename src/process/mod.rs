@@ -139,7 +139,13 @@ impl Platform for ProcessPlatform {
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
         let renewed = manifest::accept(&self.folder, &record)?.renewed;
-        self.members.name_as(&renewed.as_ref().unwrap_or(&record).spec);
+        let newest = renewed.as_ref().unwrap_or(&record);
+        self.members.name_as(&newest.spec);
+        if (newest.spec.auth.is_some() || !newest.users.is_empty())
+            && manifest::desired(&self.folder, newest, &Binaries::default(), Vec::new())?.needs_password()
+        {
+            tls::ensure_password(&self.folder)?;
+        }
         self.members.keep_certificates();
         self.members.end_unheard().await?;
         if let Some(renewed) = renewed {

@@ -103,6 +103,17 @@ impl Collector for Clusters {
         })?;
         let quota = "The size of the database at which etcd stops writes";
         page.cluster("cluster_quota_bytes", quota, |one| one.quota)?;
+        page.cluster("cluster_daily_growth_bytes", "By how much the data grows in a day", |one| {
+            one.status.daily_growth
+        })?;
+        page.cluster(
+            "cluster_until_full_seconds",
+            "How long the data takes to the quota, as it grows",
+            |one| {
+                let in_use = one.status.members.iter().filter_map(|one| one.db_size_in_use).max()?;
+                (one.quota? - in_use).max(0).saturating_mul(24 * 3600).checked_div(one.status.daily_growth?)
+            },
+        )?;
         let has_leader = |one: &Facts| one.awake().map(|status| i64::from(status.leader.is_some()));
         page.cluster("cluster_has_leader", "1 while a member says who leads", has_leader)?;
         let last_pass = "When a pass ended well last";

@@ -101,6 +101,7 @@ fn status(leader: &str) -> ClusterStatus {
     ClusterStatus {
         leader: Some(leader.into()),
         members: vec![member],
+        daily_growth: Some(1),
         certificates: Some(CertificatesStatus { peer: Some(side.clone()), client: Some(side) }),
         backup: Some(VerifiedBackup { time: "2027-01-01T00:00:00Z".into(), ..VerifiedBackup::default() }),
         conditions: vec![condition],

@@ -12,7 +12,7 @@ pub use self::backup::check_source;
 
 use super::{EtcdClusterSpec, MaintenanceSpec, Storage, Tls, rules, user_rules};
 use crate::plan::{
-    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Side, Sides,
+    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Sides,
     certificates::Source,
     version::{self, DEFAULT_VERSION},
 };
@@ -175,13 +175,9 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
 }
 
 fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
-    let (mode, tls) = (spec.auth.as_ref()?.mode.as_deref()?, spec.tls.as_ref());
+    let mode = spec.auth.as_ref()?.mode.as_deref()?;
     problems.one_of("spec.auth.mode", Some(mode), &user_rules::MODES, "whether authentication is on");
-    let enabled = mode == "Enabled";
-    if enabled && (Tls::client_plaintext(tls) || Tls::asked(tls, Side::Client) == Some(Source::None)) {
-        problems.add("spec.auth.mode", user_rules::NEEDS_TLS);
-    }
-    Some(enabled)
+    Some(mode == "Enabled")
 }
 
 fn check_name(name: &str, problems: &mut Problems) {

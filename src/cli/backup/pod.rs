@@ -28,8 +28,8 @@ use crate::{
     },
     etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
     files::{self, FileError},
-    pki::SecretKey,
-    plan::backups::Recording,
+    pki::{Password, SecretKey},
+    plan::{auth::ADMIN, backups::Recording},
     shutdown::StopSignals,
     telemetry::logs::{self, Above, LogFormat},
 };
@@ -131,7 +131,10 @@ impl MemberArgs {
 
     /// The member that a backup is taken from. Certificates are read each time, since they are renewed.
     async fn member(&self) -> Result<MemberClient, CommandError> {
-        let http = Http::with(credentials(CERTIFICATES.as_ref())?);
+        let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
+        let own = login("username")?.is_some_and(|user| user == ADMIN);
+        let password = login("password")?.filter(|_| own).as_deref().map(Password::new);
+        let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password));
         let member = |url: &String| {
             let endpoint = Endpoint { client_url: url.clone(), peer_url: url.clone(), metrics_url: None };
             MemberClient::new(endpoint, http.clone(), None)

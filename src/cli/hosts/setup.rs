@@ -66,6 +66,12 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     {
         exit::note(&format!("warning: {}", applied.message));
     }
+    if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
+        admin.down(&survey.replica.register, true).await?;
+        return exit::print(
+            "the cluster sleeps: `quorate up` without spec.asleep starts its members again\n",
+        );
+    }
     exit::print(&format!("the cluster serves: {}\n", etcdctl(&status, &admin.folder)))
 }
 

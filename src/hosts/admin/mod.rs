@@ -29,7 +29,7 @@ use crate::{
     files::{self, FileError},
     pki::SecretKey,
     plan::{self, Decision, MemberName, Policy, Side, World, auth::UserState, status::ClusterStatus},
-    process::tls::{UserFiles, keep_client_leaf},
+    process::tls::{UserFiles, ensure_password, keep_client_leaf, keep_password},
 };
 
 /// How long a command waits for an engine: etcd elects a leader, and then the lease of the last one runs out.
@@ -143,6 +143,7 @@ impl Admin {
         if !self.folder.authority().exists() {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
+        replica.password.iter().try_for_each(|password| keep_password(&self.folder, password))?;
         Ok(keep_client_leaf(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
@@ -153,8 +154,13 @@ impl Admin {
     pub fn hand_out(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
         let users =
             replica.register.cluster.users.keys().map(|name| (name.clone(), UserState::Ready)).collect();
-        let files =
-            UserFiles { users, endpoints: status.members.iter().map(|one| one.client_url.clone()).collect() };
+        let in_plain_text = !observe::desired(&replica.register, &[])?.knows_clients();
+        let password = replica.password.clone().filter(|_| in_plain_text);
+        let files = UserFiles {
+            users,
+            password,
+            endpoints: status.members.iter().map(|one| one.client_url.clone()).collect(),
+        };
         Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
@@ -225,6 +231,7 @@ impl Admin {
     /// When that host does not take it.
     pub async fn found(&self, replica: &Replica, first: &HostEntry) -> Result<()> {
         self.remember(replica)?;
+        let replica = &Replica { password: Some(ensure_password(&self.folder)?), ..replica.clone() };
         self.agents.order(first, replica, Order::Keep).await?;
         // Members of a former life are to take no further write.
         self.agents.order_all(replica, Order::Follow).await;

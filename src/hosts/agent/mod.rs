@@ -42,7 +42,7 @@ use crate::{
         Members,
         binaries::Binaries,
         lock::{Lock, LockError},
-        tls::mirror_authorities,
+        tls::{keep_password, mirror_authorities},
     },
     telemetry::{http::everywhere, metrics::Metrics},
 };
@@ -240,6 +240,7 @@ impl Agent {
         for side in Side::ALL {
             mirror_authorities(&self.folder, side, replica.entries(side))?;
         }
+        replica.password.iter().try_for_each(|password| keep_password(&self.folder, password))?;
         self.members.keep_certificates();
         self.saved.set(true);
         Ok(())
@@ -248,6 +249,7 @@ impl Agent {
     /// Deletes all keys, and becomes another agent, which any cluster can take in.
     fn leave_cluster(&self) -> Result<()> {
         files::remove_folder(&self.folder.tls())?;
+        files::remove_folder(&self.folder.login())?;
         for path in [self.folder.authority(), self.folder.down_request(), self.folder.register()] {
             files::remove(&path)?;
         }

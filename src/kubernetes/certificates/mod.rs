@@ -3,6 +3,7 @@
 //! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the authorities of a side, see [`crate::pki::Authorities`];
 //! * `<member>-tls`: what is mounted into a member's Pod, see [`crate::member::guard::protocol`];
 //! * `<cluster>-client`: a certificate for clients, and whom they are to trust;
+//! * `<cluster>-login`: a user and a password in its place, in plain text;
 //! * `<user>-etcd`: the same for one EtcdUser, in its namespace.
 //!
 //! What others make (the modes Secret and CertManager) is copied into those of members and clients, once it is seen to be of use: whatever
@@ -15,6 +16,7 @@ mod cert_manager;
 mod entries;
 mod external;
 mod leaves;
+mod login;
 mod secrets;
 mod source;
 mod users;
@@ -29,6 +31,7 @@ pub(super) use cert_manager::CertificateRequests;
 use entries::{CLIENT_FILES, Files};
 use secrets::{FRESH, KNOWN};
 pub use secrets::{SecretView, Secrets};
+pub(super) use users::UserSource;
 
 use super::{
     cache::{cached::MemberView, store::Key},

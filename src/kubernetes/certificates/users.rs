@@ -6,28 +6,58 @@ use kube::ResourceExt;
 use super::{ClusterCertificates, KNOWN, SecretView};
 use crate::{
     kubernetes::{cache::users::UserView, labels, render},
-    member::guard::protocol::CLIENT_TLS_PORT,
-    pki::{Authorities, Certificate},
-    plan::{Policy, Side},
+    member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT},
+    pki::{Authorities, Certificate, Password},
+    plan::{Policy, Scheme, Side},
 };
 
+/// What the Secrets of all users of a cluster are made from.
+pub(in crate::kubernetes) struct UserSource {
+    authorities: Authorities,
+    password: Option<Password>,
+    endpoints: String,
+}
+
+impl UserSource {
+    /// A text that is another one whenever users need other Secrets.
+    pub fn mark(&self) -> String {
+        [
+            self.authorities.mark(),
+            self.password.iter().map(Password::fingerprint).collect(),
+            self.endpoints.clone(),
+        ]
+        .concat()
+    }
+}
+
 impl ClusterCertificates<'_> {
-    /// Who signs for users; `None` while some member does not trust that one yet.
-    pub(in crate::kubernetes) async fn of_users(&self) -> Option<Authorities> {
+    /// `None` while some member does not trust the one who signs yet, or the password can't be read.
+    pub(in crate::kubernetes) async fn of_users(&self, with_passwords: bool) -> Option<UserSource> {
         let source = self.source(Side::Client, KNOWN).await;
-        source
-            .authorities
-            .issuer()
-            .is_none_or(|issuer| source.may_use(issuer.id()))
-            .then_some(source.authorities)
+        let password = if with_passwords { Some(self.password().await.ok()??) } else { None };
+        let members = &self.cluster.status.as_ref()?.members;
+        let plain = with_passwords
+            && members.iter().any(|one| Scheme::of(&one.client_url) == Scheme::Http && one.ready);
+        let (scheme, port) = if plain || source.trusted.is_none() {
+            ("http", CLIENT_PORT)
+        } else {
+            ("https", CLIENT_TLS_PORT)
+        };
+        let endpoints = format!(
+            "{scheme}://{}.{}.svc:{port}",
+            labels::client_service(&self.cluster.name_any()),
+            self.namespace()
+        );
+        let trusted = source.authorities.issuer().is_none_or(|issuer| source.may_use(issuer.id()));
+        trusted.then_some(UserSource { authorities: source.authorities, password, endpoints })
     }
 
-    /// Keeps the Secret of a user, and answers when its certificate ends.
+    /// Keeps the Secret of a user, and answers when its certificate ends, if it has one.
     pub(in crate::kubernetes) async fn ensure_user_secret(
         &self,
         user: &UserView,
-        authorities: &Authorities,
-    ) -> Result<Timestamp, String> {
+        source: &UserSource,
+    ) -> Result<Option<Timestamp>, String> {
         let (writer, owner) = (&self.secrets.writer, &user.identity);
         let name = format!("{}-etcd", owner.name);
         let found = writer
@@ -38,18 +68,17 @@ impl ClusterCertificates<'_> {
         if found.as_ref().is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid)) {
             return Err(format!("Secret {name} is there and is not this user's; it is left as it is"));
         }
-        let service = labels::client_service(&self.cluster.name_any());
-        let endpoints = format!("https://{service}.{}.svc:{CLIENT_TLS_PORT}", self.namespace());
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let wanted = authorities.user_files(
+        let wanted = source.authorities.user_files(
             &user.name(),
-            &endpoints,
+            &source.endpoints,
+            source.password.as_ref(),
             &held,
             Timestamp::now(),
             Policy::kubernetes().leaf_life,
         );
         let mut wanted = wanted.map_err(|error| error.to_string())?;
-        let certificate = Certificate::read(wanted.get("tls.crt").map_or("", String::as_str));
+        let certificate = wanted.get("tls.crt").and_then(|pem| Certificate::read(pem).ok());
         wanted.retain(|name, text| held.get(name) != Some(text));
         let written = match found {
             None => writer
@@ -63,6 +92,6 @@ impl ClusterCertificates<'_> {
             }
         };
         written.map_err(|error| error.to_string())?;
-        certificate.map(|one| one.until).map_err(|error| error.to_string())
+        Ok(certificate.map(|one| one.until))
     }
 }

@@ -21,10 +21,10 @@ use crate::{
         labels, render,
         resources::adopt::{OverVolume, adopt},
     },
-    member::guard::protocol::Phase,
+    member::guard::protocol::{Phase, TakeSnapshot},
     pki::{Authorities, Entries},
     plan::{
-        Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, World, auth::AuthStore,
+        Admission, ClusterId, MemberName, Recipe, Scheme, Side, Step, Transport, World, auth::AuthStore,
         status::ClusterStatus, transport::AuthorityId, version::Minor,
     },
 };
@@ -147,7 +147,10 @@ impl Platform for KubernetesPlatform {
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
         let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
         let uid = &member.identity.uid;
-        Ok(self.shared.guards.snapshot(pod.as_deref(), &name.0, uid, to).await?)
+        // A guard is told in plain text, so only one whose etcd is told passwords that way too.
+        let in_plain_text = member.object.spec.transport.client.listen.has(Scheme::Http);
+        let password = self.password.lock().clone().flatten().filter(|_| in_plain_text);
+        Ok(self.shared.guards.snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password }).await?)
     }
 
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), KubernetesError> {

@@ -17,6 +17,7 @@ use crate::{
         render::Surroundings,
         resources::update_in_place::InPlaceUpdates,
     },
+    pki::Password,
     plan::{MemberName, backups::Backups, status::ClusterStatus},
 };
 
@@ -79,6 +80,8 @@ pub struct KubernetesPlatform {
     /// Since when each Pod, by its UID, is seen to be ready or not.
     pub(super) seen: Mutex<BTreeMap<(String, bool), Timestamp>>,
     pub(super) credentials: OperatorCredentials,
+    /// That of its administrator, if it has one; `None` until that was looked for.
+    pub(super) password: Mutex<Option<Option<Password>>>,
     pub(super) in_place: InPlaceUpdates,
     pub(super) requests: CertificateRequests,
 }
@@ -94,6 +97,7 @@ impl KubernetesPlatform {
             lost: Mutex::default(),
             seen: Mutex::default(),
             credentials: OperatorCredentials::default(),
+            password: Mutex::default(),
             in_place: InPlaceUpdates::default(),
             requests: CertificateRequests::default(),
         }

@@ -15,7 +15,7 @@ use crate::{
         labels, render,
         resources::ensure::ensure,
     },
-    plan::{Side, transport::Listen},
+    plan::{Desired, Side, transport::Listen},
 };
 
 impl KubernetesPlatform {
@@ -43,6 +43,7 @@ impl KubernetesPlatform {
                 self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await,
             ),
             ("the Service for clients", self.ensure_client_service(&cluster, &members).await),
+            ("the Secret with the password", Box::pin(self.ensure_login_secret(&cluster)).await),
             ("the Secret for clients", self.ensure_client_secret(&cluster).await),
             (
                 "the PodDisruptionBudget",
@@ -79,6 +80,17 @@ impl KubernetesPlatform {
     async fn ensure_client_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
         let desired = desired(&self.objects, cluster)?;
         self.shared.certificates(cluster).ensure_client_secret(&desired).await
+    }
+
+    async fn ensure_login_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let desired =
+            Desired { users: self.shared.users.of_cluster(cluster), ..desired(&self.objects, cluster)? };
+        let known = self.password.lock().clone().flatten();
+        if known.is_some() || desired.needs_password() {
+            let password = self.shared.certificates(cluster).ensure_password(known).await?;
+            *self.password.lock() = Some(Some(password));
+        }
+        Ok(())
     }
 
     async fn ensure_client_service(

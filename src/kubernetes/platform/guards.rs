@@ -12,7 +12,7 @@ use crate::{
     etcd::http::Http,
     kubernetes::{cache::cached::PodView, error::GuardError},
     member::guard::protocol::{GUARD_PORT, GuardState, Start, TakeSnapshot},
-    plan::{Admission, Scheme, version::Minor},
+    plan::{Admission, Scheme},
 };
 
 /// How long a guard may take to answer. It only looks at two files.
@@ -82,9 +82,9 @@ impl Guards {
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
-        to: Minor,
+        wanted: &TakeSnapshot,
     ) -> Result<(), GuardError> {
-        let body = serde_json::to_vec(&TakeSnapshot { to }).unwrap_or_default();
+        let body = serde_json::to_vec(wanted).unwrap_or_default();
         self.tell(pod, name, uid, "snapshot", body).await
     }
 

@@ -39,7 +39,14 @@ impl KubernetesPlatform {
         desired.not_applied.extend(volumes.refused);
         let certificates = self.shared.certificates(&cluster);
         let known = certificates.observe(&desired, &members, &self.requests).await;
-        let credentials = certificates.credentials(&self.credentials, &known.own)?;
+        // Whatever the spec says now, authentication may be on from before. Members are looked after without it too.
+        let unread = self.password.lock().is_none() && formed(&cluster).is_some();
+        if unread && let Ok(found) = Box::pin(certificates.password()).await {
+            *self.password.lock() = Some(found);
+        }
+        let credentials = certificates
+            .credentials(&self.credentials, &known.own)?
+            .with_password(self.password.lock().clone().flatten());
         known.outdated.into_iter().for_each(|member| self.shared.enqueue_member(member));
         self.note_readiness();
         let clients = if desired.tls.client.under_tls() { Scheme::Https } else { Scheme::Http };

@@ -137,7 +137,11 @@ fn common_part(
         json!({"name": WORK, "mountPath": pod::WORK}),
     ];
     let under_tls = members.iter().any(|one| one.spec.transport.client.listen != Listen::Plain);
-    let more = under_tls.then(|| client_certificates(cluster)).into_iter().chain(store_volumes(store, false));
+    let more = under_tls
+        .then(|| client_certificates(cluster))
+        .into_iter()
+        .chain([login(cluster)])
+        .chain(store_volumes(store, false));
     for (volume, mount) in more {
         volumes.push(volume);
         mounts.push(mount);
@@ -189,6 +193,15 @@ fn client_certificates(cluster: &str) -> (Value, Value) {
     (
         json!({"name": CERTIFICATES_VOLUME, "secret": secret}),
         json!({"name": CERTIFICATES_VOLUME, "mountPath": pod::CERTIFICATES, "readOnly": true}),
+    )
+}
+
+/// The same with the administrator's password, which few clusters have.
+fn login(cluster: &str) -> (Value, Value) {
+    let secret = json!({"secretName": labels::login_secret(cluster), "defaultMode": CERTIFICATES_MODE, "optional": true});
+    (
+        json!({"name": "login", "secret": secret}),
+        json!({"name": "login", "mountPath": pod::LOGIN, "readOnly": true}),
     )
 }
 

@@ -32,7 +32,8 @@ pub use pod::{assignment, pod, pod_fingerprint, told_client_listen, without_user
 pub use reserved::{ignored, ignored_of_service};
 pub use restore::{data_request, first_data, succeeds};
 pub use secret::{
-    Held, authority_secret, certificate_names, client_secret, client_urls, member_secret, user_secret,
+    Held, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,
+    user_secret,
 };
 pub use service::{client_service, peer_service};
 pub use template::{check, check_service};

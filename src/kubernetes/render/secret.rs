@@ -26,6 +26,15 @@ pub fn client_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret 
     secret(meta::of_cluster(name, cluster), "kubernetes.io/tls", held)
 }
 
+/// The Secret with the administrator's password. It outlives its cluster, since volumes and backups that need it do.
+pub fn login_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
+    secret(
+        ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() },
+        "kubernetes.io/basic-auth",
+        held,
+    )
+}
+
 /// The Secret of a member. It goes with its EtcdMember.
 pub fn member_secret(member: &EtcdMember, name: String, held: Held) -> Secret {
     let metadata = ObjectMeta {
@@ -48,7 +57,7 @@ pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), hel
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
     };
-    secret(metadata, "kubernetes.io/tls", held)
+    secret(metadata, if held.contains_key("tls.crt") { "kubernetes.io/tls" } else { "Opaque" }, held)
 }
 
 fn secret(metadata: ObjectMeta, kind: &str, held: Held) -> Secret {

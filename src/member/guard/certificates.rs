@@ -41,6 +41,7 @@ pub(super) fn credentials(assignment: &Assignment, folder: &Path) -> Credentials
         peer: config(Side::Peer).map(Arc::new),
         // Peers are asked at the addresses that stand behind this name, which is in the certificate of each.
         names: Sides { peer: ServerName::try_from(assignment.peers.clone()).ok(), client: None },
+        login: None,
     }
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     backup::Source,
+    pki::Password,
     plan::{Admission, EtcdOptions, EtcdVersion, MemberName, Side, Snapshot, Transport, version::Minor},
 };
 
@@ -117,9 +118,12 @@ pub struct Start {
 }
 
 /// `POST /snapshot`: take a snapshot of the data and keep it on the member's volume. What becomes of it is in the state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TakeSnapshot {
+    /// That of the cluster's administrator, in case authentication is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Password>,
     /// The minor version that the cluster is about to get.
     pub to: Minor,
 }

@@ -77,7 +77,7 @@ async fn snapshot(
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
     let wanted: TakeSnapshot = read(&shared, &headers, &body, "names no minor version")?;
-    let credentials = shared.credentials();
+    let credentials = shared.credentials().with_password(wanted.password);
     let urls = shared.assignment.client_url.split(',');
     let url = hand_over::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
     shared.snapshots.begin(url.to_owned(), credentials, wanted.to);

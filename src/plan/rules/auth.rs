@@ -8,7 +8,8 @@ use std::borrow::Cow;
 use jiff::Timestamp;
 
 use crate::plan::{
-    auth::{AuthChange, AuthStore, CLIENT, May, OWN, Permission, ROOT, UserState, Users, role_of},
+    answers::OPERATOR,
+    auth::{ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, ROOT, UserState, Users, role_of},
     certificates::Source,
     changes::{
         departure::{self, Purpose},
@@ -17,14 +18,15 @@ use crate::plan::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
     view::View,
-    world::{Desired, Process, World},
+    world::{Process, World},
 };
 
 /// No user's name begins with a colon.
 const REVOKING: &str = "quorate::revoking";
 const REVOKED: &str = "quorate::revoked:";
-/// How many changes one pass makes.
+/// How many changes one pass makes, and for how many a password counts: etcd hashes it for a tenth of a second.
 const BATCH: usize = 200;
+const PASSWORD: usize = 10;
 
 /// Writes what differs.
 pub fn decide(view: &View<'_>) -> Option<Decision> {
@@ -67,7 +69,12 @@ pub fn revocations(store: &AuthStore) -> impl Iterator<Item = (Timestamp, &Strin
 }
 
 fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
-    let steps = changes.into_iter().take(BATCH).map(Step::Auth).collect();
+    let mut spent = 0;
+    let fits = |change: &AuthChange| {
+        spent += if matches!(change, AuthChange::UserAddWithPassword(_)) { PASSWORD } else { 1 };
+        spent <= BATCH
+    };
+    let steps = changes.into_iter().take_while(fits).map(Step::Auth).collect();
     Decision::act(Operation::on_cluster(OperationKind::Auth), steps, reason)
 }
 
@@ -77,7 +84,9 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     if store.enabled && world.desired.auth == Some(false) {
         return vec![AuthChange::Switch(false)];
     }
-    let mut changes = administrators(store, &world.desired);
+    let missing = store.password_role.clone().filter(|role| !store.roles.contains_key(role));
+    let mut changes = Vec::from_iter(missing.map(AuthChange::RoleAdd));
+    changes.extend(administrators(store, world));
     // Nobody is deleted or locked out for a list that is not there yet.
     let Some(users) = &world.desired.users else { return changes };
     let guards = guards(world, store);
@@ -92,8 +101,12 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
         users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending).collect();
     // Each kind of change for all, then the next: at every change etcd reads each user anew, and each role that one has.
     changes.extend(pending.iter().flat_map(|(user, wanted)| role(store, &role_of(user), wanted)));
-    changes.extend(pending.iter().filter_map(|(user, _)| add(store, user)));
-    changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
+    if store.password_role.is_some() {
+        changes.extend(pending.iter().flat_map(|(user, _)| with_password(store, user, role_of(user))));
+    } else {
+        changes.extend(pending.iter().filter_map(|(user, _)| add(store, user)));
+        changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
+    }
     changes.extend(guards.iter().filter_map(|member| grant(store, member, ROOT.into())));
     changes.extend((!store.enabled && world.desired.auth == Some(true)).then_some(AuthChange::Switch(true)));
     changes
@@ -114,14 +127,48 @@ fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
 }
 
 /// Those who have the role root, so that nothing fails when authentication comes on. While it is on, nobody gets more than people gave.
-fn administrators(store: &AuthStore, desired: &Desired) -> Vec<AuthChange> {
-    let mut names = vec![ROOT, store.operator.as_str()];
+fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
+    let desired = &world.desired;
+    // Those of certificates in plain text too: TLS may come while authentication is on.
+    let operator = if store.operator == ADMIN { OPERATOR } else { &store.operator };
+    let mut names = vec![ROOT, operator];
     // Another authority may sign that name for anybody.
-    names.extend((desired.tls.client == Source::Managed).then_some(CLIENT));
+    names.extend((desired.tls.client != Source::Given).then_some(CLIENT));
     names.dedup();
-    let needed = |user: &str| desired.auth == Some(true) && [ROOT, store.operator.as_str()].contains(&user);
-    names.retain(|user| !store.enabled && (needed(user) || store.users.get(*user).is_none_or(Vec::is_empty)));
-    names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]).flatten().collect()
+    let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
+    let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
+    names.retain(|user| !store.enabled && (needed(user) || roleless(user)));
+    let by_certificate =
+        names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);
+    let mut changes: Vec<_> = by_certificate.flatten().collect();
+    // The operator may be logged in as that one, and must not delete it then.
+    let in_use = store.enabled && grant(store, ADMIN, ROOT.into()).is_none();
+    if store.password_role.is_some() && !in_use {
+        changes.extend(with_password(store, ADMIN, ROOT.into()));
+    }
+    changes
+}
+
+/// Gives a user the password of today, and a role. One without any role was made with it a moment ago.
+fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange> {
+    if !store.lacks_password(user) {
+        return Vec::from_iter(grant(store, user, role));
+    }
+    let add = AuthChange::UserAddWithPassword(user.into());
+    let mut changes = match store.users.get(user) {
+        None => vec![add],
+        Some(roles) if roles.is_empty() => Vec::new(),
+        Some(_) => vec![AuthChange::UserDelete(user.into()), add],
+    };
+    changes.extend(
+        store
+            .password_role
+            .iter()
+            .cloned()
+            .chain([role])
+            .map(|role| AuthChange::UserGrant(user.into(), role)),
+    );
+    changes
 }
 
 /// In a Pod, the snapshot before another minor version is taken with the member's own certificate, which has the role root until the
@@ -130,6 +177,7 @@ fn guards(world: &World, store: &AuthStore) -> Vec<String> {
     let due = store.enabled
         && world.domain.is_some()
         && world.desired.tls.client == Source::Managed
+        && world.desired.knows_clients()
         && world.incarnations.iter().all(|one| one.version.minor() != world.desired.version.minor());
     let members = world.incarnations.iter().filter(|_| due).map(|one| one.name.0.clone());
     members.filter(|member| store.state(member, &[]) != UserState::Taken).collect()
@@ -138,7 +186,9 @@ fn guards(world: &World, store: &AuthStore) -> Vec<String> {
 /// Quorate's users, with the permissions that they have.
 fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
     let all = store.roles.iter().filter_map(|(role, held)| Some((role.strip_prefix(OWN)?, held)));
-    all.filter(|(user, _)| !user.starts_with(':') && ![ROOT, CLIENT, store.operator.as_str()].contains(user))
+    all.filter(|(user, _)| {
+        !user.starts_with(':') && ![ROOT, CLIENT, ADMIN, store.operator.as_str()].contains(user)
+    })
 }
 
 fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {

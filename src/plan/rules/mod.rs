@@ -176,7 +176,7 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         name: "users",
-        why: "it takes no member down, and authentication has to be off before a roll takes TLS away",
+        why: "it takes no member down, and passwords have to be there before a roll takes TLS away",
         decide: WithQuorum(auth::decide),
     },
     Rule {

@@ -15,13 +15,13 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let Some(store) = world.auth.as_deref().filter(|_| desired.users.is_some()) else {
         return match &world.missing_role {
             Some(missing) => fact(false, "RoleMissing", &missing.to_string()),
-            None if desired.knows_clients() => Some(Fact::unknown(
+            None if desired.knows_clients() || desired.needs_password() => Some(Fact::unknown(
                 AUTH_READY,
                 "NotRead",
                 "etcd's users or the EtcdUsers could not be read yet",
             )),
-            None if desired.auth == Some(false) && users().next().is_none() => None,
-            None => fact(false, "PlainText", NEEDS_TLS),
+
+            None => None,
         };
     };
     let taken = users().filter(|(user, wanted)| store.state(user, wanted) == UserState::Taken);
@@ -43,10 +43,6 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     } else if store.enabled {
         fact(true, "Enabled", "authentication is on, and all users are there")
     } else {
-        fact(true, "Disabled", "authentication is off, so every certificate of the cluster may do everything")
+        fact(true, "Disabled", "authentication is off, so every client may do everything")
     }
 }
-
-/// Why there is no authentication in plain text.
-pub(super) const NEEDS_TLS: &str =
-    "users are known by their certificates, so clients have to be under TLS alone: see spec.tls.client";

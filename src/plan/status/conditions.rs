@@ -226,12 +226,10 @@ fn spec_applied(view: &View<'_>) -> Fact {
     }
     let places = storage_replacement::pending(world);
     let left = places.clone().filter(|_| !world.desired.replaces_misplaced);
-    let open = world.desired.auth == Some(true) && !world.desired.knows_clients();
     let not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
         .chain(world.incarnations.iter().filter_map(other_program))
         .chain(left)
-        .chain(open.then(|| format!("spec.auth is not applied: {}", auth::NEEDS_TLS)))
         .chain(world.desired.not_applied.iter().cloned())
         .collect();
     if !not_applied.is_empty() {

@@ -61,6 +61,9 @@ pub struct ClusterStatus {
     pub revision: Option<i64>,
     /// The size of the largest database among the members, such as `1.2Gi`; empty while none is known.
     pub db: String,
+    /// By how many bytes a day the data grows; absent while it does not, and for four hours after the operator's start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub daily_growth: Option<i64>,
     /// The members, by name.
     pub members: Vec<MemberStatus>,
     /// The certificates; absent while no side is under TLS.
@@ -254,6 +257,7 @@ pub fn describe(
             .chain(previous.and_then(|status| status.revision))
             .max(),
         backup: None,
+        daily_growth: world.findings.growth(0).map(|(daily, _)| daily),
         db: members.iter().filter_map(|one| one.db_size).max().map(amount).unwrap_or_default(),
         members,
         certificates: certificates(&view),

@@ -23,6 +23,7 @@ fn without_sizes(status: &ClusterStatus) -> ClusterStatus {
     let mut status = status.clone();
     status.db.clear();
     status.revision = None;
+    status.daily_growth = None;
     for member in &mut status.members {
         member.db_size = None;
         member.db_size_in_use = None;

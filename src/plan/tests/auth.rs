@@ -32,7 +32,7 @@ fn enabled() -> World {
     store.apply(&AuthChange::UserAdd("peoples".into()));
     let mut world = wanting(cluster(3, 3), &[("billing", "m", May::Read)]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
-    let first = "UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd RoleGrantPermission UserAdd UserGrantRole AuthEnable";
+    let first = "UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd RoleGrantPermission UserAdd UserGrantRole AuthEnable";
     assert_eq!(settle(&mut world), first);
     world
 }
@@ -65,4 +65,15 @@ fn what_is_not_known_or_is_peoples_is_left_alone() {
         ("no mode", enabled().with(|world| world.desired.auth = None), "settled"),
         ("off", enabled().with(|world| world.desired.auth = Some(false)), "AuthDisable"),
     ]);
+}
+
+#[test]
+fn users_are_made_anew_for_a_password_and_the_operator_never_locks_itself_out() {
+    let mut world = enabled();
+    let user = "UserDelete UserAdd UserGrantRole UserGrantRole";
+    for (role, admin) in [("quorate::one", "UserAdd UserGrantRole UserGrantRole "), ("quorate::another", "")]
+    {
+        Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some(role.into());
+        assert_eq!(settle(&mut world), format!("RoleAdd {admin}{user}"));
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <dir>/tls/ca.crt, client.crt, client.key              for people and their programs
+//! <dir>/login/username, password                        the same in plain text
 //! <dir>/users/<name>/                                   for the clients of one user
 //! <dir>/tls/authorities/<side>/<id>.crt, <id>.key       an authority
 //! <dir>/tls/authorities/<side>/issuer, newest           which of them signs, and which was made last
@@ -11,6 +12,7 @@
 
 mod authorities;
 mod leaves;
+mod login;
 mod set;
 mod users;
 
@@ -18,6 +20,7 @@ pub(crate) use authorities::mirror_authorities;
 pub(super) use authorities::{change_authorities, read_authorities};
 pub(crate) use leaves::keep_client_leaf;
 pub(super) use leaves::{certificate_files, client_leaf, identities, keep_leaf, leaf, write_trust};
+pub(crate) use login::{ensure_password, keep_password, read_password};
 pub(crate) use users::UserFiles;
 pub(super) use users::remove_users;
 

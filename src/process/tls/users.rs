@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::{TlsError, set};
 use crate::{
     files::{self, FileError},
-    pki::{Authorities, USER_FILES},
+    pki::{Authorities, Password, USER_FILES},
     plan::auth::UserState,
     process::folder::Folder,
 };
@@ -20,6 +20,8 @@ use crate::{
 pub(crate) struct UserFiles {
     pub users: BTreeMap<String, UserState>,
     pub endpoints: BTreeSet<String>,
+    /// That of the administrator, while users have passwords.
+    pub password: Option<Password>,
 }
 
 impl UserFiles {
@@ -32,7 +34,8 @@ impl UserFiles {
             let place = all.join(user);
             let read = |name: &str| Some((name.to_owned(), files::read(&place.join(name)).ok()??));
             let held = USER_FILES.into_iter().filter_map(read).collect();
-            let wanted = known.user_files(user, &endpoints, &held, Timestamp::now(), life)?;
+            let wanted =
+                known.user_files(user, &endpoints, self.password.as_ref(), &held, Timestamp::now(), life)?;
             if wanted != held {
                 set::write(
                     &place,

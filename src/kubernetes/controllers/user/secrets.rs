@@ -14,11 +14,11 @@ use crate::{
     api::{EtcdCluster, EtcdUserStatus},
     kubernetes::{
         cache::{store::Key, users::UserView},
+        certificates::UserSource,
         platform::cluster::Shared,
     },
-    pki::Authorities,
     plan::{
-        auth::UserState,
+        auth::{AuthStore, UserState},
         status::{AUTH_READY, Condition},
     },
     telemetry::complaint::Complaint,
@@ -36,9 +36,9 @@ type Unready = Option<(&'static str, String)>;
 /// What came of the last look at a user's Secret.
 struct Checked {
     at: Instant,
-    /// The user's generation and [`Authorities::mark`].
+    /// The user's generation and [`UserSource::mark`].
     of: (Option<i64>, String),
-    expires: Result<Timestamp, String>,
+    expires: Result<Option<Timestamp>, String>,
 }
 
 /// One look at all users.
@@ -47,7 +47,7 @@ struct Round {
     /// By their UIDs.
     before: BTreeMap<String, Checked>,
     checked: BTreeMap<String, Checked>,
-    authorities: BTreeMap<Key, Authorities>,
+    sources: BTreeMap<Key, UserSource>,
 }
 
 /// Looks after all users for ever.
@@ -78,17 +78,24 @@ pub async fn run(shared: Arc<Shared>) {
 
 impl Round {
     /// Answers when the user's certificate ends, and whether authentication is on.
-    async fn look_after(&mut self, shared: &Shared, user: &UserView) -> Result<(Timestamp, bool), Unready> {
+    async fn look_after(
+        &mut self,
+        shared: &Shared,
+        user: &UserView,
+    ) -> Result<(Option<Timestamp>, bool), Unready> {
         let found = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
         let found = found.ok_or_else(|| no_cluster(user))?;
         let cluster = found.object.as_ref().map_err(|_| None)?;
-        let enabled = in_etcd(shared, user, cluster)?;
+        let store = in_etcd(shared, user, cluster)?;
         let certificates = shared.certificates(cluster);
-        if !self.authorities.contains_key(&user.cluster) {
-            self.authorities.insert(user.cluster.clone(), certificates.of_users().await.ok_or(None)?);
+        if !self.sources.contains_key(&user.cluster) {
+            self.sources.insert(
+                user.cluster.clone(),
+                certificates.of_users(store.password_role.is_some()).await.ok_or(None)?,
+            );
         }
-        let authorities = self.authorities.get(&user.cluster).ok_or(None)?;
-        let of = (user.generation, authorities.mark());
+        let source = self.sources.get(&user.cluster).ok_or(None)?;
+        let of = (user.generation, source.mark());
         let holds = |last: &Checked| {
             last.of == of
                 && last.at.elapsed() < if last.expires.is_ok() { TRUSTED_FOR } else { RESYNC_INTERVAL }
@@ -98,12 +105,12 @@ impl Round {
             None => Checked {
                 at: Instant::now(),
                 of,
-                expires: certificates.ensure_user_secret(user, authorities).await,
+                expires: certificates.ensure_user_secret(user, source).await,
             },
         };
         let expires = checked.expires.clone();
         self.checked.insert(user.identity.uid.clone(), checked);
-        Ok((expires.map_err(|why| Some(("NoSecret", why)))?, enabled))
+        Ok((expires.map_err(|why| Some(("NoSecret", why)))?, store.enabled))
     }
 }
 
@@ -117,19 +124,19 @@ fn no_cluster(user: &UserView) -> Unready {
     Some(("NoCluster", message))
 }
 
-/// Whether authentication is on, once etcd has the user as it is wanted.
-fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<bool, Unready> {
+/// The auth store, once etcd has the user as it is wanted.
+fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<Arc<AuthStore>, Unready> {
     if !user.is_allowed(cluster) {
         return Err(no_cluster(user));
     }
     let condition = cluster.status.as_ref().and_then(|status| status.condition(AUTH_READY));
-    if let Some(condition) = condition.filter(|one| ["PlainText", "RoleMissing"].contains(&&*one.reason)) {
+    if let Some(condition) = condition.filter(|one| one.reason == "RoleMissing") {
         return Err(Some(("ClusterNotReady", condition.message.clone())));
     }
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
     let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
     match store.state(&user.name(), &user.permissions) {
-        UserState::Ready => Ok(store.enabled),
+        UserState::Ready => Ok(store),
         // The generation of its condition says so, and a status for each of a thousand would hold them up.
         UserState::Pending => Err(None),
         UserState::Taken => {
@@ -138,8 +145,9 @@ fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<bo
     }
 }
 
-fn status(user: &UserView, outcome: Result<(Timestamp, bool), Unready>) -> Option<EtcdUserStatus> {
-    let expires = outcome.as_ref().ok().map(|(expires, _)| format!("{expires:.0}"));
+fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) -> Option<EtcdUserStatus> {
+    let expires =
+        outcome.as_ref().ok().and_then(|(expires, _)| *expires).map(|expires| format!("{expires:.0}"));
     let (status, (reason, message)) = match outcome {
         Ok((_, true)) => ("True", ("Granted", "etcd has the user, and its Secret is there".into())),
         Ok((_, false)) => (

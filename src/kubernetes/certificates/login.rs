@@ -1,0 +1,39 @@
+//! The Secret with the password of the cluster's administrator.
+
+use kube::ResourceExt;
+
+use super::{ClusterCertificates, FRESH};
+use crate::{
+    kubernetes::{error::KubernetesError, labels, render},
+    pki::Password,
+    plan::auth::ADMIN,
+};
+
+impl ClusterCertificates<'_> {
+    /// Reads it. Its user tells it from others' Secrets, and not its owner: people bring it along with a backup.
+    pub(in crate::kubernetes) async fn password(&self) -> Result<Option<Password>, KubernetesError> {
+        let found = self.secret(&labels::login_secret(&self.cluster.name_any()), FRESH).await?;
+        let own = found.filter(|secret| secret.held.get("username").is_some_and(|user| user == ADMIN));
+        Ok(own
+            .and_then(|secret| secret.held.get("password").map(|text| Password::new(text)))
+            .filter(|one| !one.reveal().is_empty()))
+    }
+
+    /// The same; where there is none it is made, with the one that is `known` if somebody deleted it.
+    pub(in crate::kubernetes) async fn ensure_password(
+        &self,
+        known: Option<Password>,
+    ) -> Result<Password, KubernetesError> {
+        if let Some(password) = self.password().await? {
+            return Ok(password);
+        }
+        let name = labels::login_secret(&self.cluster.name_any());
+        if self.secret(&name, FRESH).await?.is_some() {
+            return Err(KubernetesError::Foreign { kind: "Secret", name });
+        }
+        let password = known.unwrap_or_else(Password::generate);
+        let held = [("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())];
+        self.secrets.make(&render::login_secret(self.cluster, name, held.into())).await?;
+        Ok(password)
+    }
+}
