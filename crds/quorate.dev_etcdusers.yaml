@@ -157,9 +157,9 @@ spec:
             begins with a letter or digit
           rule: self.metadata.name.size() <= 63
         - message: >-
-            root, client, quorate-operator and names that a member may get are reserved,
-            since other certificates have them; use another name
-          rule: "!(self.metadata.name in ['root', 'client', 'quorate-operator']) && !(self.metadata.name.size() == self.spec.cluster.size() + 6 && self.metadata.name.startsWith(self.spec.cluster) && self.metadata.name.matches('-[bcdfghjklmnpqrstvwxz2456789]{5}$'))"
+            root, client, quorate-operator, quorate-admin and names that a member may get
+            are reserved, since Quorate uses them itself; use another name
+          rule: "!(self.metadata.name in ['root', 'client', 'quorate-operator', 'quorate-admin']) && !(self.metadata.name.size() == self.spec.cluster.size() + 6 && self.metadata.name.startsWith(self.spec.cluster) && self.metadata.name.matches('-[bcdfghjklmnpqrstvwxz2456789]{5}$'))"
     served: true
     storage: true
     subresources:

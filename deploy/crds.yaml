@@ -289,7 +289,7 @@ spec:
                     nullable: true
                     type: array
                   mode:
-                    description: "Enabled: a client may do what the user of its certificate may, which needs clients under TLS alone. Disabled: every client may do everything. When absent it stays as it is, and is off in a new cluster."
+                    description: "Enabled: a client may do what its user may, known by a certificate or, in plain text, a password. Disabled: every client may do everything. When absent it stays as it is, and is off in a new cluster."
                     maxLength: 16
                     nullable: true
                     type: string
@@ -478,6 +478,71 @@ spec:
                     required:
                     - store
                     type: object
+                  join:
+                    description: >-
+                      An etcd that runs elsewhere, and becomes this cluster without stopping. Its
+                      members stay until `quorate join finish`.
+                    nullable: true
+                    properties:
+                      endpoints:
+                        description: >-
+                          Client URLs of its members. One is enough where the others are reached at what
+                          they advertise.
+                        items:
+                          maxLength: 280
+                          type: string
+                        maxItems: 9
+                        type: array
+                        x-kubernetes-validations:
+                        - message: >-
+                            write 1 to 9 client URLs like https://10.9.17.201:2379, with a port and without
+                            a user or a path
+                          rule: >-
+                            self.size() > 0 && self.all(url,
+                            url.matches('^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\]):[0-9]{1,5}$'))
+                      login:
+                        description: "While its authentication is on: password (or etcd-root-password), and username unless that is root."
+                        nullable: true
+                        properties:
+                          folder:
+                            description: "With `quorate up`: a folder where that runs, with a file for each."
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: "On Kubernetes: a Secret of this namespace."
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name has 1 to 253 characters; write that of an object
+                              rule: size(self) > 0
+                        type: object
+                        x-kubernetes-validations:
+                        - message: write either secretName or folder
+                          rule: has(self.secretName) != has(self.folder)
+                      tls:
+                        description: "Under TLS: ca.crt and ca.key, its authority; peer-ca.crt and peer-ca.key where peers have another; tls.crt and tls.key where a certificate is the user with the role root."
+                        nullable: true
+                        properties:
+                          folder:
+                            description: "With `quorate up`: a folder where that runs, with a file for each."
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: "On Kubernetes: a Secret of this namespace."
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name has 1 to 253 characters; write that of an object
+                              rule: size(self) > 0
+                        type: object
+                        x-kubernetes-validations:
+                        - message: write either secretName or folder
+                          rule: has(self.secretName) != has(self.folder)
+                    required:
+                    - endpoints
+                    type: object
                   token:
                     description: >-
                       The text before the UID in etcd's --initial-cluster-token, which keeps members
@@ -493,6 +558,9 @@ spec:
                         like prod-1, or remove it
                       rule: self.matches('^[A-Za-z0-9._-]+$')
                 type: object
+                x-kubernetes-validations:
+                - message: a cluster that joins another has the data of that; remove adopt and from
+                  rule: "!has(self.join) || !has(self.from) && !(has(self.adopt) && self.adopt)"
               deletionPolicy:
                 description: "Whether the volumes are deleted with the cluster: Retain (when absent) or Delete."
                 maxLength: 16
@@ -1128,11 +1196,6 @@ spec:
             - fieldPath: .asleep
               message: an emptyDir goes with its Pod, so all data would be lost; remove asleep
               rule: "!has(self.asleep) || !self.asleep || !has(self.storage) || !has(self.storage.emptyDir)"
-            - fieldPath: .auth.mode
-              message: >-
-                users are known by their certificates, so Enabled needs clients under TLS
-                alone; remove Disabled and plaintext from spec.tls.client
-              rule: "!has(self.auth) || !has(self.auth.mode) || self.auth.mode != 'Enabled' || !has(self.tls) || !has(self.tls.client) || !(has(self.tls.client.mode) && self.tls.client.mode == 'Disabled' || has(self.tls.client.plaintext) && self.tls.client.plaintext)"
             - fieldPath: .etcd
               message: "an option is newer than the version: warningUnaryRequestDuration needs etcd 3.6; remove it, or use a later version"
               rule: "!has(self.etcd) || !has(self.version) || (!(has(self.etcd.warningUnaryRequestDuration) && self.version.startsWith('3.5.')))"
@@ -1258,7 +1321,7 @@ spec:
                 description: >-
                   Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady,
                   QuorumLost and Paused; where there is something to say also BackedUp, Recording,
-                  Restored, AuthReady, AtRisk and Asleep.
+                  Restored, AuthReady, AtRisk, Asleep and Joined.
                 items:
                   description: A condition, in the shape Kubernetes gives it.
                   properties:
@@ -1290,12 +1353,71 @@ spec:
                   - type
                   type: object
                 type: array
+              dailyGrowth:
+                description: >-
+                  By how many bytes a day the data grows; absent while it does not, and for four
+                  hours after the operator's start.
+                format: int64
+                nullable: true
+                type: integer
               db:
                 default: ""
                 description: >-
                   The size of the largest database among the members, such as `1.2Gi`; empty
                   while none is known.
                 type: string
+              join:
+                description: How the cluster was joined; absent unless others formed it.
+                nullable: true
+                properties:
+                  authorities:
+                    description: Their authorities, which were taken over.
+                    items:
+                      type: string
+                    type: array
+                  clusterId:
+                    description: The cluster. After a restore there is another one, which has no old members.
+                    type: string
+                  endpoints:
+                    description: A client URL of each old member.
+                    items:
+                      type: string
+                    type: array
+                  madeAdmin:
+                    description: Whether a user was made for the operator.
+                    type: boolean
+                  phase:
+                    description: "How far it is: Joining, Retiring, Finished or Abandoned."
+                    type: string
+                  since:
+                    description: Since when.
+                    type: string
+                  tls:
+                    description: Which sides the old members have under TLS.
+                    properties:
+                      client:
+                        description: Between clients and members.
+                        type: boolean
+                      peer:
+                        description: Among members.
+                        type: boolean
+                    required:
+                    - client
+                    - peer
+                    type: object
+                  version:
+                    description: The version of the first members that join.
+                    type: string
+                required:
+                - authorities
+                - clusterId
+                - endpoints
+                - madeAdmin
+                - phase
+                - since
+                - tls
+                - version
+                type: object
               leader:
                 description: The name of the leader.
                 nullable: true
@@ -1375,7 +1497,7 @@ spec:
                 properties:
                   kind:
                     default: ""
-                    description: "`Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`, `Defragment`, `MakeSpace`, `Auth` or `Sleep`."
+                    description: "`Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`, `Defragment`, `MakeSpace`, `Auth`, `Sleep` or `Join`."
                     type: string
                   member:
                     description: The member it is about.
@@ -1743,9 +1865,9 @@ spec:
             begins with a letter or digit
           rule: self.metadata.name.size() <= 63
         - message: >-
-            root, client, quorate-operator and names that a member may get are reserved,
-            since other certificates have them; use another name
-          rule: "!(self.metadata.name in ['root', 'client', 'quorate-operator']) && !(self.metadata.name.size() == self.spec.cluster.size() + 6 && self.metadata.name.startsWith(self.spec.cluster) && self.metadata.name.matches('-[bcdfghjklmnpqrstvwxz2456789]{5}$'))"
+            root, client, quorate-operator, quorate-admin and names that a member may get
+            are reserved, since Quorate uses them itself; use another name
+          rule: "!(self.metadata.name in ['root', 'client', 'quorate-operator', 'quorate-admin']) && !(self.metadata.name.size() == self.spec.cluster.size() + 6 && self.metadata.name.startsWith(self.spec.cluster) && self.metadata.name.matches('-[bcdfghjklmnpqrstvwxz2456789]{5}$'))"
     served: true
     storage: true
     subresources:

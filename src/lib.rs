@@ -6,6 +6,7 @@
 //! * [`etcd`] — one client a member, with deadlines and errors by class.
 //! * [`member`] — the exact flags of an etcd process.
 //! * [`backup`] — taking, proving and restoring backups.
+//! * [`join`] — looking at an etcd that others run, and beginning to join it.
 //! * [`pki`] — making and reading certificates.
 //! * [`process`] — the platform for one machine: child processes and their folders.
 //! * [`hosts`] — the platform for several hosts: an agent on each, and their register in the cluster itself.
@@ -26,6 +27,7 @@ pub mod engine;
 pub mod etcd;
 pub mod files;
 pub mod hosts;
+pub mod join;
 pub mod kubernetes;
 pub mod member;
 pub mod pki;

@@ -26,6 +26,7 @@ mod faults;
 mod formats;
 mod guard;
 mod hosts;
+mod join;
 mod leader_election;
 mod maintenance;
 mod observability;

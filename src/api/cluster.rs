@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     backup::{BackupPolicy, BackupSource},
+    join::{self, JoinSpec},
     maintenance::MaintenanceSpec,
     options::EtcdSpec,
     rules, scalars,
@@ -179,6 +180,7 @@ pub struct EtcdClusterSpec {
 
 /// How the cluster comes into being.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = join::one_way())]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
     /// The text before the UID in etcd's --initial-cluster-token, which keeps members of different clusters apart; the
@@ -197,6 +199,9 @@ pub struct Bootstrap {
     /// leases come with the data, and revisions go on a billion later. On one machine `quorate restore` does it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<BackupSource>,
+    /// An etcd that runs elsewhere, and becomes this cluster without stopping. Its members stay until `quorate join finish`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub join: Option<Box<JoinSpec>>,
 }
 
 /// What the Services have beside the operator's own.
@@ -230,6 +235,11 @@ impl EtcdClusterSpec {
             paused: false,
             asleep: false,
         }
+    }
+
+    /// The etcd that is joined, if any.
+    pub fn join(&self) -> Option<&JoinSpec> {
+        self.bootstrap.as_ref()?.join.as_deref()
     }
 
     /// The token, if the spec has one.

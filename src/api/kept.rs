@@ -4,7 +4,7 @@
 //! line that is removed from a manifest nor a newer Quorate with other defaults changes it.
 
 use super::{EtcdClusterSpec, options::EtcdSpec};
-use crate::plan::{EtcdOptions, version::DEFAULT_VERSION};
+use crate::plan::{EtcdOptions, join::Join, version::DEFAULT_VERSION};
 
 /// How a new cluster forgets old revisions. Without that, a database that is written to all the time is full one day, however
 /// little it holds; an hour is what etcd's own documentation shows.
@@ -27,6 +27,11 @@ impl Kept {
             version: DEFAULT_VERSION.to_owned(),
             compaction: Some((mode.to_owned(), retention.to_owned())),
         }
+    }
+
+    /// That of a cluster which others formed: nobody can read how its old members compact, so all history is kept.
+    pub fn of_join(join: &Join) -> Self {
+        Self { version: join.version.to_string(), compaction: None }
     }
 
     /// That of a cluster with this spec, in which nothing is left open.

@@ -8,6 +8,7 @@
 mod backup;
 pub mod cluster;
 pub mod crds;
+mod join;
 mod kept;
 mod maintenance;
 pub mod manifest;
@@ -26,6 +27,7 @@ pub use backup::{
     BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus,
 };
 pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
+pub use join::{JoinSecret, JoinSpec, is_client_url};
 pub use kept::Kept;
 pub use maintenance::MaintenanceSpec;
 pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};

@@ -11,8 +11,8 @@ use super::{
         restore::{self, RestoreArgs},
         take::{self, BackupCommand},
     },
-    down, exit, explain, folder, guard, hosts, kubernetes, manifest, manual, operator, requests, scale,
-    status,
+    down, exit, explain, export, folder, guard, hosts, inspect, join, kubernetes, manifest, manual, operator,
+    requests, scale, status,
     target::Place::{Hosts, Kubernetes, Machine},
     up, version,
 };
@@ -80,6 +80,12 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Explain { which, output } => match which.target.folder() {
             Some(dir) => explain::run(dir, output).await,
             None => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
+        },
+        Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
+        Command::Join(command) => Box::pin(join::run(command)).await,
+        Command::Export { which, to } => match which.target.folder() {
+            Some(dir) => Box::pin(export::of_folder(dir)).await?.write(&to),
+            None => Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to),
         },
         Command::Validate { file } => manifest::validate(&file),
         Command::Crds { plural } => crds(plural.as_deref()),

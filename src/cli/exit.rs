@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use crate::{hosts::HostsError, process::folder::Folder};
+use crate::{hosts::HostsError, join::JoinError, process::folder::Folder};
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
@@ -48,7 +48,9 @@ impl fmt::Display for CommandError {
 impl<E: std::error::Error + 'static> From<E> for CommandError {
     fn from(error: E) -> Self {
         // An agent says itself what kind of no it is.
-        let code = match (&error as &dyn std::error::Error).downcast_ref() {
+        let cause: &dyn std::error::Error = &error;
+        let code = match cause.downcast_ref() {
+            _ if cause.is::<JoinError>() => ExitCode::Refused,
             Some(HostsError::Refused(_)) => ExitCode::Refused,
             Some(HostsError::NotFound(_)) => ExitCode::NotFound,
             Some(HostsError::NotLeading | HostsError::Failed(_)) | None => ExitCode::Failed,

@@ -6,9 +6,12 @@ mod down;
 mod etcdctl;
 mod exit;
 mod explain;
+mod export;
 mod folder;
 mod guard;
 mod hosts;
+mod inspect;
+mod join;
 mod kubernetes;
 mod live;
 mod manifest;
@@ -121,6 +124,20 @@ pub enum Command {
     Restore(restore::RestoreArgs),
     /// Let a cluster whose majority is gone for good go on with what is left.
     Recover(recover::RecoverArgs),
+    /// Say what an etcd is that others run, and what stands in the way of joining it. It changes nothing.
+    Inspect(Box<inspect::InspectArgs>),
+    /// End the join of an etcd that others run.
+    #[command(subcommand)]
+    Join(JoinCommand),
+    /// Write the flags, certificates and steps with which a cluster goes on without Quorate. It changes nothing.
+    Export {
+        /// Which cluster.
+        #[command(flatten)]
+        which: ClusterArgs,
+        /// A new folder for them.
+        #[arg(long, value_name = "FOLDER")]
+        to: PathBuf,
+    },
     /// Say what would be done next and why, and the exact etcd flags of each member.
     Explain {
         /// Which cluster.
@@ -219,6 +236,24 @@ pub struct AskArgs {
     target: Target,
     /// The member.
     name: String,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+/// `quorate join`.
+#[derive(Debug, Subcommand)]
+pub enum JoinCommand {
+    /// Say that all clients have moved: the old members are removed for good.
+    Finish(JoinArgs),
+    /// Go back: the new members are removed, and the old ones go on alone.
+    Abandon(JoinArgs),
+}
+
+/// Either of them.
+#[derive(Debug, Args)]
+pub struct JoinArgs {
+    #[command(flatten)]
+    which: ClusterArgs,
     #[command(flatten)]
     wait: WaitArgs,
 }

@@ -10,7 +10,7 @@ use clap::{
     parser::ValueSource,
 };
 
-use super::{Cli, Command, DEFAULT_DIR, Dir, MemberCommand};
+use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand};
 use crate::hosts::{
     HostsError,
     admin::Admin,
@@ -117,6 +117,10 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
             (&mut which.target, which.cluster.is_some())
         }
         Command::Scale { which, .. }
+        | Command::Export { which, .. }
+        | Command::Join(
+            JoinCommand::Finish(JoinArgs { which, .. }) | JoinCommand::Abandon(JoinArgs { which, .. }),
+        )
         | Command::Explain { which, .. }
         | Command::Member(MemberCommand::List { which, .. })
         | Command::RotateCertificates(which) => (&mut which.target, which.cluster.is_some()),
@@ -130,6 +134,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         // Each by its name, so that a new command has to say where it belongs.
         Command::Up(_)
         | Command::Host(_)
+        | Command::Inspect(_)
         | Command::Member(MemberCommand::Run(_) | MemberCommand::Install(_))
         | Command::Backup(_)
         | Command::Validate { .. }

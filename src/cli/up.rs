@@ -14,6 +14,7 @@ use super::{
     },
     exit::CommandError,
     folder::open,
+    join::look_before_join,
     live::LiveView,
     site::Site,
 };
@@ -22,7 +23,7 @@ use crate::{
     engine::Engine,
     files,
     plan::{
-        self, Decision, Policy, Scheme,
+        self, Decision, Policy, Record, Scheme,
         auth::ADMIN,
         status::{AUTH_READY, ClusterStatus},
     },
@@ -31,6 +32,7 @@ use crate::{
         binaries::Binaries,
         folder::Folder,
         lock::{Lock, LockError},
+        setup,
         state::RecordFile,
     },
     shutdown,
@@ -52,8 +54,11 @@ pub(super) async fn run(
     format: LogFormat,
 ) -> Result<(), CommandError> {
     let folder = Folder::new(&args.dir.dir);
-    let (lock, record) = open(&folder, &wanted, args.file.as_deref())?;
+    let (lock, mut record) = open(&folder, &wanted, args.file.as_deref())?;
     let (_, manifest) = wanted;
+    if manifest.spec.join().is_some() && record.record == Record::default() {
+        record = Box::pin(begin_join(&args, &manifest, &folder)).await?;
+    }
     let binaries = find_binaries(&args, &record).await?;
     let metrics = Metrics::default().of_cluster("", &manifest.name);
     let listener = listen(args.http).await?;
@@ -85,6 +90,16 @@ pub(super) async fn run(
             result = http::serve(listener, (metrics, health)) => Err(CommandError::failed(format!("the HTTP server ended: {result:?}"))),
         },
     }
+}
+
+async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Result<RecordFile, CommandError> {
+    let (joiner, old, access) = look_before_join(manifest, folder, true).await?;
+    let (binaries, version) = (Binaries::find(&args.etcd).await?, joiner.check(&old, &access)?.join.version);
+    binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;
+    let begun = joiner.begin(&old, &access).await?;
+    let record = RecordFile::of_join(manifest, begun.join);
+    setup::record_join(folder, &begun.authorities, &record)?;
+    Ok(record)
 }
 
 /// The port of `--http`.

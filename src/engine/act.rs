@@ -86,6 +86,8 @@ pub(super) async fn carry_out<P: Platform>(
             platform.discard(name).await
         }
         Step::RecordFormed { cluster_id } => platform.record_formed(*cluster_id).await,
+        Step::RecordJoin(join) => platform.record_join(join).await,
+        Step::ReleaseClaim => return done(ask(clients, world, None)?.release_claim().await),
         Step::EnableDowngrade { to } => return done(ask(clients, world, None)?.downgrade(Some(*to)).await),
         Step::CancelDowngrade => return done(ask(clients, world, None)?.downgrade(None).await),
         Step::UpdatePeerUrl { id, peer_url, .. } => {
@@ -96,9 +98,10 @@ pub(super) async fn carry_out<P: Platform>(
         }
         Step::Promote { id, .. } => return done(ask(clients, world, None)?.promote(*id).await),
         Step::MoveLeader { from, to, .. } => {
-            let leader =
-                world.incarnations.iter().find(|one| one.report.as_ref().is_some_and(|r| r.id == *from));
-            let client = leader.and_then(|one| clients.get(&one.name)).ok_or(StepError::NobodyToAsk)?;
+            let (_, client) = clients
+                .answering(world)
+                .find(|(report, _)| report.id == *from)
+                .ok_or(StepError::NobodyToAsk)?;
             return done(client.move_leader(*to).await);
         }
         Step::Defragment { name } => {
@@ -115,7 +118,9 @@ pub(super) async fn carry_out<P: Platform>(
             return done(auth.change(ask(clients, world, None)?, change, clients.password()).await);
         }
         // Another member is asked than the one that goes: its answer would end with its process.
-        Step::Remove { id, .. } => return done(ask(clients, world, Some(*id))?.remove(*id).await),
+        Step::Remove { id, .. } | Step::Retire { id, .. } => {
+            return done(ask(clients, world, Some(*id))?.remove(*id).await);
+        }
     };
     done_by_platform.map_err(refused)
 }

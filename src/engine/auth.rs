@@ -38,6 +38,7 @@ impl AuthCache {
     /// Adds the store to a look. Before anything is changed upon it, etcd confirms that it is still the same.
     pub async fn look(&mut self, world: &mut World, clients: &Clients) {
         let able = matches!(world.membership, Membership::Known(_))
+            && world.record.open_join().is_none()
             && world.missing_role.is_none()
             && self.failed.is_none_or(|at| at.elapsed() >= PAUSE);
         let (true, Some(operator), Some(client)) = (able, clients.user(), spokesman(clients, world, None))

@@ -10,6 +10,7 @@ mod compare;
 mod connection_limit;
 mod maintenance;
 mod observe;
+mod old;
 mod platform;
 mod poll_interval;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::join_all;
 
-use super::platform::Observed;
+use super::{old, platform::Observed};
 use crate::{
     etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http},
     pki::Password,
@@ -24,12 +24,19 @@ pub struct Clients {
     http: Http,
     observer: Observer,
     by_name: BTreeMap<MemberName, (Endpoint, MemberClient)>,
+    /// In the order of [`World::old`].
+    old: Vec<MemberClient>,
 }
 
 impl Clients {
     /// None yet. Every call is counted in `metrics`.
     pub fn new(metrics: Arc<Metrics>) -> Self {
-        Self { http: Http::new(), observer: metrics.call_observer(), by_name: BTreeMap::new() }
+        Self {
+            http: Http::new(),
+            observer: metrics.call_observer(),
+            by_name: BTreeMap::new(),
+            old: Vec::new(),
+        }
     }
 
     /// Closes the clients of members that are gone and opens those of new ones; all of them, when they are to be talked to
@@ -37,7 +44,7 @@ impl Clients {
     pub(super) fn follow(&mut self, endpoints: &BTreeMap<MemberName, Endpoint>, credentials: Credentials) {
         if *self.http.credentials() != credentials {
             self.http = Http::with(credentials);
-            self.by_name.clear();
+            self.hang_up();
         }
         self.by_name.retain(|name, (endpoint, _)| endpoints.get(name) == Some(endpoint));
         for (name, endpoint) in endpoints {
@@ -52,6 +59,28 @@ impl Clients {
     /// Closes all connections; the next look opens them anew. A comparison that is under way keeps its own.
     pub(super) fn hang_up(&mut self) {
         self.by_name.clear();
+        self.old.clear();
+    }
+
+    /// Has clients of the members that others run at these URLs, and of no others.
+    fn follow_old(&mut self, urls: &[String]) {
+        if !self.old.iter().map(|one| &one.endpoint().client_url).eq(urls) {
+            let client = |url: &String| {
+                MemberClient::new(Endpoint::at(url), self.http.by_url(), Some(Arc::clone(&self.observer)))
+            };
+            self.old = urls.iter().map(client).collect();
+        }
+    }
+
+    /// All members that answered in a look, the cluster's own first.
+    pub(super) fn answering<'c, 'w>(
+        &'c self,
+        world: &'w World,
+    ) -> impl Iterator<Item = (&'w Report, &'c MemberClient)> {
+        let own = world.incarnations.iter().filter_map(|one| one.report.as_ref().zip(self.get(&one.name)));
+        own.chain(
+            world.old.iter().zip(&self.old).filter_map(|(one, client)| Some((one.report.as_ref()?, client))),
+        )
     }
 
     /// The user that etcd takes the operator for; `None` in plain text without a password.
@@ -102,9 +131,21 @@ pub async fn look(
         }
     }
     tell_leader(&mut incarnations);
-    let membership = match observed.record.cluster_id {
-        Some(id) => membership(clients, &incarnations, &silent, id).await,
-        None => Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() },
+    let join = observed.record.open_join();
+    clients.follow_old(join.map_or(&[], |join| &join.endpoints));
+    let learner = incarnations
+        .iter()
+        .find_map(|one| one.report.as_ref().filter(|report| report.learner).map(|report| report.id));
+    let (old, list) = match join {
+        Some(join) => Box::pin(old::look(&clients.old, join.cluster_id, learner)).await,
+        None => (Vec::new(), None),
+    };
+    let membership = match (list, observed.record.cluster_id) {
+        (Some(list), _) => Membership::Known(list),
+        (None, Some(id)) => membership(clients, &incarnations, &silent, id).await,
+        (None, None) => {
+            Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() }
+        }
     };
     let reports = || incarnations.iter().filter_map(|one| one.report.as_ref());
     let forbidden = divergence.as_ref().is_some_and(|last| last.outcome == Outcome::Forbidden);
@@ -117,6 +158,7 @@ pub async fn look(
         desired: observed.desired,
         record: observed.record,
         incarnations,
+        old,
         silent,
         missing_role: missing_role.then(|| MissingRole { user: clients.user() }),
         membership,
@@ -250,12 +292,11 @@ pub(super) fn spokesman<'c>(
     world: &World,
     not: Option<MemberId>,
 ) -> Option<&'c MemberClient> {
-    let answering =
-        world.incarnations.iter().filter_map(|one| one.report.as_ref().map(|report| (one, report)));
-    answering
-        .filter(|(_, report)| report.ready && Some(report.id) != not)
-        .min_by_key(|(_, report)| report.leader != Some(report.id))
-        .and_then(|(one, _)| clients.get(&one.name))
+    clients
+        .answering(world)
+        .filter(|(report, _)| report.ready && Some(report.id) != not)
+        .min_by_key(|(report, _)| report.leader != Some(report.id))
+        .map(|(_, client)| client)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::{
     plan::{
         Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
         Snapshot, Step, Successor, Transport, World, auth::AuthStore, backups::Backups,
-        certificates::Certificates, hosts::Host, status::ClusterStatus, transport::AuthorityId,
+        certificates::Certificates, hosts::Host, join::Join, status::ClusterStatus, transport::AuthorityId,
         version::Minor,
     },
 };
@@ -114,6 +114,8 @@ pub trait Platform {
     fn discard(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
     /// Records that the cluster formed.
     fn record_formed(&self, cluster_id: ClusterId) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Records how far the join of the cluster is.
+    fn record_join(&self, join: &Join) -> impl Future<Output = Result<(), Self::Error>>;
     /// Makes sure, by a read that is newer than any write before it, that what is about to be removed or deleted is what
     /// the look showed.
     fn confirm(&self, step: &Step) -> impl Future<Output = Result<(), Self::Error>>;

@@ -74,6 +74,7 @@ impl Platform for Nowhere {
         drain(&MemberName, bool);
         discard(&MemberName);
         record_formed(ClusterId);
+        record_join(&crate::plan::join::Join);
         confirm(&Step);
         serve(&[MemberName], &[MemberName]);
         publish(&ClusterStatus);

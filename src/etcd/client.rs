@@ -23,6 +23,13 @@ pub struct Endpoint {
     pub metrics_url: Option<String>,
 }
 
+impl Endpoint {
+    /// That of a member of which only a client URL is known.
+    pub fn at(client_url: &str) -> Self {
+        Self { client_url: client_url.to_owned(), peer_url: client_url.to_owned(), metrics_url: None }
+    }
+}
+
 /// Told of every call after it ended: which, how long it took, and the class of its failure if it failed.
 pub type Observer = Arc<dyn Fn(Call, Duration, Option<&Class>) + Send + Sync>;
 

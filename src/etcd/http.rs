@@ -101,6 +101,11 @@ impl Http {
         Self { plain: kept.build(connector()), ..Self::new() }
     }
 
+    /// The same for members that others run, whose certificates have the names in their URLs.
+    pub fn by_url(&self) -> Self {
+        Self::with(Credentials { names: Sides::default(), ..self.credentials.clone() })
+    }
+
     /// What it was made with.
     pub fn credentials(&self) -> &Credentials {
         &self.credentials

@@ -17,6 +17,16 @@ impl<'a> Metrics<'a> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
 
+    /// The sum of the values of a metric that have this among their labels.
+    pub(super) fn sum(&self, name: &str, label: &str) -> f64 {
+        let lines =
+            self.0.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once(' '));
+        lines
+            .filter(|(labels, _)| labels.contains(label))
+            .filter_map(|(_, value)| value.parse::<f64>().ok())
+            .sum()
+    }
+
     /// The first label of a metric that is there for its sake.
     fn label(&self, name: &str) -> Option<&str> {
         let labels = self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('{'));

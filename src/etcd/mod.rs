@@ -14,6 +14,7 @@ mod failure;
 mod history;
 pub mod http;
 mod identity;
+mod join;
 mod keys;
 mod login;
 mod maintenance;

@@ -6,7 +6,7 @@ use etcd_client::Txn;
 use super::{
     Call, Endpoint, Failure, MemberClient, client::Result, http::Reply, metrics::Metrics, peer::PeerMember,
 };
-use crate::plan::{ClusterId, Listed, Report, Side, maintenance::Syncs, version::Minor};
+use crate::plan::{ClusterId, Listed, MemberId, Report, Side, maintenance::Syncs, version::Minor};
 
 /// Counts the raft snapshots that were written to disk: one for each `.snap` file.
 const RAFT_SNAPSHOTS: &str = "etcd_snap_fsync_duration_seconds_count";
@@ -77,6 +77,34 @@ impl MemberClient {
             r#"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.512"}"#,
         ];
         self.values(names).await.map(|[all, quick]| Syncs { all: all as u64, slow: (all - quick) as u64 })
+    }
+
+    /// Whether the member has ever reached a peer at its peer URL. It tries every few seconds.
+    ///
+    /// # Errors
+    /// When it has no metrics.
+    pub async fn has_reached(&self, peer: MemberId) -> Result<bool> {
+        let read = |reply: &Reply| match reply.status {
+            200 => Ok(Metrics::read(&reply.body)
+                .sum("etcd_network_peer_round_trip_time_seconds_sum", &format!("To=\"{peer}\""))
+                > 0.0),
+            status => Err(format!("HTTP status {status}")),
+        };
+        self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
+    }
+
+    /// How many messages about keys and leases clients have sent to the member's process, and how many watches they have there.
+    ///
+    /// # Errors
+    /// When it has no metrics.
+    pub async fn traffic(&self) -> Result<(u64, u64)> {
+        let read = |reply: &Reply| {
+            let metrics = Metrics::read(&reply.body);
+            let received = |service| metrics.sum("grpc_server_msg_received_total", service) as u64;
+            let watches = metrics.value("etcd_debugging_mvcc_watcher_total").ok_or("they tell no watches")?;
+            Ok((received("etcdserverpb.KV") + received("etcdserverpb.Lease"), watches as u64))
+        };
+        self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
     }
 
     async fn values<const N: usize>(&self, names: [&'static str; N]) -> Result<[f64; N]> {

@@ -70,7 +70,14 @@ impl Election {
         let endpoints = placed
             .iter()
             .map(|(one, host)| register.ports(host.spec.address).endpoint(&one.recipe.transport));
-        let wanted = (endpoints.collect::<Vec<_>>(), credentials);
+        let old = register
+            .cluster
+            .record
+            .open_join()
+            .into_iter()
+            .flat_map(|join| &join.endpoints)
+            .map(|url| Endpoint::at(url));
+        let wanted = (endpoints.chain(old).collect::<Vec<_>>(), credentials);
         if *self.made_for.borrow() != wanted {
             let http = Http::with(wanted.1.clone());
             self.members.replace(

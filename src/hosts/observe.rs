@@ -94,6 +94,7 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
         desired.tls = Sides::default();
     }
     desired.rotate = register.rotate;
+    desired.join_request = register.join_request;
     desired.replaces_misplaced = true;
     let version = desired.version;
     for (host, heard) in register.hosts.iter().zip(heard) {

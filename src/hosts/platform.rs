@@ -29,6 +29,7 @@ use crate::{
         auth::AuthStore,
         backups::Recording,
         hosts::{self, Host},
+        join::Join,
         quorum,
         status::ClusterStatus,
         transport::AuthorityId,
@@ -330,6 +331,14 @@ impl Platform for Rc<HostsPlatform> {
         self.change(|Replica { register, .. }| {
             register.cluster.record.cluster_id = Some(cluster_id);
             register.members.iter_mut().for_each(|one| one.started = true);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn record_join(&self, join: &Join) -> Result<()> {
+        self.change(|Replica { register, .. }| {
+            register.cluster.record.join = Some(Box::new(join.clone()));
             Ok(())
         })
         .await

@@ -9,7 +9,7 @@ use super::error::{HostsError, Result};
 use crate::{
     api::manifest::hosts::HostSpec,
     pki::{Authorities, Entries, Password},
-    plan::{Admission, MemberName, Policy, Recipe, Side, Sides, transport::Listen},
+    plan::{Admission, MemberName, Policy, Recipe, Side, Sides, join::JoinRequest, transport::Listen},
     process::{
         backups::BackupsFile,
         state::{Ports, RecordFile},
@@ -69,6 +69,8 @@ pub struct Register {
     pub authorities: Sides<BTreeMap<String, String>>,
     /// When a person asked for new authorities, last.
     pub rotate: Option<Timestamp>,
+    /// How a person wants a join to end.
+    pub join_request: Option<JoinRequest>,
     /// How backups went.
     pub backups: BackupsFile,
 }
@@ -137,12 +139,13 @@ impl Register {
         Self {
             format: FORMAT,
             stamp: Stamp::default(),
+            secured: cluster.record.join().map(|join| join.tls).unwrap_or_default(),
             cluster,
             hosts,
             members: Vec::new(),
-            secured: Sides::default(),
             authorities: Sides::default(),
             rotate: None,
+            join_request: None,
             backups: BackupsFile::default(),
         }
     }
@@ -259,14 +262,14 @@ impl Replica {
         self.register.authorities.get(side).clone().into_iter().chain(self.keys.get(side).clone()).collect()
     }
 
-    pub(super) fn authorities(&self, side: Side) -> Authorities {
+    pub(crate) fn authorities(&self, side: Side) -> Authorities {
         match self.register.authorities.get(side).is_empty() {
             true => Authorities::default(),
             false => Authorities::of(&self.entries(side)),
         }
     }
 
-    pub(super) fn change_authorities(&mut self, side: Side, changes: Entries) {
+    pub(crate) fn change_authorities(&mut self, side: Side, changes: Entries) {
         for (name, text) in changes {
             let kept = if name.ends_with(".key") { &mut self.keys } else { &mut self.register.authorities };
             match text {

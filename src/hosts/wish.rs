@@ -12,7 +12,7 @@ use crate::{
         EtcdClusterSpec,
         manifest::{Manifest, UserSpecs, hosts},
     },
-    plan::MemberName,
+    plan::{MemberName, join::JoinRequest},
     process::{backups::BackupsFile, manifest::follow},
 };
 
@@ -35,6 +35,8 @@ pub enum Wish {
     Restart(Vec<MemberName>),
     /// New authorities take over.
     Rotate,
+    /// A join ends.
+    Join(JoinRequest),
     /// How backups went.
     Backups(BackupsFile),
 }
@@ -72,6 +74,7 @@ impl Wish {
                 }
             }
             Self::Rotate => register.rotate = Some(now),
+            Self::Join(request) => register.join_request = Some(request),
             Self::Backups(backups) => register.backups = backups,
         }
         register.drop_left_hosts();

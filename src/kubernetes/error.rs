@@ -6,6 +6,7 @@ use kube::{Resource, core::Status};
 
 use crate::{
     etcd::{IdentityError, http::Fault},
+    join::JoinError,
     pki::PkiError,
     plan::{MemberName, Side, transport::AuthorityId},
 };
@@ -55,6 +56,9 @@ pub enum KubernetesError {
     /// The operator has no certificates of its own to talk to members with.
     #[error("members can't be talked to under TLS: {0}")]
     Talk(#[from] IdentityError),
+    /// The cluster that others run can't be joined.
+    #[error(transparent)]
+    Join(#[from] JoinError),
     /// A Secret is gone.
     #[error("Secret {0} is gone; restore it from a copy")]
     NoSecret(String),

@@ -29,6 +29,10 @@ pub const RESTART: &str = "quorate.dev/restart-requested";
 pub const RESTART_ALL: &str = "quorate.dev/restartedAt";
 /// Annotation of an EtcdCluster: when a person asked for new certificate authorities.
 pub const ROTATE: &str = "quorate.dev/rotateCertificates";
+/// Annotation of an EtcdCluster that others formed: its UID, a slash, and [`Join`](crate::plan::join::Join) as JSON.
+pub const JOIN: &str = "quorate.dev/join";
+/// The same for [`JoinRequest`](crate::plan::join::JoinRequest).
+pub const JOIN_REQUEST: &str = "quorate.dev/join-request";
 /// Annotation of an EtcdCluster: what a person wants it to go on with in place of its data, as JSON
 /// ([`DataRequest`](crate::api::DataRequest)). The member that gets that bears the same.
 pub const REPLACE_DATA: &str = "quorate.dev/replace-data";

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{Authority, Certificate, PkiError, SecretKey};
+use super::{Authority, Certificate, PkiError, SecretKey, blocks};
 use crate::plan::{
     certificates::{self, Certificates},
     transport::AuthorityId,
@@ -158,6 +158,25 @@ impl Authorities {
             (NEWEST.to_owned(), Some(id.clone())),
             (ISSUER.to_owned(), Some(signs.clone())),
         ]))
+    }
+
+    /// The entries for authorities that others made: all of a PEM are trusted, and the one signs whose key this is.
+    ///
+    /// # Errors
+    /// When it is the key of none.
+    pub fn taken_over(pem: &str, secret: &SecretKey) -> Result<BTreeMap<String, String>, PkiError> {
+        let (mut entries, mut signs) = (BTreeMap::new(), Err(PkiError::Mismatch));
+        for block in blocks(pem) {
+            signs = signs.or_else(|_| Authority::load(&block, secret.clone()));
+            entries.insert(certificate(&Certificate::read(&block)?.id.0), block);
+        }
+        let id = signs?.id().0.clone();
+        entries.extend([
+            (key(&id), secret.reveal().to_owned()),
+            (NEWEST.to_owned(), id.clone()),
+            (ISSUER.to_owned(), id),
+        ]);
+        Ok(entries)
     }
 
     /// The entries that let one of them sign.

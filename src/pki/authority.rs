@@ -8,7 +8,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, date_time_ymd,
 };
 
-use super::{Certificate, PkiError, SecretKey};
+use super::{Certificate, PkiError, SecretKey, signer::Signer};
 use crate::plan::{certificates::BACKDATED, transport::AuthorityId};
 
 /// A certificate authority with its key.
@@ -62,7 +62,7 @@ impl Authority {
         if !facts.is_authority {
             return Err(PkiError::NoAuthority);
         }
-        let pair = KeyPair::from_pem(key.reveal()).map_err(|_| PkiError::NoKey)?;
+        let pair = Signer::of(&key).ok_or(PkiError::NoKey)?;
         if pair.subject_public_key_info() != facts.public_key {
             return Err(PkiError::Mismatch);
         }
@@ -97,7 +97,7 @@ impl Authority {
     /// # Errors
     /// When a name is none.
     pub fn issue(&self, request: &Request, now: Timestamp, life: Duration) -> Result<Issued, PkiError> {
-        let pair = KeyPair::from_pem(self.key.reveal()).map_err(|_| PkiError::NoKey)?;
+        let pair = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
         let issuer = Issuer::from_ca_cert_pem(&self.certificate, pair).map_err(unmade)?;
         let left = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
         let mut params = params(&request.common_name, now, life.min(left));

@@ -8,6 +8,7 @@ mod kept;
 mod password;
 mod read;
 mod secret;
+mod signer;
 mod user;
 
 pub use authorities::{Authorities, Entries};
@@ -29,7 +30,7 @@ pub enum PkiError {
     #[error("the certificate is not one of an authority: its basic constraints do not say CA")]
     NoAuthority,
     /// There is no private key, or none of a kind that is known.
-    #[error("there is no private key in PEM that could be used: it has to be in PKCS#8 to sign")]
+    #[error("there is no private key in PEM that could be used")]
     NoKey,
     /// The two do not belong to each other.
     #[error("the private key does not belong to the certificate")]

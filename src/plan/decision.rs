@@ -40,6 +40,8 @@ pub enum OperationKind {
     Auth,
     /// All members are stopped.
     Sleep,
+    /// The members of a cluster that was joined are waited for, or retired.
+    Join,
 }
 
 impl OperationKind {
@@ -60,6 +62,7 @@ impl OperationKind {
             OperationKind::MakeSpace => "MakeSpace",
             OperationKind::Auth => "Auth",
             OperationKind::Sleep => "Sleep",
+            OperationKind::Join => "Join",
         }
     }
 }

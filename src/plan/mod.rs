@@ -13,6 +13,7 @@ mod decision;
 pub mod divergence;
 pub mod evidence;
 pub mod hosts;
+pub mod join;
 pub mod maintenance;
 mod name;
 pub mod options;
@@ -43,8 +44,8 @@ pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Incarnation, Listed, Membership, Peer,
-    Process, Recipe, Record, Report, Snapshot, SnapshotState, Successor, World, elapsed,
+    Admission, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Incarnation, Listed, Membership,
+    OldMember, Peer, Process, Recipe, Record, Report, Snapshot, SnapshotState, Successor, World, elapsed,
 };
 
 /// What to do now. At most one step of the answer takes a voter away from a cluster, and only through the gate.

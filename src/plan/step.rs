@@ -2,6 +2,7 @@
 
 use super::{
     auth::AuthChange,
+    join::Join,
     name::{ClusterId, MemberId, MemberName},
     transport::{AuthorityId, Side, Transport},
     version::Minor,
@@ -158,6 +159,17 @@ pub enum Step {
     DisarmNospace,
     /// Change etcd's users or roles, or turn its authentication on or off.
     Auth(AuthChange),
+    /// Write down how far a join is.
+    RecordJoin(Box<Join>),
+    /// Ask etcd to remove an old member, which ends by itself then. Its data stays.
+    Retire {
+        /// Its ID.
+        id: MemberId,
+        /// Its name.
+        name: String,
+    },
+    /// Delete the key that keeps a second Quorate from joining.
+    ReleaseClaim,
     /// Delete a member with its data. Only after etcd confirmed that it is not a member, or before the cluster formed.
     Discard {
         /// Which one.
@@ -192,6 +204,9 @@ impl Step {
             Step::Defragment { .. } => "Defragment",
             Step::Compact { .. } => "Compact",
             Step::DisarmNospace => "DisarmNospace",
+            Step::RecordJoin(_) => "RecordJoin",
+            Step::Retire { .. } => "Retire",
+            Step::ReleaseClaim => "ReleaseClaim",
             Step::Auth(change) => change.name(),
             Step::Discard { .. } => "Discard",
         }
@@ -215,13 +230,15 @@ impl Step {
             | Step::Snapshot { name, .. }
             | Step::UpdatePeerUrl { name, .. }
             | Step::Discard { name } => &name.0,
-            Step::Remove { name, .. } => name,
+            Step::Remove { name, .. } | Step::Retire { name, .. } => name,
             Step::RecordFormed { .. }
             | Step::EnableDowngrade { .. }
             | Step::CancelDowngrade
             | Step::Compact { .. }
             | Step::DisarmNospace
             | Step::Auth(_)
+            | Step::RecordJoin(_)
+            | Step::ReleaseClaim
             | Step::AddAuthority { .. }
             | Step::UseAuthority { .. }
             | Step::DropAuthority { .. } => "",

@@ -6,7 +6,7 @@ use super::{
     divergence::{Divergence, Outcome},
     name::{MemberId, MemberName},
     quorum::quorum,
-    world::{Incarnation, Listed, World},
+    world::{Incarnation, Listed, OldMember, Report, World},
 };
 
 /// A confirmed member list beside the incarnations that stand behind its entries.
@@ -25,13 +25,20 @@ pub(super) struct Seat<'a> {
     pub(super) incarnation: Option<&'a Incarnation>,
     /// Whether a person added it beside Quorate: nothing exists for it, and neither its name nor a peer URL is of Quorate's making.
     pub(super) by_hand: bool,
+    /// Who answered for it, of the members of a cluster that is being joined.
+    pub(super) old: Option<&'a OldMember>,
 }
 
 impl<'a> View<'a> {
     pub(super) fn new(world: &'a World, list: &'a [Listed], now: Timestamp) -> Self {
         let seats = list.iter().map(|listed| {
             let incarnation = sitting(world, listed);
-            Seat { listed, incarnation, by_hand: incarnation.is_none() && !is_own(world, listed) }
+            let by_hand = incarnation.is_none() && !is_own(world, listed);
+            let old = world
+                .old
+                .iter()
+                .find(|one| by_hand && one.report.as_ref().is_some_and(|report| report.id == listed.id));
+            Seat { listed, incarnation, by_hand, old }
         });
         let (learners, voters) = seats.partition(|seat| seat.listed.learner);
         Self { world, now, voters, learners }
@@ -56,6 +63,11 @@ impl<'a> View<'a> {
         self.seats().filter(|seat| seat.by_hand)
     }
 
+    /// The same while the cluster is being joined.
+    pub(super) fn old(&self) -> impl Iterator<Item = &Seat<'a>> {
+        self.by_hand().filter(|_| self.world.record.open_join().is_some())
+    }
+
     /// The voters that serve now and whose data is there.
     pub(super) fn healthy(&self) -> impl Iterator<Item = &Seat<'a>> {
         self.voters.iter().filter(|seat| seat.healthy(self.world))
@@ -67,7 +79,9 @@ impl<'a> View<'a> {
         let left = self.healthy().filter(|seat| seat.listed.id != leaving.listed.id).count();
         // The quorum of the smaller membership is never larger, so the old one decides.
         let needed = quorum(self.voters.len());
-        if left >= needed {
+        // The way back to a single old member: both vote for the removal.
+        let last = self.voters.len() == 2 && self.healthy().count() == 2 && self.world.wanted() == 0;
+        if left >= needed || last {
             return Ok(());
         }
         Err(format!(
@@ -102,14 +116,19 @@ impl<'a> View<'a> {
     pub(super) fn leader(&self) -> Option<MemberId> {
         self.voters
             .iter()
-            .filter_map(|seat| seat.incarnation?.report.as_ref())
+            .filter_map(Seat::report)
             .filter_map(|report| report.leader.map(|leader| (report.term, leader)))
             .max_by_key(|(term, _)| *term)
             .map(|(_, leader)| leader)
     }
 }
 
-impl Seat<'_> {
+impl<'a> Seat<'a> {
+    /// What it said of itself in this pass.
+    pub(super) fn report(&self) -> Option<&'a Report> {
+        self.incarnation.map_or(self.old.and_then(|one| one.report.as_ref()), |one| one.report.as_ref())
+    }
+
     /// Whether this is the seat of the incarnation of that name.
     pub(super) fn is(&self, name: &MemberName) -> bool {
         self.incarnation.is_some_and(|one| one.name == *name)
@@ -131,14 +150,12 @@ impl Seat<'_> {
 
     /// Whether it answers as the member it is, as a voter, with linearizable reads.
     pub(super) fn serving(&self, world: &World) -> bool {
-        self.incarnation.is_some_and(|one| {
-            one.running()
-                && one.report.as_ref().is_some_and(|report| {
-                    report.ready
-                        && report.id == self.listed.id
-                        && world.record.cluster_id == Some(report.cluster_id)
-                })
-        })
+        self.incarnation.is_none_or(Incarnation::running)
+            && self.report().is_some_and(|report| {
+                report.ready
+                    && report.id == self.listed.id
+                    && world.record.cluster_id == Some(report.cluster_id)
+            })
     }
 
     /// Whether it serves and its data is where it should be.
@@ -169,9 +186,7 @@ impl Seat<'_> {
 
 /// Whether an entry is of Quorate's making: by its name, or as long as it never started by its peer URL.
 fn is_own(world: &World, listed: &Listed) -> bool {
-    let host = |url: &String| Some(url.split_once("://")?.1.split(['.', ':', '/']).next()?.to_owned());
-    let names = listed.peer_urls.iter().filter_map(host).chain([listed.name.clone()]);
-    names.into_iter().any(|name| MemberName::is_of(&world.cluster, &name))
+    listed.is_named_for(&world.cluster)
         || (listed.name.is_empty() && listed.peer_urls.iter().any(|url| world.record.newest.contains(url)))
 }
 

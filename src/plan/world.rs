@@ -16,12 +16,13 @@ use super::{
     divergence::Divergence,
     evidence,
     hosts::Host,
+    join::{Join, JoinPhase, JoinRequest},
     maintenance::{Findings, Maintenance, NOSPACE},
     name::{ClusterId, MemberId, MemberName},
     options::EtcdOptions,
     policy::Policy,
     quorum::ClusterSize,
-    transport::{PeerDomain, Scheme, Sides, Transport},
+    transport::{AuthorityId, PeerDomain, Scheme, Sides, Transport},
     version::{EtcdVersion, Minor},
 };
 
@@ -38,6 +39,8 @@ pub struct World {
     pub record: Record,
     /// The members that exist on the platform, whether etcd knows them or not.
     pub incarnations: Vec<Incarnation>,
+    /// The members that others run, while their cluster is being joined.
+    pub old: Vec<OldMember>,
     /// Those that run and did not say how they are in this pass.
     pub silent: BTreeMap<MemberName, Silence>,
     /// What the operator lacks while etcd's authentication is on.
@@ -71,6 +74,17 @@ pub struct World {
 }
 
 impl World {
+    /// How many members of its own the cluster is to have now.
+    pub(super) fn wanted(&self) -> usize {
+        let size = self.desired.size.get();
+        self.record.join().map_or(size, |join| join.wanted(size, self.desired.join_request))
+    }
+
+    /// Whether the old members go on alone.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.record.join().is_some_and(|join| join.phase == JoinPhase::Abandoned)
+    }
+
     /// Whether the alarm NOSPACE is raised.
     pub fn is_full(&self) -> bool {
         let reports = self.incarnations.iter().filter_map(|one| one.report.as_ref());
@@ -83,6 +97,17 @@ impl World {
             && self.record.cluster_id.is_some()
             && !self.incarnations.iter().any(Incarnation::running)
     }
+}
+
+/// A member that others run.
+#[derive(Debug, Clone)]
+pub struct OldMember {
+    /// Where it is asked.
+    pub client_url: String,
+    /// What it says of itself, if it answered in this pass.
+    pub report: Option<Report>,
+    /// Whether it has not yet reached the learner that runs now.
+    pub misses_learner: bool,
 }
 
 /// The first member of a cluster with other data, beside the members of the one whose place it takes.
@@ -156,6 +181,10 @@ pub struct Desired {
     pub adopt: bool,
     /// The first member begins with the data of a backup, or of a former member, and the others join it.
     pub restores: bool,
+    /// No cluster is formed: the members join one that others run.
+    pub joins: bool,
+    /// How a person wants that to end.
+    pub join_request: Option<JoinRequest>,
     /// Look and report, touch nothing.
     pub paused: bool,
     /// No member runs.
@@ -177,6 +206,19 @@ pub struct Desired {
 }
 
 impl Desired {
+    /// Puts off what the old members could not follow, or would be left with.
+    pub fn hold_for(&mut self, join: &Join) {
+        self.tls = Sides::each(|side| if *join.tls.get(side) { Source::Managed } else { Source::None });
+        (self.client_plaintext, self.asleep, self.maintenance.make_space) = (false, false, false);
+        (self.auth, self.users) = (None, None);
+        if self.version.minor() != join.version.minor() {
+            self.version = join.version;
+        }
+        self.warnings.push(
+            "another minor version, TLS, users and sleep wait until the old members are retired".into(),
+        );
+    }
+
     /// Whether every client has to show a certificate.
     pub fn knows_clients(&self) -> bool {
         self.tls.client.under_tls() && !self.client_plaintext
@@ -202,6 +244,31 @@ pub struct Record {
     /// it ever started is known by nothing else.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub newest: Vec<String>,
+    /// How the cluster was joined, if others formed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub join: Option<Box<Join>>,
+}
+
+impl Record {
+    /// That of a cluster which is about to be joined.
+    pub fn of_join(join: Join) -> Self {
+        Self { cluster_id: Some(join.cluster_id), join: Some(Box::new(join)), ..Self::default() }
+    }
+
+    /// The join of this very cluster.
+    pub fn join(&self) -> Option<&Join> {
+        self.join.as_deref().filter(|join| Some(join.cluster_id) == self.cluster_id)
+    }
+
+    /// The same, while there are old members.
+    pub fn open_join(&self) -> Option<&Join> {
+        self.join().filter(|join| join.is_open())
+    }
+
+    /// Whether an authority is one of the old members'.
+    pub(super) fn took_over(&self, authority: &AuthorityId) -> bool {
+        self.join.as_ref().is_some_and(|join| join.authorities.contains(authority))
+    }
 }
 
 /// One life of a member on the platform: a name, a place for data, a process or Pod.
@@ -410,6 +477,15 @@ pub struct Listed {
     pub peer_urls: Vec<String>,
     /// Whether it is a learner.
     pub learner: bool,
+}
+
+impl Listed {
+    /// Whether its name, or the host of a peer URL, is one that Quorate gives to members of this cluster.
+    pub fn is_named_for(&self, cluster: &str) -> bool {
+        let hosts =
+            self.peer_urls.iter().filter_map(|url| url.split_once("://")?.1.split(['.', ':', '/']).next());
+        hosts.chain([self.name.as_str()]).any(|name| MemberName::is_of(cluster, name))
+    }
 }
 
 /// Clients are told to leave a member.

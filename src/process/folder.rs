@@ -52,6 +52,11 @@ impl Folder {
         self.root.join("rotate-certificates.request")
     }
 
+    /// There once a person said how a join is to end.
+    pub fn join_request(&self) -> PathBuf {
+        self.root.join("join.request")
+    }
+
     /// Where snapshots of the data are kept from before a change of the minor version.
     pub fn snapshots(&self) -> PathBuf {
         self.root.join("snapshots")

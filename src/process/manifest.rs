@@ -49,6 +49,7 @@ pub(super) fn desired(
     let mut desired = in_force(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
     desired.not_applied = problems;
     desired.rotate = requests::rotation_requested(folder);
+    desired.join_request = files::read_yaml(&folder.join_request()).ok().flatten();
     // A command that only looks knows no programs.
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
         desired.unfit.push(binaries.missing(desired.version));
@@ -72,6 +73,9 @@ pub(crate) fn in_force(record: &RecordFile, members: &[Transport]) -> Result<Des
     desired.restores = false;
     desired.users =
         Some(record.users.iter().map(|(name, access)| (name.clone(), permissions(access))).collect());
+    if let Some(join) = record.record.open_join() {
+        desired.hold_for(join);
+    }
     desired.unfit = member::unfit(&desired.options, desired.version);
     Ok(desired)
 }

@@ -43,6 +43,7 @@ use crate::{
         Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport, World,
         auth::AuthStore,
         backups::{Backups, Recording},
+        join::Join,
         status::ClusterStatus,
         transport::{AuthorityId, Listen},
         version::Minor,
@@ -248,6 +249,10 @@ impl Platform for ProcessPlatform {
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), ProcessError> {
         self.edit_record(|record| record.cluster_id = Some(cluster_id))
+    }
+
+    async fn record_join(&self, join: &Join) -> Result<(), ProcessError> {
+        self.edit_record(|record| record.join = Some(Box::new(join.clone())))
     }
 
     /// The folder is read anew at every look, so there is nothing to confirm.

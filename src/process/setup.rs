@@ -12,7 +12,8 @@ use super::{
 use crate::{
     api::{Kept, manifest::Manifest},
     files::{self, FileError},
-    plan::{MemberName, Record},
+    pki::Entries,
+    plan::{MemberName, Record, Side},
 };
 
 /// Refuses a folder whose member runs in another one. Two lives of one ID vote against each other, and an `up` on a copy
@@ -46,6 +47,24 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
     let record = RecordFile::new(manifest, Kept::of_new_cluster());
     files::write_yaml(&folder.record(), &record)?;
     Ok(record)
+}
+
+/// Gives a folder without members the authorities and the record of a cluster that is about to be joined.
+///
+/// # Errors
+/// When the file system refuses.
+pub fn record_join(
+    folder: &Folder,
+    authorities: &[(Side, Entries)],
+    record: &RecordFile,
+) -> Result<(), FileError> {
+    // They would be of a cluster that was here before.
+    files::remove(&folder.join_request())?;
+    files::remove(&folder.rotation_request())?;
+    for (side, entries) in authorities {
+        tls::change_authorities(folder, *side, entries)?;
+    }
+    files::write_yaml(&folder.record(), record)
 }
 
 /// Deletes what a crash left half made or half deleted: names with a leading dot.

@@ -13,7 +13,7 @@ use crate::{
     etcd::Endpoint,
     plan::{
         Admission, EtcdOptions, EtcdVersion, MemberName, Recipe, Record, Scheme, Side, Sides, Transport,
-        transport::Listen,
+        join::Join, transport::Listen,
     },
 };
 
@@ -41,6 +41,12 @@ pub struct RecordFile {
 }
 
 impl RecordFile {
+    /// That of a cluster which is about to be joined.
+    pub fn of_join(manifest: &Manifest, join: Join) -> Self {
+        let new = Self::new(manifest, Kept::of_join(&join));
+        Self { record: Record::of_join(join), ..new }
+    }
+
     /// That of a cluster of which nothing is known but its manifest.
     pub fn new(manifest: &Manifest, kept: Kept) -> Self {
         Self {

@@ -437,6 +437,18 @@ fn pods(cases: &mut Vec<Case>) {
         create(&format!("deletionPolicy: {policy}"), Refused("use Retain or Delete"));
     }
     create("bootstrap: {adopt: true}", Accepted);
+    create(
+        "bootstrap: {join: {endpoints: ['https://a.b:2379', 'https://[fd00::1]:2379'], tls: {secretName: a}}}",
+        Accepted,
+    );
+    for endpoints in ["", "'a:2379'", "'http://a'", "'http://root:secret@a:2379'", "'http://a:2379/path'"] {
+        create(&format!("bootstrap: {{join: {{endpoints: [{endpoints}]}}}}"), Refused("client URLs like"));
+    }
+    create(
+        "bootstrap: {join: {endpoints: ['http://a:1'], login: {}}}",
+        Refused("either secretName or folder"),
+    );
+    create("bootstrap: {join: {endpoints: ['http://a:1']}, adopt: true}", Refused("remove adopt and from"));
     create("bootstrap: {adopt: null, token: a}", Accepted);
     create("bootstrap: {adopt: \"true\"}", Malformed("is not true or false"));
 

@@ -20,6 +20,7 @@ pub mod keys;
 pub mod kubectl;
 pub mod leader;
 pub mod load;
+pub mod old;
 pub mod pages;
 pub mod ports;
 pub mod readiness;

@@ -125,6 +125,8 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         auth: None,
         users: None,
         restores: false,
+        joins: false,
+        join_request: None,
         replaces_misplaced: false,
         paused: false,
         not_applied: Vec::new(),

@@ -12,7 +12,7 @@ use crate::{
     namespace::TestNamespace,
 };
 
-const CLAIM: &str = "
+pub const CLAIM: &str = "
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: backups}

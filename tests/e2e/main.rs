@@ -23,6 +23,7 @@ mod external_certificates;
 mod figures;
 mod free_node;
 mod invalid_specs;
+mod join;
 mod lease;
 mod life;
 mod load_report;

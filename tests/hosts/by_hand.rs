@@ -1,7 +1,14 @@
 //! Hosts whose etcd was started by hand.
 
+use std::{process::Command, sync::Arc, thread::sleep};
+
 use super::{RATE, end_planned};
-use crate::common::hosts::{Hosts, assert_refused};
+use crate::common::{
+    SECONDS,
+    hosts::{Hosts, assert_refused, succeeded},
+    load::Load,
+    old::{Etcdctl, Watcher, at},
+};
 
 #[test]
 fn they_are_taken_in_one_member_at_a_time() {
@@ -26,4 +33,49 @@ fn they_are_taken_in_one_member_at_a_time() {
     hosts.up(&format!("{adopt}, tls: {{peer: {{mode: Managed}}, client: {{mode: Managed}}}}"), 3);
     assert_eq!(hosts.member_on(1).client_url, format!("https://{}:2382", hosts.address(1)));
     end_planned(&hosts, "taken in, and moved to TLS");
+}
+
+#[test]
+fn they_are_joined_from_other_hosts_and_serve_on_while_those_are_cut_off() {
+    let Some(hosts) = Hosts::prepare(6) else { return };
+    let urls = |numbers: [usize; 3]| numbers.map(|n| format!("http://{}:2379", hosts.address(n))).to_vec();
+    let (old, new) = (urls([4, 5, 6]), urls([1, 2, 3]));
+    let spec = format!("size: 3, bootstrap: {{join: {{endpoints: {old:?}}}}}");
+    hosts.start_by_hand(&[4, 5, 6]);
+    let by_hand = Etcdctl::at(&hosts.binary, &old, "");
+    let (members, watcher) = (by_hand.run("member list"), Watcher::start(by_hand.clone()));
+    let load = Load::at(Arc::new(move || old.clone()), RATE);
+
+    let closed = format!("add rule ip closed out ip daddr {} tcp dport 2380 reject", hosts.address(1));
+    hosts.sh(6, &format!("nft 'add table ip closed; add chain ip closed out {{ type filter hook output priority 0; }}; {closed}'"));
+    assert_refused(&hosts.try_up(&spec, 3, 15), 5, &format!("http://{}:2380", hosts.address(1)));
+    hosts.succeed(&["join", "abandon", "--wait", "--timeout=60"]);
+    assert_eq!(by_hand.run("member list"), members);
+    hosts.sh(6, "nft delete table ip closed");
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+    while !by_hand.run("get /quorate/leader").is_empty() {
+        sleep(SECONDS(1));
+    }
+
+    hosts.up(&spec, 3);
+    hosts.turn("cut", &[1, 2, 3]);
+    sleep(SECONDS(60));
+    hosts.turn("mend", &[1, 2, 3]);
+    hosts.wait("both serve again", at("BothServe"));
+    let outcome = load.finish();
+    assert_eq!((outcome.failed, outcome.lost), (0, 0), "{outcome}");
+    watcher.finish();
+
+    hosts.begin_load(RATE);
+    hosts.carry_out(&["join", "finish"]);
+    end_planned(&hosts, "the old members are retired");
+    hosts.up(&format!("{spec}, auth: {{mode: Enabled}}"), 3);
+    let out = hosts.folder.path().join("out");
+    hosts.succeed(&["export", "--to", out.to_str().unwrap()]);
+    succeeded(
+        Command::new("timeout").current_dir(&out).args(["90", "sh", "-e", "steps.sh"]).output().unwrap(),
+    );
+    (1..=3).for_each(|host| _ = hosts.sh(host, "! pgrep -x quorate"));
+    let admin = format!("--user=quorate-admin:{}", std::fs::read_to_string(out.join("password")).unwrap());
+    Etcdctl::at(&hosts.binary, &new, &admin).run("endpoint health");
 }

@@ -97,8 +97,14 @@ impl Model {
             Step::Snapshot { name, to } => Ok(self.begin_snapshot(name, *to)),
             Step::EnableDowngrade { to } => Ok(self.enable_downgrade(*to)),
             Step::CancelDowngrade => Ok(self.cancel_downgrade()),
-            Step::Defragment { .. } | Step::Compact { .. } | Step::DisarmNospace | Step::Auth(_) => {
-                panic!("{step:?}: the model asks for no maintenance and has no users")
+            Step::Defragment { .. }
+            | Step::Compact { .. }
+            | Step::DisarmNospace
+            | Step::Auth(_)
+            | Step::RecordJoin(_)
+            | Step::Retire { .. }
+            | Step::ReleaseClaim => {
+                panic!("{step:?}: the model asks for no maintenance, and has neither users nor old members")
             }
             Step::Drain { name } => {
                 self.cover.hit("drain");

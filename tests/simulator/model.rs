@@ -167,6 +167,8 @@ impl Model {
                 auth: None,
                 users: None,
                 restores: false,
+                joins: false,
+                join_request: None,
                 replaces_misplaced: false,
                 not_applied: Vec::new(),
                 warnings: Vec::new(),

@@ -139,6 +139,7 @@ impl Model {
         let world = World {
             orphaned_volumes: Vec::new(),
             successor: None,
+            old: Vec::new(),
             backups: None,
             hosts: Vec::new(),
             auth: None,

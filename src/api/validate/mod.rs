@@ -10,7 +10,7 @@ use std::fmt;
 
 pub use self::backup::check_source;
 
-use super::{EtcdClusterSpec, MaintenanceSpec, Storage, Tls, rules, user_rules};
+use super::{EtcdClusterSpec, MaintenanceSpec, Storage, Tls, join, rules, user_rules};
 use crate::plan::{
     CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Sides,
     certificates::Source,
@@ -86,6 +86,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
         backup::check_policy(policy, &mut problems);
     }
     pods::check(spec, &mut problems);
+    check_join(spec, &mut problems);
     check_maintenance(spec, &mut problems);
     let auth = check_auth(spec, &mut problems);
     match (size, version) {
@@ -105,6 +106,8 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             replaces_misplaced: spec.storage.as_ref().is_some_and(Storage::replaces),
             adopt: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt),
             restores: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.from.is_some()),
+            joins: spec.join().is_some(),
+            join_request: None,
             not_applied: Vec::new(),
             warnings: Vec::new(),
             unfit: Vec::new(),
@@ -154,6 +157,23 @@ pub fn check_update(
         );
     }
     problems.0
+}
+
+fn check_join(spec: &EtcdClusterSpec, problems: &mut Problems) {
+    let Some((bootstrap, wanted)) = spec.bootstrap.as_ref().zip(spec.join()) else { return };
+    if bootstrap.adopt || bootstrap.from.is_some() {
+        problems.add("spec.bootstrap", join::ONE_WAY);
+    }
+    if !(1..=9).contains(&wanted.endpoints.len())
+        || !wanted.endpoints.iter().all(|url| join::is_client_url(url))
+    {
+        problems.add("spec.bootstrap.join.endpoints", join::ENDPOINTS);
+    }
+    for (field, place) in [("tls", &wanted.tls), ("login", &wanted.login)] {
+        if place.as_ref().is_some_and(|place| place.secret_name.is_some() == place.folder.is_some()) {
+            problems.add(format!("spec.bootstrap.join.{field}"), join::ONE_PLACE);
+        }
+    }
 }
 
 fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {

@@ -135,10 +135,7 @@ impl MemberArgs {
         let own = login("username")?.is_some_and(|user| user == ADMIN);
         let password = login("password")?.filter(|_| own).as_deref().map(Password::new);
         let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password));
-        let member = |url: &String| {
-            let endpoint = Endpoint { client_url: url.clone(), peer_url: url.clone(), metrics_url: None };
-            MemberClient::new(endpoint, http.clone(), None)
-        };
+        let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
         let members: Vec<_> = self.members.iter().map(member).collect();
         let reports = join_all(members.iter().map(MemberClient::report)).await;
         let answered =

@@ -103,11 +103,17 @@ pub fn choose<Place>(
     Ok((name, place, what))
 }
 
+/// Why there is no recovery before a join has ended.
+pub const DURING_A_JOIN: &str = "the old members may serve on, and then there would be two clusters: bring them back, or restore a snapshot of theirs";
+
 /// The members that still have their data, and the others with the reason. Refuses where that is no case for this.
 pub fn voters(world: &World, args: &RecoverArgs) -> Result<(Vec<MemberName>, Vec<String>), CommandError> {
     let refused = |message: String| Err(CommandError::new(ExitCode::Refused, message));
     if matches!(world.membership, Membership::Known(_)) {
         return refused(format!("cluster {} serves: take a backup now (`quorate backup`)", world.cluster));
+    }
+    if world.record.open_join().is_some() {
+        return refused(DURING_A_JOIN.into());
     }
     let admitted = world.incarnations.iter().filter(|one| one.admission.is_some());
     // To the plan silence is no evidence, but here a person says that those hosts are gone. One that answers tells its time.

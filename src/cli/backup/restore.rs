@@ -114,11 +114,23 @@ pub async fn run(dir: &Dir, args: &RestoreArgs, wanted: &(String, Manifest)) -> 
         let what = format!(
             "the data of cluster {cluster} in {root} will be replaced by {origin}; what is there now is set aside, not deleted"
         );
+        // A record that is damaged is told of next.
+        let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
+        warn_of_join(record.is_some_and(|file| file.record.open_join().is_some()));
         confirm(&what, args.yes)?;
     }
     let (_lock, record) = folder::open(&folder, wanted, args.file.as_deref())?;
     put(&folder, &record, &origin, &args.place).await?;
     print_next(&folder)
+}
+
+/// Says what a restore means while a join is open.
+pub fn warn_of_join(open: bool) {
+    if open {
+        exit::note(
+            "warning: the old members keep their data, so there will be two clusters; `quorate join finish` avoids that",
+        );
+    }
 }
 
 /// Finds the data for a cluster of this machine.

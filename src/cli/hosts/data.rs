@@ -32,6 +32,7 @@ pub async fn restore(admin: &Admin, args: &RestoreArgs) -> Result<(), CommandErr
     let what = format!(
         "the data of cluster {name} will be replaced by {origin}; what is there now is set aside, not deleted"
     );
+    restore::warn_of_join(replica.register.cluster.record.open_join().is_some());
     confirm(&(what + &keep_off(&admin.world(&replica).await?)), args.yes)?;
     admin.renew_agents(&mut replica).await;
     put(admin, replica, &origin, &args.place.etcd).await

@@ -18,6 +18,7 @@ use crate::{
         Dir, UpArgs, WaitArgs,
         backup::restore::{self, RestoreArgs},
         exit::{self, CommandError, ExitCode},
+        join::look_before_join,
         manifest,
         up::etcdctl,
     },
@@ -25,7 +26,7 @@ use crate::{
         Wish,
         admin::{Admin, Installation, take_in},
         folder::HostFolder,
-        register::{HostEntry, Register},
+        register::{HostEntry, Register, Replica},
     },
     plan::status::AUTH_READY,
     process::{folder::Folder, manifest::follow, state::RecordFile},
@@ -59,6 +60,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     let status = admin.status(&survey).await?;
     match status.condition(AUTH_READY).filter(|one| one.status != "True") {
         Some(unready) => exit::note(&format!("warning: no user gets its files: {}", unready.message)),
+        None if status.joining().is_some() => {}
         None => admin.hand_out(&survey.replica, &status)?,
     }
     if let Some(applied) =
@@ -66,7 +68,9 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     {
         exit::note(&format!("warning: {}", applied.message));
     }
-    if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
+    if let Some(joined) = status.joining() {
+        exit::note(&joined.message);
+    } else if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
         admin.down(&survey.replica.register, true).await?;
         return exit::print(
             "the cluster sleeps: `quorate up` without spec.asleep starts its members again\n",
@@ -154,6 +158,9 @@ async fn form(
 ) -> Result<(), CommandError> {
     let admin = &installation.admin;
     hosts::check_size(manifest.spec.size, named.len()).map_err(refused)?;
+    if manifest.spec.join().is_some() {
+        return join(installation, manifest, etcd).await;
+    }
     let origin = match from {
         Some(from) => Some(restore::find(from, &manifest.name).await?),
         None => None,
@@ -173,6 +180,24 @@ async fn form(
         Some(origin) => data::put(admin, register.into(), &origin, etcd).await,
         None => Ok(admin.found(&register.into(), &first).await?),
     }
+}
+
+/// The old cluster is written to only when the hosts are ready.
+async fn join(
+    installation: &Installation,
+    manifest: &Manifest,
+    etcd: &[PathBuf],
+) -> Result<(), CommandError> {
+    let admin = &installation.admin;
+    let (joiner, old, access) = look_before_join(manifest, &admin.folder, false).await?;
+    let cluster = RecordFile::of_join(manifest, joiner.check(&old, &access)?.join);
+    let hosts = install(installation, &cluster, None, etcd).await?;
+    let mut replica = Replica::from(Register::new(cluster, hosts.clone()));
+    admin.check_ports(&replica.register, &hosts).await?;
+    for (side, entries) in joiner.begin(&old, &access).await?.authorities {
+        replica.change_authorities(side, entries);
+    }
+    Ok(admin.found(&replica, hosts.first().ok_or_else(|| refused("there are no hosts"))?).await?)
 }
 
 async fn update(

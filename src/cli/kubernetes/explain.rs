@@ -100,7 +100,7 @@ fn as_of(cluster: &Cluster) -> String {
 }
 
 /// A member and the flags that its guard gives to etcd at the next start, as it is recorded now.
-fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Member {
+pub(super) fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Member {
     let name = object.name_any();
     let admitted = object.spec.admission.as_ref().filter(|_| !object.spec.discarded);
     let flags = domain(object, status).zip(admitted).map(|(domain, admission)| {

@@ -4,6 +4,7 @@
 
 mod backup;
 mod explain;
+mod export;
 mod fault;
 mod replace_data;
 mod requests;
@@ -12,6 +13,7 @@ mod status;
 
 pub(super) use backup::backup;
 pub(super) use explain::explain;
+pub(super) use export::export;
 pub(super) use replace_data::{recover, restore};
-pub(super) use requests::{replace, restart, rotate_certificates, scale};
+pub(super) use requests::{end_join, replace, restart, rotate_certificates, scale, status_of};
 pub(super) use status::{member_list, status, status_of_all};

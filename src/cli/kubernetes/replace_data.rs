@@ -12,8 +12,8 @@ use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
     cli::{
         backup::{
-            recover::{LOSS, RecoverArgs},
-            restore::{RestoreArgs, confirm},
+            recover::{DURING_A_JOIN, LOSS, RecoverArgs},
+            restore::{RestoreArgs, confirm, warn_of_join},
         },
         exit::{self, CommandError, ExitCode},
     },
@@ -32,6 +32,7 @@ pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandErr
     if !problems.is_empty() {
         return Err(CommandError::refused(&problems));
     }
+    warn_of_join(cluster.status.as_ref().is_some_and(|status| status.joining().is_some()));
     let place =
         from.store.address(&format!("claim {}", from.store.claim_name.as_deref().unwrap_or_default()));
     let former = if in_empty_dirs(&cluster) {
@@ -59,6 +60,9 @@ pub(in crate::cli) async fn recover(args: &RecoverArgs) -> Result<(), CommandErr
         let message =
             format!("EtcdCluster {name} serves: a quorum is there; take a backup (`quorate backup`)");
         return Err(CommandError::new(ExitCode::Refused, message));
+    }
+    if status.joining().is_some() {
+        return Err(CommandError::new(ExitCode::Refused, DURING_A_JOIN));
     }
     if in_empty_dirs(&cluster) {
         let message = format!(

@@ -16,7 +16,7 @@ use crate::{
         wait::{Actor, follow},
     },
     kubernetes::labels,
-    plan::{ClusterSize, status::ClusterStatus},
+    plan::{ClusterSize, join::JoinRequest, status::ClusterStatus},
 };
 
 /// Rarer than for a folder: each look is a call or three.
@@ -100,6 +100,24 @@ pub(in crate::cli) async fn rotate_certificates(
     let cluster = server.cluster(name).await?;
     server.ask_of_cluster(&cluster, labels::ROTATE).await?;
     exit::print(ROTATION)
+}
+
+/// `quorate join finish` and `abandon`.
+pub(in crate::cli) async fn end_join(
+    target: &Target,
+    name: Option<&str>,
+    request: JoinRequest,
+) -> Result<(), CommandError> {
+    let server = Server::of(target).await?;
+    server.ask_to_end_join(&server.cluster(name).await?, request).await
+}
+
+/// The status that the operator shows.
+pub(in crate::cli) async fn status_of(
+    target: &Target,
+    name: Option<&str>,
+) -> Result<ClusterStatus, CommandError> {
+    Ok(Server::of(target).await?.cluster(name).await?.status.unwrap_or_default())
 }
 
 /// `quorate scale`.

@@ -6,7 +6,7 @@ use hyper::Uri;
 use jiff::Timestamp;
 use k8s_openapi::{
     NamespaceResourceScope,
-    api::core::v1::{Namespace, Pod},
+    api::core::v1::{Namespace, Pod, Secret},
 };
 use kube::{
     Api, Client, Config, Resource, ResourceExt,
@@ -25,8 +25,8 @@ use crate::{
         exit::{CommandError, ExitCode},
     },
     etcd::chain,
-    kubernetes::{api_server::client, labels},
-    plan::status::ClusterStatus,
+    kubernetes::{api_server::client, certificates::SecretView, labels, render::Held},
+    plan::{join::JoinRequest, status::ClusterStatus},
     telemetry::metrics::Metrics,
 };
 
@@ -222,6 +222,23 @@ impl Server {
     ) -> Result<(), CommandError> {
         let text = serde_json::to_string(request)?;
         self.annotate(self.clusters(), "EtcdCluster", cluster, labels::REPLACE_DATA, &text).await
+    }
+
+    /// Writes down how a join is to end.
+    pub(super) async fn ask_to_end_join(
+        &self,
+        cluster: &Cluster,
+        request: JoinRequest,
+    ) -> Result<(), CommandError> {
+        let text = format!("{}/{}", cluster.uid().unwrap_or_default(), json!(request));
+        self.annotate(self.clusters(), "EtcdCluster", cluster, labels::JOIN_REQUEST, &text).await
+    }
+
+    /// What a Secret holds; nothing if it is not there.
+    pub(super) async fn secret(&self, name: &str) -> Result<Held, CommandError> {
+        let what = format!("reading Secret {name} in namespace {}", self.namespace);
+        let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&what))?;
+        Ok(found.map(|secret| SecretView::of(secret).held).unwrap_or_default())
     }
 
     async fn ask<K>(&self, api: Api<K>, kind: &str, object: &K, request: &str) -> Result<(), CommandError>

@@ -42,6 +42,16 @@ impl ClusterCertificates<'_> {
         }
     }
 
+    /// Keeps those of a cluster that is about to be joined.
+    pub(in crate::kubernetes) async fn take_over_authorities(
+        &self,
+        side: Side,
+        entries: Entries,
+    ) -> Result<(), KubernetesError> {
+        let (name, found) = self.authority_secret(side).await?;
+        self.write(found.as_ref(), entries, |held| render::authority_secret(self.cluster, name, held)).await
+    }
+
     /// Changes the authorities.
     pub(in crate::kubernetes) async fn change_authorities(
         &self,

@@ -51,7 +51,7 @@ impl fmt::Debug for SecretView {
 }
 
 impl SecretView {
-    pub(super) fn of(secret: Secret) -> Self {
+    pub(crate) fn of(secret: Secret) -> Self {
         let labels = secret.metadata.labels.as_ref();
         let data = secret.data.unwrap_or_default().into_iter();
         let owner = secret.metadata.owner_references.iter().flatten().next();

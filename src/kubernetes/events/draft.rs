@@ -253,12 +253,15 @@ fn tells(operation: OperationKind, step: &Step) -> bool {
         | Step::Defragment { .. }
         | Step::Compact { .. }
         | Step::DisarmNospace
+        | Step::RecordJoin(_)
+        | Step::Retire { .. }
         | Step::Auth(AuthChange::Switch(_))
         | Step::Adopt { .. }
         | Step::Discard { .. } => true,
         Step::Start { .. } => matches!(operation, OperationKind::Recover | OperationKind::Restart),
         Step::Reserve { .. }
         | Step::Auth(_)
+        | Step::ReleaseClaim
         | Step::Admit { .. }
         | Step::RecordFormed { .. }
         | Step::Drain { .. }

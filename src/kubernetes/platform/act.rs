@@ -25,7 +25,7 @@ use crate::{
     pki::{Authorities, Entries},
     plan::{
         Admission, ClusterId, MemberName, Recipe, Scheme, Side, Step, Transport, World, auth::AuthStore,
-        status::ClusterStatus, transport::AuthorityId, version::Minor,
+        join::Join, status::ClusterStatus, transport::AuthorityId, version::Minor,
     },
 };
 
@@ -229,6 +229,10 @@ impl Platform for KubernetesPlatform {
         }
         let change = json!({ "metadata": { "annotations": annotations } });
         Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+    }
+
+    async fn record_join(&self, join: &Join) -> Result<(), KubernetesError> {
+        self.write_join(join).await
     }
 
     async fn confirm(&self, step: &Step) -> Result<(), KubernetesError> {

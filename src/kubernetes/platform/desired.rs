@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::formed::formed;
+use super::formed::{formed, own_json, record};
 use crate::{
     api::{EtcdCluster, Kept, Tls, validate},
     kubernetes::{
@@ -25,7 +25,10 @@ pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp>
 
 /// The spec, checked, in the words of the plan.
 pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result<Desired, KubernetesError> {
-    let spec = cluster.spec.completed(kept(objects));
+    let record = record(cluster);
+    let spec = cluster.spec.completed(
+        kept(objects).unwrap_or_else(|| record.join().map_or_else(Kept::of_new_cluster, Kept::of_join)),
+    );
     let mut desired = validate::check(&objects.name, &spec).map_err(|problems| {
         let why = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         KubernetesError::Refused { name: objects.name.clone(), why }
@@ -38,6 +41,10 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
         desired.not_applied.push(format!("the annotation {} is not applied: {why}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
+    desired.join_request = own_json(cluster, labels::JOIN_REQUEST);
+    if let Some(join) = record.open_join() {
+        desired.hold_for(join);
+    }
     desired.unfit = member::unfit(&desired.options, desired.version);
     desired.not_applied.extend(desired.unfit.iter().cloned());
     Ok(desired)
@@ -45,18 +52,15 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
 
 /// What the members have of that which a spec may leave open. The newest version counts: while it is being changed, only some
 /// have it.
-fn kept(objects: &ClusterObjects) -> Kept {
+fn kept(objects: &ClusterObjects) -> Option<Kept> {
     let members = objects.members();
     let of_members = members.iter().map(|one| one.object.spec.version);
     // A volume keeps its version when everything else of a member is gone.
     let claims = objects.claims();
     let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
-    let Some(version) = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()
-    else {
-        return Kept::of_new_cluster();
-    };
+    let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
     let oldest = members.iter().min_by_key(|one| one.object.spec.serial);
-    Kept::of_members(version, &oldest.map(|one| one.object.spec.options.clone()).unwrap_or_default())
+    Some(Kept::of_members(version, &oldest.map(|one| one.object.spec.options.clone()).unwrap_or_default()))
 }
 
 /// Who the certificates of each side are from.

@@ -26,6 +26,13 @@ impl KubernetesPlatform {
     /// When the API server is away, or members can't find each other.
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
         let cluster = self.objects.cluster()?;
+        if cluster.spec.join().is_some() && formed(&cluster).is_none() && self.objects.members().is_empty() {
+            match Box::pin(self.begin_join(&cluster)).await {
+                Err(KubernetesError::Join(why)) => return Ok(vec![format!("spec.bootstrap.join: {why}")]),
+                begun => begun?,
+            }
+        }
+        let cluster = self.objects.cluster()?;
         let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         if adopts && formed(&cluster).is_none() {
             self.adopt_secrets(&cluster).await?;

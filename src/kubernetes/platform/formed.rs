@@ -2,11 +2,12 @@
 //! Annotations go wherever a manifest goes, so an object that is made from a backup bears those of another cluster.
 
 use kube::ResourceExt;
+use serde::de::DeserializeOwned;
 
 use crate::{
     api::{EtcdCluster, EtcdMember},
     kubernetes::{cache::cached::ClusterView, labels, render},
-    plan::ClusterId,
+    plan::{ClusterId, Record},
 };
 
 /// The ID under which the cluster is recorded to have formed. What its status shows counts as well: people and programs that
@@ -15,6 +16,18 @@ pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
     let uid = cluster.uid()?;
     let own = |written: &String| id(written.strip_prefix(&uid)?.strip_prefix('/')?);
     cluster.annotations().get(labels::FORMED).and_then(own).or_else(|| shown(cluster))
+}
+
+/// The same, with how it was joined.
+pub(super) fn record(cluster: &EtcdCluster) -> Record {
+    let join = own_json(cluster, labels::JOIN).or_else(|| cluster.status.as_ref()?.join.clone());
+    Record { cluster_id: formed(cluster), join, ..Record::default() }
+}
+
+/// What an annotation says after the UID of this very object.
+pub(super) fn own_json<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
+    serde_json::from_str(cluster.annotations().get(name)?.strip_prefix(&cluster.uid()?)?.strip_prefix('/')?)
+        .ok()
 }
 
 /// The same of the cluster that a member is of: the one that is to take the place of another has not formed yet.

@@ -5,7 +5,12 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures::future::join_all;
 use kube::ResourceExt;
 
-use super::{cluster::KubernetesPlatform, desired::desired, formed::formed, observe_member::ObservedMember};
+use super::{
+    cluster::KubernetesPlatform,
+    desired::desired,
+    formed::{formed, record},
+    observe_member::ObservedMember,
+};
 use crate::{
     api::EtcdCluster,
     engine::Observed,
@@ -26,7 +31,8 @@ impl KubernetesPlatform {
         let cluster = self.objects.cluster()?;
         let members = self.objects.members();
         let mut desired = desired(&self.objects, &cluster)?;
-        desired.users = self.shared.users.of_cluster(&cluster);
+        let record = record(&cluster);
+        desired.users = self.shared.users.of_cluster(&cluster).filter(|_| record.open_join().is_none());
         let domain = PeerDomain(render::peer_domain(
             &self.objects.name,
             &self.objects.namespace,
@@ -85,11 +91,7 @@ impl KubernetesPlatform {
             uid: self.objects.uid.clone(),
             generation: cluster.metadata.generation,
             desired,
-            record: Record {
-                cluster_id: formed(&cluster),
-                serial: serial(&cluster, &members, &own),
-                newest: Vec::new(),
-            },
+            record: Record { serial: serial(&cluster, &members, &own), ..record },
             incarnations,
             certificates: known.certificates,
             credentials,

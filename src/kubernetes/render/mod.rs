@@ -28,7 +28,7 @@ pub use in_place::{InPlaceFields, differ_in_place};
 pub use member::{difference, image, member_spec};
 pub use meta::{fingerprint, owners_to_wait};
 pub(super) use meta::{owner, waiting_owner};
-pub use pod::{assignment, pod, pod_fingerprint, told_client_listen, without_user};
+pub use pod::{assignment, literal, pod, pod_fingerprint, program, told_client_listen, without_user};
 pub use reserved::{ignored, ignored_of_service};
 pub use restore::{data_request, first_data, succeeds};
 pub use secret::{

@@ -214,7 +214,7 @@ fn command(member: &EtcdMember) -> Vec<String> {
 }
 
 /// Where the etcd of a member is, in an image that has it elsewhere.
-pub(super) fn program(member: &EtcdMember) -> Option<&str> {
+pub fn program(member: &EtcdMember) -> Option<&str> {
     let template = member.spec.pod_template.as_ref();
     template::container(template, "containers", labels::CONTAINER).and_then(reserved::program)
 }
@@ -269,7 +269,7 @@ fn etcdctl(member: &EtcdMember) -> Vec<(&'static str, String)> {
 
 /// A value as it reaches the process: Kubernetes would put other variables in the place of `$(NAME)`, which no other
 /// platform does.
-pub(super) fn literal(value: &str) -> String {
+pub fn literal(value: &str) -> String {
     value.replace('$', "$$")
 }
 

@@ -38,11 +38,33 @@ pub async fn ask(http: &Http, assignment: &Assignment, admission: Option<&Admiss
         heard(assignment, admission, &lists)
     });
     // A peer that listens under both schemes answers twice, so those who answered are counted under each for itself.
-    let said = join_all(asked).await;
+    let (mut said, old) = tokio::join!(join_all(asked), of_old_members(http, assignment, admission));
+    said.push(heard(assignment, admission, &old));
     PeerReport {
         peers: said.iter().map(|heard| heard.peers).max().unwrap_or(Peers::Silent),
         quorum: said.iter().any(|heard| heard.quorum),
     }
+}
+
+/// The lists of members that others run under TLS: their certificates lack the name that all of this cluster's have.
+async fn of_old_members(
+    http: &Http,
+    assignment: &Assignment,
+    admission: Option<&Admission>,
+) -> Vec<Vec<PeerMember>> {
+    let mut urls: Vec<_> = admission.into_iter().flat_map(urls).cloned().collect();
+    urls.retain(|url| Scheme::of(url) == Scheme::Https && !url.contains(&assignment.peers));
+    let http = http.by_url();
+    join_all(urls.into_iter().map(|url| list(&http, url, PEERS_TIMEOUT)))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+async fn list(http: &Http, peer_url: String, within: Duration) -> Option<Vec<PeerMember>> {
+    let reply = http.get(&format!("{peer_url}/members"), within).await.ok()?;
+    PeerMember::list(&reply.body).ok().filter(|_| reply.status == 200)
 }
 
 /// The lists that are told at these hosts under a scheme.
@@ -52,10 +74,9 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
     let found = join_all(hosts.iter().map(|host| tokio::time::timeout(left(), host.addresses()))).await;
     // One member may be found by several names.
     let addresses: BTreeSet<SocketAddr> = found.into_iter().flatten().flatten().collect();
-    let answers = join_all(addresses.into_iter().map(|address| async move {
-        let reply = http.get(&format!("{}://{address}/members", scheme.name()), left()).await.ok()?;
-        PeerMember::list(&reply.body).ok().filter(|_| reply.status == 200)
-    }));
+    let answers = join_all(
+        addresses.into_iter().map(|address| list(http, format!("{}://{address}", scheme.name()), left())),
+    );
     answers.await.into_iter().flatten().collect()
 }
 

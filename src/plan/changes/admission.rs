@@ -12,7 +12,7 @@ pub fn untold(view: &View<'_>, seat: &Seat<'_>) -> bool {
 
 /// What the learner has to be told: at first, and again when the membership changed before it ever started.
 pub fn admission_due(view: &View<'_>, seat: &Seat<'_>, one: &Incarnation) -> Option<Admission> {
-    let mut initial_cluster: Vec<Peer> = view.seats().filter_map(entry).collect();
+    let mut initial_cluster: Vec<Peer> = view.seats().flat_map(entries).collect();
     initial_cluster.sort();
     let told = one.admission.as_ref();
     if told.is_some_and(|told| one.data.started || told.initial_cluster == initial_cluster) {
@@ -26,10 +26,10 @@ pub fn admission_due(view: &View<'_>, seat: &Seat<'_>, one: &Incarnation) -> Opt
     })
 }
 
-/// A member may be reached under two URLs; etcd compares the one in its list, and wants any name beside it.
-fn entry(seat: &Seat<'_>) -> Option<Peer> {
+/// A member may be reached under two URLs; etcd compares those in its list, and wants any name beside them that no other has.
+fn entries(seat: &Seat<'_>) -> Vec<Peer> {
     let Listed { id, name, peer_urls, .. } = seat.listed;
     let name = seat.incarnation.map_or(name, |one| &one.name.0);
-    let name = if name.is_empty() { id.to_string() } else { name.clone() };
-    Some(Peer { name, url: peer_urls.first()?.clone() })
+    let name = if name.is_empty() || seat.old.is_some() { id.to_string() } else { name.clone() };
+    peer_urls.iter().map(|url| Peer { name: name.clone(), url: url.clone() }).collect()
 }

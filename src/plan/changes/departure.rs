@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{recipe, recreate};
 use crate::plan::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
+    name::MemberName,
     step::Step,
     view::{Seat, View},
     world::{Incarnation, Process, waited},
@@ -110,19 +111,23 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
 }
 
 /// Leadership goes to the healthy voter that has served longest, since it is the last to be taken down itself.
-fn hand_over(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
+pub fn hand_over(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
     let candidate = view
         .healthy()
         .filter(|other| other.listed.id != seat.listed.id)
         .filter_map(|other| other.incarnation.map(|one| (other.listed.id, one)))
         .filter(|(_, one)| one.draining.is_none())
-        .min_by_key(|(_, one)| one.created);
+        .min_by_key(|(_, one)| one.created)
+        .map(|(id, one)| (id, one.name.clone()));
+    // Old members stay as long as any of Quorate's goes.
+    let old = view.healthy().find(|other| other.by_hand && !seat.by_hand);
+    let candidate = old.map(|old| (old.listed.id, MemberName(old.label()))).or(candidate);
     let operation = operation(view, seat, purpose);
     match candidate {
-        Some((to, one)) => Decision::act(
+        Some((to, name)) => Decision::act(
             operation,
-            vec![Step::MoveLeader { from: seat.listed.id, to, to_name: one.name.clone() }],
-            format!("{why}: it leads, so leadership goes to {} first", one.name),
+            vec![Step::MoveLeader { from: seat.listed.id, to, to_name: name.clone() }],
+            format!("{why}: it leads, so leadership goes to {name} first"),
         ),
         None => Decision::wait(operation, format!("{why}: it leads, and no other voter is fit to lead")),
     }

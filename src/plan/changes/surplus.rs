@@ -12,7 +12,7 @@ use crate::plan::{
 pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
     let mut staying: Vec<_> = view.own_voters().collect();
     let mut going = Vec::new();
-    while staying.len() > view.world.desired.size.get() {
+    while staying.len() > view.world.wanted() {
         let Some(next) = victim(view, &staying) else { break };
         staying.retain(|seat| seat.listed.id != next.listed.id);
         going.push(next);

@@ -133,7 +133,8 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let operator = if store.operator == ADMIN { OPERATOR } else { &store.operator };
     let mut names = vec![ROOT, operator];
     // Another authority may sign that name for anybody.
-    names.extend((desired.tls.client != Source::Given).then_some(CLIENT));
+    let taken_over = world.certificates.client.authorities.iter().any(|one| world.record.took_over(&one.id));
+    names.extend((desired.tls.client != Source::Given && !taken_over).then_some(CLIENT));
     names.dedup();
     let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
     let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
@@ -145,6 +146,10 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let in_use = store.enabled && grant(store, ADMIN, ROOT.into()).is_none();
     if store.password_role.is_some() && !in_use {
         changes.extend(with_password(store, ADMIN, ROOT.into()));
+    } else if taken_over && desired.auth == Some(true) {
+        // For backups, in place of the shared certificate.
+        changes.extend(add(store, ADMIN).map(|_| AuthChange::UserAddWithPassword(ADMIN.into())));
+        changes.extend(grant(store, ADMIN, ROOT.into()));
     }
     changes
 }

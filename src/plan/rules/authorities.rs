@@ -63,6 +63,13 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
         return None;
     }
     let newest = certificates.authorities.last()?;
+    if view.world.record.took_over(&newest.id) {
+        // Clients have certificates of it that Quorate knows nothing of, so there a person has to ask.
+        let due = view.world.record.open_join().is_none() && (side == Side::Peer || desired.rotate.is_some());
+        return due.then(|| {
+            step(Step::AddAuthority { side }, format!("the {side} authority of the old members is replaced"))
+        });
+    }
     if certificates.issuer.as_ref() != Some(&newest.id) {
         if let Some(one) = listening(view, side).find(|one| !trusts(one, side, &newest.id)) {
             let words = format!("waiting for {} to trust the new {side} authority {}", one.name, newest.id);
@@ -152,7 +159,8 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     if *view.world.desired.tls.get(side) != Source::Managed {
         return None;
     }
-    let newest = &certificates.authorities.last()?.id;
+    let newest =
+        &certificates.authorities.last().filter(|newest| !view.world.record.took_over(&newest.id))?.id;
     let members = listening(view, side).count();
     let only = |one: &&Incarnation| one.transport.get(side).trust.len() <= 1;
     if certificates.issuer.as_ref() != Some(newest) {

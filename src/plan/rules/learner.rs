@@ -27,7 +27,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         return Some(give_up(seat, Some(one), format!("{} never became a voter: {fault}", one.name)));
     }
     let host_leaves = view.world.hosts.iter().any(|host| host.leaving && host.name == one.node);
-    if view.own_voters().count() >= view.world.desired.size.get() || host_leaves {
+    if view.own_voters().count() >= view.world.wanted() || host_leaves {
         return Some(give_up(seat, Some(one), format!("{} is not wanted any more", one.name)));
     }
     // First, since on Kubernetes its time counts from this word.
@@ -49,7 +49,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 
 /// How long a learner may take: the longer the more data it has to get.
 fn limit(view: &View<'_>) -> Duration {
-    let sizes = view.voters.iter().filter_map(|seat| seat.incarnation?.report.as_ref()).map(|r| r.db_size);
+    let sizes = view.voters.iter().filter_map(Seat::report).map(|r| r.db_size);
     let bytes = sizes.max().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
     view.world.policy.learner + Duration::from_secs(bytes / PACE)
 }
@@ -58,11 +58,23 @@ fn limit(view: &View<'_>) -> Duration {
 fn promote(view: &View<'_>, seat: &Seat<'_>, one: &Incarnation) -> Decision {
     // A voter whose folder was emptied still knows how far the log is, and may be the only one that answered in time.
     let serving = view.voters.iter().filter(|voter| voter.serving(view.world));
-    let newest = serving.filter_map(|voter| voter.incarnation?.report.as_ref()).map(|r| r.raft_index).max();
+    let newest = serving.filter_map(Seat::report).map(|r| r.raft_index).max();
     match (&one.report, newest) {
         (Some(Report { applied_index, id, .. }), Some(newest))
             if *id == seat.listed.id && one.data.present =>
         {
+            // A learner gets entries over the connections that it makes itself, and snapshots only over those of the leader.
+            if let Some(old) =
+                view.voters.iter().find(|voter| voter.old.is_some_and(|old| old.misses_learner))
+            {
+                let (old, url) = (old.label(), seat.listed.peer_urls.join(", "));
+                return wait(
+                    one,
+                    format!(
+                        "waiting for the old member {old} to reach {url}: that name and port have to be open to it"
+                    ),
+                );
+            }
             let behind = newest.saturating_sub(*applied_index);
             if behind <= view.world.policy.catch_up {
                 let steps = vec![Step::Promote { name: one.name.clone(), id: *id }];
@@ -72,7 +84,13 @@ fn promote(view: &View<'_>, seat: &Seat<'_>, one: &Incarnation) -> Decision {
         }
         (_, None) => wait(one, format!("{} cannot be promoted while no voter serves", one.name)),
         _ => {
-            let why = start::obstacle(one).map(|why| format!(": {why}")).unwrap_or_default();
+            let why = start::obstacle(one).or_else(|| {
+                view.world
+                    .record
+                    .open_join()
+                    .map(|_| format!("the leader sends it the data at {}", one.peer_url))
+            });
+            let why = why.map(|why| format!(": {why}")).unwrap_or_default();
             wait(one, format!("waiting for {} to answer{why}", one.name))
         }
     }

@@ -26,6 +26,9 @@ pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::Compact { .. }
         | Step::DisarmNospace
         | Step::Auth(_)
+        | Step::RecordJoin(_)
+        | Step::Retire { .. }
+        | Step::ReleaseClaim
         | Step::CancelDowngrade => true,
         Step::Drain { .. } => in_vain,
         Step::Adopt { .. }

@@ -7,6 +7,7 @@ pub mod adopt;
 pub mod auth;
 pub mod authorities;
 pub mod bootstrap;
+pub mod join;
 pub mod learner;
 pub mod maintenance;
 pub mod missing_role;
@@ -80,6 +81,11 @@ pub const RULES: &[Rule] = &[
         decide: BeforeFormed(bootstrap::wait_for_record),
     },
     Rule {
+        name: "wait-for-join",
+        why: "the data is in a cluster that others run, and clients would take an empty one for it",
+        decide: BeforeFormed(join::wait_to_begin),
+    },
+    Rule {
         name: "first-authority",
         why: "under TLS, the first members need certificates when they start",
         decide: BeforeFormed(authorities::first),
@@ -93,6 +99,11 @@ pub const RULES: &[Rule] = &[
         name: "bootstrap",
         why: "etcd forms a cluster when all its first members start with the same `--initial-cluster`",
         decide: BeforeFormed(bootstrap::decide),
+    },
+    Rule {
+        name: "join-abandoned",
+        why: "the cluster is its old members' again",
+        decide: AfterFormed(join::rest),
     },
     Rule {
         name: "sleep",
@@ -155,6 +166,11 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(learner::decide),
     },
     Rule {
+        name: "abandon-join",
+        why: "a person wants the old members to go on alone, so no new one is worth mending",
+        decide: WithQuorum(join::abandon),
+    },
+    Rule {
         name: "replace-lost",
         why: "a voter without its data counts for the quorum and is no copy",
         decide: WithQuorum(repair::replace_lost),
@@ -195,6 +211,11 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(repair::wait_for_unhealthy),
     },
     Rule {
+        name: "wait-for-old",
+        why: "etcd adds no member while a voter is away, and only a person can start an old one",
+        decide: WithQuorum(join::wait_for_old),
+    },
+    Rule {
         name: "scale-out",
         why: "with two of three voters left, the quorum can spare none, and whatever takes one down would wait for ever",
         decide: WithQuorum(resize::fill_up),
@@ -213,6 +234,11 @@ pub const RULES: &[Rule] = &[
         name: "wait-while-data-differs",
         why: "etcd's HashKV differs among the voters, and it is left to a person whose data is right",
         decide: WithQuorum(repair::wait_while_data_differs),
+    },
+    Rule {
+        name: "retire-old",
+        why: "all clients have moved, and the new members outlive as many failures as the old ones did",
+        decide: WithQuorum(join::retire),
     },
     Rule {
         name: "rotate-authority",

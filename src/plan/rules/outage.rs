@@ -76,6 +76,12 @@ pub fn kind(voters: &Voters<'_>) -> Outage {
 
 /// What happened and what to do, for a status or a terminal.
 pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
+    if let Some(join) = world.record.open_join() {
+        let old = join.endpoints.join(", ");
+        return format!(
+            "no quorum answers here, and the old members ({old}) may serve their clients all the same: {why}"
+        );
+    }
     let voters = voters(world, hearsay);
     let needed = quorum(voters.count);
     match kind(&voters) {

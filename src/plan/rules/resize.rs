@@ -20,7 +20,7 @@ use crate::plan::{
 pub fn shrink(view: &View<'_>) -> Option<Decision> {
     let surplus = surplus(view);
     let victim = surplus.first()?;
-    let wanted = view.world.desired.size.get();
+    let wanted = view.world.wanted();
     let count = view.own_voters().count();
     let why = format!("{} goes: {count} voters are there and {wanted} are wanted", victim.label());
     let mut decision = departure::once_compared(view, victim, Purpose::ScaleIn, &why);
@@ -53,7 +53,7 @@ pub fn fill_up(view: &View<'_>) -> Option<Decision> {
 /// Adds one learner when there are too few voters: a place first, so that its name and address are known to the end.
 fn grow(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
-    let wanted = world.desired.size.get();
+    let wanted = world.wanted();
     let count = view.own_voters().count();
     if count >= wanted {
         return None;
@@ -130,7 +130,7 @@ fn recipe(world: &World) -> Recipe {
 /// Deletes what is no member (any more): its removal was confirmed by this very list, or it was never added.
 pub fn clear_away(view: &View<'_>) -> Option<Decision> {
     let learns = view.learners.iter().any(|seat| !seat.by_hand);
-    let grows = view.own_voters().count() < view.world.desired.size.get() && !learns;
+    let grows = view.own_voters().count() < view.world.wanted() && !learns;
     let next = place(view).map(|one| &one.name);
     let gone: Vec<&Incarnation> =
         view.unlisted().filter(|one| one.admission.is_some() || !grows || next != Some(&one.name)).collect();

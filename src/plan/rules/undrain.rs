@@ -32,6 +32,7 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
                 | OperationKind::MakeSpace
                 | OperationKind::Auth
                 | OperationKind::Sleep
+                | OperationKind::Join
                 | OperationKind::Recover
                 | OperationKind::Restore,
             ..

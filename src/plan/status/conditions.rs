@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{ASLEEP, ClusterStatus, auth, fact::Fact, maintenance, moment, trouble};
+use super::{ASLEEP, ClusterStatus, auth, fact::Fact, join, maintenance, moment, trouble};
 use crate::plan::{
     Decision, Incarnation, Membership, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
@@ -52,6 +52,14 @@ pub(super) fn all(
         let asleep = ["Ready", "Available", "Progressing", "Degraded", "QuorumLost", ASLEEP].map(fact);
         return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
     }
+    if view.world.is_abandoned() {
+        let fact = |kind| Fact::new(kind, false, "Abandoned", "the old members go on alone");
+        return ["Ready", "Available", "Progressing", "Degraded", "QuorumLost"]
+            .map(fact)
+            .into_iter()
+            .chain(join::joined(view))
+            .collect();
+    }
     let lost = quorum_lost(view, confirmed);
     let applied = spec_applied(view);
     let degraded = degraded(view, &lost, decision, now);
@@ -66,7 +74,12 @@ pub(super) fn all(
         lost,
         paused(view),
     ];
-    always.into_iter().chain(auth::ready(view.world, now)).chain(maintenance::at_risk(view.world)).collect()
+    always
+        .into_iter()
+        .chain(auth::ready(view.world, now))
+        .chain(maintenance::at_risk(view.world))
+        .chain(join::joined(view))
+        .collect()
 }
 
 /// What can be said when the cluster could not be looked at. Whether it serves is unknown: its members run on.
@@ -92,10 +105,10 @@ fn ready(
     decision: &Decision,
     [available, applied, degraded]: [&Fact; 3],
 ) -> Fact {
-    let wanted = view.world.desired.size.get();
+    let wanted = view.world.wanted() + view.old().count();
     let members = format!("{} of {wanted} members are ready", status.ready_members);
-    let own = status.members.len() - view.by_hand().count();
-    let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && own == wanted;
+    let counted = status.members.len() - view.by_hand().count() + view.old().count();
+    let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
     if available.status == "False" {
         return Fact::new("Ready", false, available.reason, available.message.clone());
     }
@@ -178,7 +191,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     let listed = view.seats().filter(|_| formed).filter_map(|seat| trouble_in(view, seat));
     let others = view.unlisted().filter(|one| if formed { nobody_listed } else { !is_new(one, now) });
     let troubles: Vec<_> = listed.chain(others.filter_map(trouble)).collect();
-    let by_hand: Vec<_> = view.by_hand().map(Seat::words_by_hand).collect();
+    let by_hand: Vec<_> = view.by_hand().filter(|seat| seat.old.is_none()).map(Seat::words_by_hand).collect();
     let hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
@@ -194,6 +207,9 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
 /// What is the matter with a member of etcd's list.
 fn trouble_in(view: &View<'_>, seat: &Seat<'_>) -> Option<String> {
     match seat.incarnation {
+        None if seat.by_hand && view.world.record.open_join().is_some() => {
+            (!seat.serving(view.world)).then(|| format!("the old member {} does not serve", seat.label()))
+        }
         None if seat.by_hand || seat.listed.learner => None,
         None => Some(format!("{}: nothing of it exists any more", seat.label())),
         Some(one) if view.world.findings.defragmenting.as_ref() == Some(&one.name) => None,
@@ -366,6 +382,7 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
     };
     let message = outage::explain(world, why, hearsay);
     match outage::kind(&outage::voters(world, hearsay)) {
+        _ if world.record.open_join().is_some() => Fact::unknown("QuorumLost", "NoLeader", message),
         Outage::DataLost => Fact::new("QuorumLost", true, "MajorityDataLost", message),
         Outage::Down => Fact::new("QuorumLost", true, "MajorityDown", message),
         Outage::NoLeader => Fact::unknown("QuorumLost", "NoLeader", message),

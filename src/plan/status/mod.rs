@@ -6,6 +6,7 @@ mod auth;
 pub mod backups;
 mod conditions;
 mod fact;
+mod join;
 mod maintenance;
 pub mod notable;
 
@@ -14,10 +15,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Decision, Incarnation, Listed, MemberName, Membership, Process, Side, World,
+    Decision, Incarnation, Listed, MemberName, Membership, Process, Report, Side, World,
     backups::VerifiedBackup,
     certificates::Source,
     changes::{recipe, start},
+    join::{Join, JoinPhase},
     rules::authorities,
     view::{Seat, View},
 };
@@ -26,6 +28,8 @@ use super::{
 pub const ASLEEP: &str = "Asleep";
 /// The condition that warns of trouble to come.
 pub const AT_RISK: &str = "AtRisk";
+/// Whether the cluster that others formed is Quorate's alone.
+pub const JOINED: &str = "Joined";
 /// Whether authentication and users are as they are wanted.
 pub const AUTH_READY: &str = "AuthReady";
 
@@ -72,11 +76,14 @@ pub struct ClusterStatus {
     /// The newest verified backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<VerifiedBackup>,
+    /// How the cluster was joined; absent unless others formed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub join: Option<Box<Join>>,
     /// The work in progress; absent when there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
     /// Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and Paused; where there is something to say
-    /// also BackedUp, Recording, Restored, AuthReady, AtRisk and Asleep.
+    /// also BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep and Joined.
     pub conditions: Vec<Condition>,
     /// Selects what belongs to the cluster, for the scale subresource.
     pub selector: String,
@@ -164,7 +171,7 @@ pub struct SideStatus {
 #[serde(rename_all = "camelCase", default)]
 pub struct OperationStatus {
     /// `Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`,
-    /// `Defragment`, `MakeSpace`, `Auth` or `Sleep`.
+    /// `Defragment`, `MakeSpace`, `Auth`, `Sleep` or `Join`.
     pub kind: String,
     /// The member it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -207,6 +214,11 @@ impl ClusterStatus {
         self.condition(kind).is_some_and(|condition| condition.status == "True")
     }
 
+    /// The condition `Joined`, unless the cluster is Quorate's alone.
+    pub fn joining(&self) -> Option<&Condition> {
+        self.condition(JOINED).filter(|condition| condition.status != "True")
+    }
+
     /// Whether the members were found to hold different data.
     pub fn data_differ(&self) -> bool {
         self.condition("Degraded").is_some_and(|condition| condition.reason == conditions::DIVERGED)
@@ -247,7 +259,7 @@ pub fn describe(
             .filter_map(|one| one.version.clone())
             .min_by_key(|v| v.parse::<semver::Version>().ok()),
         size: count(members.len()),
-        ready: format!("{ready}/{}", world.desired.size),
+        ready: format!("{ready}/{}", world.wanted() + view.old().count()),
         ready_members: count(ready),
         updated_members: count(world.incarnations.iter().filter(|one| updated(world, one)).count()),
         leader: members.iter().find(|one| one.role == "leader").map(|one| one.name.clone()),
@@ -257,6 +269,7 @@ pub fn describe(
             .chain(previous.and_then(|status| status.revision))
             .max(),
         backup: None,
+        join: world.record.join.clone(),
         daily_growth: world.findings.growth(0).map(|(daily, _)| daily),
         db: members.iter().filter_map(|one| one.db_size).max().map(amount).unwrap_or_default(),
         members,
@@ -355,8 +368,16 @@ pub fn amount(bytes: i64) -> String {
 }
 
 fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> MemberStatus {
+    let join = world.record.open_join();
     let base = match seat.incarnation {
         Some(one) => existing(one),
+        None if seat.by_hand && join.is_some() => MemberStatus {
+            name: seat.label(),
+            peer_url: seat.listed.peer_urls.join(","),
+            client_url: seat.old.map(|one| one.client_url.clone()).unwrap_or_default(),
+            message: (!seat.serving(world)).then(|| "this old member does not serve".into()),
+            ..reported(seat.report())
+        },
         None => MemberStatus {
             name: seat.label(),
             peer_url: seat.listed.peer_urls.join(","),
@@ -374,7 +395,8 @@ fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> Membe
         (_, true, _) => "learner",
         _ => "voter",
     };
-    let draining = seat.incarnation.is_some_and(|one| one.draining.is_some());
+    let retires = seat.by_hand && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
+    let draining = seat.begun() || retires;
     let closed = seat.incarnation.and_then(|one| one.closed.clone());
     let ready = confirmed && !seat.listed.learner && seat.serving(world) && !draining && closed.is_none();
     let message = if ready {
@@ -391,18 +413,26 @@ fn existing(one: &Incarnation) -> MemberStatus {
     let report = one.report.as_ref();
     MemberStatus {
         name: one.name.0.clone(),
-        id: report.map(|report| report.id.to_string()),
         role: "unstarted".into(),
         ready: false,
         version: Some(report.map_or_else(|| one.version.to_string(), |report| report.version.clone())),
         peer_url: one.peer_url.clone(),
         client_url: one.client_url.clone(),
+        node: one.node.clone(),
+        message: trouble(one),
+        ..reported(report)
+    }
+}
+
+fn reported(report: Option<&Report>) -> MemberStatus {
+    MemberStatus {
+        id: report.map(|report| report.id.to_string()),
+        version: report.map(|report| report.version.clone()),
         db_size: report.map(|report| report.db_size),
         db_size_in_use: report.map(|report| report.db_size_in_use),
         raft_index: report.map(|report| report.applied_index.cast_signed()),
         alarms: report.map(|report| report.alarms.clone()).unwrap_or_default(),
-        node: one.node.clone(),
-        message: trouble(one),
+        ..MemberStatus::default()
     }
 }
 

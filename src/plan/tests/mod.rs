@@ -10,6 +10,7 @@ mod leaving;
 mod losing;
 mod maintenance;
 mod moving;
+mod old_members;
 mod platforms;
 mod properties;
 mod relocating;

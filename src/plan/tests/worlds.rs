@@ -123,6 +123,8 @@ pub fn none(size: i64) -> World {
             auth: None,
             users: None,
             restores: false,
+            joins: false,
+            join_request: None,
             replaces_misplaced: false,
             not_applied: Vec::new(),
             warnings: Vec::new(),
@@ -138,6 +140,7 @@ pub fn none(size: i64) -> World {
         divergence: None,
         orphaned_volumes: Vec::new(),
         successor: None,
+        old: Vec::new(),
         backups: None,
         hosts: Vec::new(),
         auth: None,
@@ -155,7 +158,7 @@ pub fn compared(outcome: Outcome) -> Option<Divergence> {
 /// A healthy cluster of members 1 to `count`, led by the first, of which `size` are wanted.
 pub fn cluster(count: u64, size: i64) -> World {
     World {
-        record: Record { cluster_id: Some(CLUSTER), serial: count, newest: Vec::new() },
+        record: Record { cluster_id: Some(CLUSTER), serial: count, ..Record::default() },
         incarnations: (1..=count).map(|serial| member(serial, 1)).collect(),
         membership: Membership::Known((1..=count).map(listed).collect()),
         divergence: compared(Outcome::Agree),

@@ -14,7 +14,7 @@ use crate::{
 const CERTIFICATE: &str = ".crt";
 
 /// Reads what is there. What can't be used is told as a problem, since the members that run need none of it.
-pub(in crate::process) fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, FileError> {
+pub(crate) fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, FileError> {
     let place = folder.authorities(side);
     let mut kept = BTreeMap::new();
     for name in files::names(&place)?.into_iter().filter(|name| Authorities::keeps(name)) {

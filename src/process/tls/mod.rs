@@ -16,8 +16,8 @@ mod login;
 mod set;
 mod users;
 
-pub(crate) use authorities::mirror_authorities;
-pub(super) use authorities::{change_authorities, read_authorities};
+pub(super) use authorities::change_authorities;
+pub(crate) use authorities::{mirror_authorities, read_authorities};
 pub(crate) use leaves::keep_client_leaf;
 pub(super) use leaves::{certificate_files, client_leaf, identities, keep_leaf, leaf, write_trust};
 pub(crate) use login::{ensure_password, keep_password, read_password};

@@ -1,0 +1,122 @@
+//! What it costs to join three members that were started by hand: each learner beside one by hand, and the leader's processor.
+
+use std::{
+    sync::Arc,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use super::{
+    backups::fill,
+    budget::Budget,
+    common::{
+        etcd::{Binary, Cluster, Etcd, http_status, wait_until},
+        in_process::runtime,
+        load::{Load, connect},
+        old::Etcdctl,
+        up::Up,
+    },
+    report::{Report, ms, process::cpu, s},
+    tally::{RATE, REST},
+};
+
+const LIMIT: Duration = Duration::from_secs(1800);
+const FLAGS: [&str; 2] = ["--unsafe-no-fsync=false", "--quota-backend-bytes=17179869184"];
+
+pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
+    let Some(binary) = versions.last() else { return };
+    let size = std::env::var("QUORATE_BENCH_JOIN_MIB").map_or(1024, |text| text.parse().unwrap());
+    // With etcd's defaults, each member would keep thousands of these large entries in memory, and on its disk.
+    let old = Cluster::start(
+        binary,
+        3,
+        &[&FLAGS[..], &["--snapshot-count=200", "--snapshot-catchup-entries=100"]].concat(),
+    );
+    runtime().block_on(fill(&old.members[0].client_url, 0..size));
+    let (old, urls) = with_defaults(old);
+    let leads = async |one: &Etcd| {
+        let status = connect(&one.client_url).await?.status().await.ok()?;
+        one.pid().filter(|_| status.header().is_some_and(|header| header.member_id() == status.leader()))
+    };
+    let leader = old.members.iter().find_map(|one| runtime().block_on(leads(one))).unwrap();
+    let endpoints = urls.clone();
+    let endpoints = Arc::new(move || endpoints.clone());
+    let mut rows = Vec::new();
+    let mut row = |what: &str, load: Load, work: &mut dyn FnMut()| {
+        let (began, before) = (Instant::now(), cpu(leader));
+        work();
+        let (took, used, outcome) = (began.elapsed(), cpu(leader) - before, load.finish());
+        eprintln!("{what}: {took:.1?}, {outcome}");
+        rows.push(vec![
+            what.into(),
+            s(took),
+            format!("{used:.1} s"),
+            ms(outcome.longest_gap()),
+            outcome.failed.to_string(),
+            outcome.lost.to_string(),
+        ]);
+    };
+    let at_old = || Load::at(endpoints.clone(), RATE);
+    row("no change", at_old(), &mut || sleep(Duration::from_secs(15)));
+
+    let (etcdctl, mut learner, mut id) =
+        (Etcdctl::at(binary, &urls, ""), old.prepare("learner"), String::new());
+    let until_done = |words: String| {
+        wait_until(&words, LIMIT, || {
+            sleep(Duration::from_millis(500));
+            etcdctl.command(&words).output().unwrap().status.success()
+        })
+    };
+    row("a learner by hand", at_old(), &mut || {
+        id = etcdctl
+            .run(&format!("member add learner --learner --peer-urls={}", learner.peer_url))
+            .split_whitespace()
+            .nth(1)
+            .unwrap()
+            .into();
+        learner.start(
+            "existing",
+            &Vec::from_iter(old.members.iter().chain([&learner]).map(Etcd::peer)),
+            &FLAGS,
+        );
+        wait_until("it answers", LIMIT, || http_status(&format!("{}/version", learner.client_url)).is_some());
+        until_done(format!("member promote {id}"));
+    });
+    until_done(format!("member remove {id}"));
+    learner.kill();
+    std::fs::remove_dir_all(&learner.folder).unwrap();
+    sleep(REST);
+
+    let mut up = Up::prepare(binary, 3);
+    up.apply(
+        &format!("etcd: {{quotaBackendBytes: 17179869184}}, bootstrap: {{join: {{endpoints: {urls:?}}}}}"),
+        "",
+    );
+    up.run();
+    let voters = |count| {
+        _ = up.wait("a voter more", LIMIT, |status| {
+            status.members.iter().filter(|one| one.name.starts_with("demo") && one.ready).count() >= count
+        })
+    };
+    row("the first learner", at_old(), &mut || voters(1));
+    row("the second", at_old(), &mut || voters(2));
+    sleep(REST * 2);
+    up.succeed(&["join", "finish"]);
+    row("the third", Load::start(&up.dir(), RATE), &mut || voters(3));
+    row("the old members are retired", Load::start(&up.dir(), RATE), &mut || {
+        _ = up.wait("the end", LIMIT, |status| status.is("Joined"))
+    });
+    report.say(&format!("### Joining {size} MiB, etcd {}", binary.version));
+    report.table(&["what", "time", "the old leader's processor", "gap", "failed", "lost"], &rows);
+}
+
+/// Restarts the members without the flags for filling them, and gives their client URLs.
+fn with_defaults(mut old: Cluster) -> (Cluster, Vec<String>) {
+    let peers = Vec::from_iter(old.members.iter().map(Etcd::peer));
+    old.members.iter_mut().for_each(|one| one.start("existing", &peers, &FLAGS));
+    wait_until("all serve", LIMIT, || {
+        old.members.iter().all(|one| http_status(&format!("{}/health", one.client_url)) == Some(200))
+    });
+    let urls = old.members.iter().map(|one| one.client_url.clone()).collect();
+    (old, urls)
+}

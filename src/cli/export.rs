@@ -1,0 +1,197 @@
+//! `quorate export`: what a cluster goes on with by hand. Members keep their data, addresses and certificates, and restart once.
+
+use std::{collections::BTreeMap, fs, os::unix::fs::DirBuilderExt, path::Path};
+
+use jiff::Timestamp;
+
+use super::{
+    Dir,
+    exit::{self, CommandError, ExitCode},
+    site::Site,
+};
+use crate::{
+    files::{self, FileError},
+    hosts::folder::{AGENT, PROGRAMS},
+    join::authority_files,
+    pki::{Authorities, Password},
+    plan::{
+        Incarnation, Policy, Side, Sides,
+        auth::{ADMIN, CLIENT},
+        status::ClusterStatus,
+    },
+    process::{folder::Folder, tls::read_authorities},
+};
+
+/// Ends an agent and leaves its etcd running, under systemd and without it.
+const STOP_AGENT: &str = r#"if [ -d /run/systemd/system ]; then systemctl disable --now quorate; else sed -i /quorate.agent/d /etc/rc.local; read pid </run/quorate-agent.pid; kill $(grep PPid /proc/$pid/status | cut -f2) $pid; fi"#;
+
+/// The files, by their names.
+pub(super) struct Export {
+    pub files: BTreeMap<String, String>,
+    /// The members in the order of their restarts: the leader last.
+    pub order: Vec<String>,
+    steps: String,
+}
+
+impl Export {
+    /// Begins with what every platform has. The certificates are named as `spec.bootstrap.join.tls` reads them.
+    pub fn new(
+        status: &ClusterStatus,
+        authorities: &Sides<Authorities>,
+        password: Option<&Password>,
+    ) -> Result<Self, CommandError> {
+        if status.joining().is_some()
+            || status.operation.is_some()
+            || !status.is("Available")
+            || status.ready_members != status.size
+        {
+            return Err(CommandError::new(
+                ExitCode::Refused,
+                "all members have to serve, with no change or join under way: see `quorate status`",
+            ));
+        }
+        let endpoints =
+            status.members.iter().map(|one| one.client_url.as_str()).collect::<Vec<_>>().join(",");
+        let mut files = BTreeMap::from([("endpoints".to_owned(), endpoints.clone())]);
+        if authorities.client.issuer().is_some() {
+            files = authorities.client.user_files(
+                CLIENT,
+                &endpoints,
+                None,
+                &files,
+                Timestamp::now(),
+                Policy::default().leaf_life,
+            )?;
+        }
+        for side in Side::ALL {
+            let known = authorities.get(side);
+            let texts = known
+                .issuer()
+                .into_iter()
+                .flat_map(|issuer| [known.bundle(), issuer.key().reveal().to_owned()]);
+            files.extend(authority_files(side).map(str::to_owned).into_iter().zip(texts));
+        }
+        if let Some(password) = password {
+            files.extend([("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())]);
+        }
+        let mut steps = "# Run these in this folder, one by one or with `sh -e steps.sh`. Each member restarts once, the leader last.\n\
+                         # From then on nobody backs up, defragments or replaces. Never start a member on an emptied folder: remove it first.\n".to_owned();
+        let sides = status.certificates.iter().flat_map(|all| [&all.peer, &all.client]).flatten();
+        if let Some(end) = sides.filter_map(|side| side.expires.as_ref()).min() {
+            steps += &format!(
+                "# The members' certificates end at {end}: sign new ones before that. etcd reads them without a restart.\n"
+            );
+        }
+        let mut order: Vec<_> = status.members.iter().map(|one| one.name.clone()).collect();
+        order.sort_by_key(|name| Some(name) == status.leader.as_ref());
+        Ok(Self { files, order, steps })
+    }
+
+    /// One more step.
+    pub fn step(&mut self, what: &str, commands: &[String]) {
+        self.steps += &format!("\n# {what}\n{}\n", commands.join("\n"));
+    }
+
+    /// Makes the folder.
+    pub fn write(mut self, to: &Path) -> Result<(), CommandError> {
+        fs::DirBuilder::new().mode(0o700).create(to).map_err(|error| FileError::io("creating", to, error))?;
+        self.files.insert("steps.sh".into(), self.steps);
+        self.files.iter().try_for_each(|(name, text)| files::write_private(&to.join(name), text))?;
+        exit::print(&format!(
+            "nothing has changed yet: {} has the steps. Keep that folder secret\n",
+            to.join("steps.sh").display()
+        ))
+    }
+}
+
+/// A text as one word of a shell.
+pub(super) fn quoted(text: impl ToString) -> String {
+    let text = text.to_string();
+    let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
+    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// That of a cluster on this machine, or over hosts.
+pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
+    let site = Site::of(dir)?;
+    let (observed, status) = site.glance().await?;
+    let (folder, authorities, hosts) = match &site {
+        Site::Machine(folder) => {
+            let authorities = Sides {
+                peer: read_authorities(folder, Side::Peer)?,
+                client: read_authorities(folder, Side::Client)?,
+            };
+            (folder.clone(), authorities, BTreeMap::new())
+        }
+        Site::Hosts(admin) => {
+            let replica = admin.survey().await?.replica;
+            let specs = replica.register.hosts.iter().map(|host| host.spec.clone());
+            let hosts = specs
+                .map(|host| {
+                    (host.name, format!("ssh {}", quoted(host.ssh.unwrap_or(host.address.to_string()))))
+                })
+                .collect();
+            (Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts)
+        }
+    };
+    let password = observed.credentials.login.as_ref().map(|login| login.password());
+    let mut export = Export::new(&status.unwrap_or_default(), &authorities, password)?;
+    match hosts.is_empty() {
+        true => export.step(
+            "End `quorate up` alone. Ctrl-C would stop the members.",
+            &[format!("kill -9 \"$(cat {})\"", quoted(folder.lock().display()))],
+        ),
+        false => export.step(
+            "End the agents; the members run on. All that ssh runs here needs root.",
+            &Vec::from_iter(hosts.values().map(|ssh| format!("{ssh} {}", quoted(STOP_AGENT)))),
+        ),
+    }
+    for name in export.order.clone() {
+        let changed = || CommandError::failed(format!("{name} changed a moment ago; try it again"));
+        let one = observed.incarnations.iter().find(|one| one.name.0 == name).ok_or_else(changed)?;
+        let metrics =
+            observed.endpoints.get(&one.name).and_then(|at| at.metrics_url.as_ref()).ok_or_else(changed)?;
+        let home = quoted(folder.member(&one.name).root().display());
+        let stop = format!(
+            "pid=$(grep ^pid: {home}/pid | cut -c6-); kill $pid; while [ -e /proc/$pid/cwd ]; do sleep 0.1; done"
+        );
+        let start = format!("setsid -f sh {home}/start.sh </dev/null >>{home}/stderr.log 2>&1");
+        let (program, mut commands) = match hosts.get(&one.node) {
+            None => (
+                site.etcd(one).map_err(CommandError::failed)?,
+                vec![format!("cp {name}.sh {home}/start.sh"), stop, start],
+            ),
+            Some(ssh) => {
+                let there = |command: String| format!("{ssh} {}", quoted(command));
+                let copy = there(format!("install -o quorate /dev/stdin {home}/start.sh"));
+                let start = there(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
+                (
+                    format!("{PROGRAMS}/{}/etcd", one.version).into(),
+                    vec![format!("{copy} <{name}.sh"), there(stop), start],
+                )
+            }
+        };
+        commands.push(format!(
+            "until curl -gfs --noproxy '*' {}; do sleep 1; done; sleep 3",
+            quoted(format!("{metrics}/readyz"))
+        ));
+        export.files.insert(
+            format!("{name}.sh"),
+            start_script(one, &home, &program, &site.flags(one).await?.ok_or_else(changed)?),
+        );
+        export.step(
+            &format!(
+                "{name}. Have systemd, or what else starts programs there, run its start.sh from now on."
+            ),
+            &commands,
+        );
+    }
+    Ok(export)
+}
+
+fn start_script(one: &Incarnation, home: &str, program: &Path, flags: &[String]) -> String {
+    let variables = one.options.extra_env.iter().map(|(name, value)| format!("{name}={value}"));
+    let words: Vec<_> =
+        variables.chain([program.display().to_string()]).chain(flags.iter().cloned()).map(quoted).collect();
+    format!("#!/bin/sh\ncd {home} && exec env {}\n", words.join(" \\\n  "))
+}

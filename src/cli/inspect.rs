@@ -1,0 +1,184 @@
+//! `quorate inspect`: what an etcd is that others run, and what stands in the way of joining it.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use clap::Args;
+use futures::future::join_all;
+
+use super::{
+    exit::{self, CommandError, ExitCode},
+    table,
+};
+use crate::{
+    api::is_client_url,
+    files::FileError,
+    join::{Access, Inspected, Inspection},
+    plan::status::amount,
+};
+
+/// For how many seconds the calls of clients are counted.
+const SECONDS: u64 = 2;
+/// Programs by the prefix that they have unless they are told another.
+const KNOWN: [(&str, &str); 8] = [
+    ("/registry/", "Kubernetes"),
+    ("/service/", "Patroni"),
+    ("/skydns/", "CoreDNS"),
+    ("/apisix/", "APISIX"),
+    ("/calico/", "Calico"),
+    ("/vault/", "Vault"),
+    ("cilium/", "Cilium"),
+    ("by-dev/", "Milvus"),
+];
+
+/// `quorate inspect`.
+#[derive(Debug, Args)]
+pub struct InspectArgs {
+    /// Client URLs of its members, such as https://10.9.17.201:2379.
+    #[arg(required = true, env = "ETCDCTL_ENDPOINTS", hide_env_values = true, value_delimiter = ',')]
+    endpoints: Vec<String>,
+    /// The certificates of its authorities.
+    #[arg(long, env = "ETCDCTL_CACERT", value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// The key of one of them, which a join takes.
+    #[arg(long, value_name = "FILE", requires = "cacert")]
+    ca_key: Option<PathBuf>,
+    /// The certificates of its peers' authorities, where those are others.
+    #[arg(long, value_name = "FILE")]
+    peer_cacert: Option<PathBuf>,
+    /// The key of one of them.
+    #[arg(long, value_name = "FILE", requires = "peer_cacert")]
+    peer_ca_key: Option<PathBuf>,
+    /// The certificate of a client.
+    #[arg(long, env = "ETCDCTL_CERT", value_name = "FILE", requires = "key")]
+    cert: Option<PathBuf>,
+    /// Its key.
+    #[arg(long, env = "ETCDCTL_KEY", value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
+    /// A user with the role root; its password is in ETCDCTL_PASSWORD.
+    #[arg(long, env = "ETCDCTL_USER", hide_env_values = true, default_value = "root")]
+    user: String,
+}
+
+impl InspectArgs {
+    fn access(&self) -> Result<Access, FileError> {
+        let files = [
+            ("ca.crt", &self.cacert),
+            ("ca.key", &self.ca_key),
+            ("peer-ca.crt", &self.peer_cacert),
+            ("peer-ca.key", &self.peer_ca_key),
+            ("tls.crt", &self.cert),
+            ("tls.key", &self.key),
+        ];
+        let mut access = Access::default();
+        for (name, path) in files.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?))) {
+            access.0.insert(
+                name.into(),
+                fs::read_to_string(path).map_err(|error| FileError::io("reading", path, error))?,
+            );
+        }
+        // etcdctl takes USER:PASSWORD too.
+        let given = self.user.splitn(2, ':').map(str::to_owned).chain(std::env::var("ETCDCTL_PASSWORD"));
+        access.0.extend(["username".into(), "password".into()].into_iter().zip(given));
+        Ok(access)
+    }
+}
+
+pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
+    let scheme = if args.cacert.is_some() { "https" } else { "http" };
+    let whole = |url: &String| {
+        if url.contains("://") { url.trim_end_matches('/').into() } else { format!("{scheme}://{url}") }
+    };
+    let endpoints: Vec<_> = args.endpoints.iter().map(whole).collect();
+    if !endpoints.iter().all(|url| is_client_url(url)) {
+        return Err(CommandError::new(ExitCode::Refused, "write endpoints like https://10.9.17.201:2379"));
+    }
+    let old = Inspection::of(&endpoints, &args.access()?).await?;
+    let rows = join_all(old.members.iter().map(row)).await;
+    let header =
+        ["NAME", "ID", "ROLE", "VERSION", "DB", "IN USE", "CALLS/S", "WATCHES", "CLIENT URL", "PEER URLS"];
+    let facts: String =
+        facts(&old).await?.iter().map(|(name, words)| format!("{name:<12}{words}\n")).collect();
+    exit::print(&format!("{}\n{facts}\n", table::columns(&header, &rows)))?;
+    let claimed = old.claim.iter().map(|claim| format!("a Quorate is joining it already ({claim:?})"));
+    let obstacles: Vec<_> =
+        old.obstacles.iter().cloned().chain(claimed).map(|why| format!("in the way: {why}")).collect();
+    if !obstacles.is_empty() {
+        return Err(CommandError::refused(&obstacles));
+    }
+    exit::print(match old.is_local() {
+        true => {
+            "Nothing stands in the way of a join on this machine. Other machines can't reach its peer URLs.\n"
+        }
+        false => {
+            "Nothing stands in the way from here. The old members have to reach the new ones too, on port 2380 (2383 for Pods under TLS):\nno new member gets a vote before they have.\n"
+        }
+    })
+}
+
+async fn row(Inspected { listed, answer }: &Inspected) -> Vec<String> {
+    let mut cells = vec![listed.name.escape_debug().to_string(), listed.id.to_string()];
+    if let Some((client, report)) = answer {
+        let before = client.traffic().await.ok();
+        tokio::time::sleep(Duration::from_secs(SECONDS)).await;
+        let counted = before.zip(client.traffic().await.ok());
+        let role = if listed.learner {
+            "learner"
+        } else if report.leader == Some(report.id) {
+            "leader"
+        } else {
+            "voter"
+        };
+        cells.extend([
+            role.into(),
+            report.version.clone(),
+            amount(report.db_size),
+            amount(report.db_size_in_use),
+        ]);
+        cells.extend(counted.map_or(["-".into(), "-".into()], |((before, _), (after, watches))| {
+            [after.saturating_sub(before).div_ceil(SECONDS).to_string(), watches.to_string()]
+        }));
+        cells.push(client.endpoint().client_url.clone());
+    }
+    cells.resize(9, "-".into());
+    cells.push(listed.peer_urls.join(","));
+    cells
+}
+
+async fn facts(old: &Inspection) -> Result<Vec<(&'static str, String)>, CommandError> {
+    let listed = |all: Vec<String>| if all.is_empty() { "none".to_owned() } else { all.join(", ") };
+    let revision = old.reports().map(|report| report.revision).max().unwrap_or_default();
+    let compaction = match old.client.compacted().await {
+        Ok(up_to @ 1..) => {
+            format!("up to revision {up_to}; if the members' flags do that, copy them into spec.etcd")
+        }
+        Ok(_) => "never".into(),
+        Err(failure) => format!("not known: {}", failure.message),
+    };
+    let login = match old.auth.enabled {
+        true if old.client.signs_tokens().await == Some(true) => {
+            "on, with JSON Web Tokens: new members need the same auth-token"
+        }
+        true => "on",
+        false => "off",
+    };
+    let clients = match (old.tls.client, old.takes_strangers) {
+        (false, _) => "in plain text",
+        (true, false) => "under TLS",
+        (true, true) => "under TLS, also without a certificate: new members ask for one",
+    };
+    let named = |prefix: &String| match KNOWN.iter().find(|(known, _)| known == prefix) {
+        Some((_, program)) => format!("{prefix:?} (seems to be {program})"),
+        None => format!("{prefix:?}"),
+    };
+    Ok(vec![
+        ("cluster", format!("{}, at revision {revision}", old.cluster_id)),
+        ("alarms", listed(old.reports().flat_map(|report| report.alarms.clone()).collect())),
+        ("compacted", compaction),
+        ("peers", if old.tls.peer { "under TLS" } else { "in plain text" }.into()),
+        ("clients", clients.into()),
+        ("login", login.into()),
+        ("users", listed(old.auth.users.keys().map(|user| user.escape_debug().to_string()).collect())),
+        ("leases", old.client.lease_ids().await?.len().to_string()),
+        ("keys below", listed(old.client.prefixes().await?.iter().map(named).collect())),
+    ])
+}

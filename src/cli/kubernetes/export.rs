@@ -1,0 +1,106 @@
+//! `export` on Kubernetes: each member becomes a Deployment of plain etcd, with the host name, claim and Secret that it has.
+
+use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::util::intstr::IntOrString};
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+use super::{explain, server::Server, status::shown};
+use crate::{
+    api::EtcdMember,
+    cli::{
+        Target,
+        exit::{CommandError, ExitCode},
+        export::{Export, quoted},
+    },
+    kubernetes::{labels, render},
+    member::guard::protocol::{ASSIGNMENT, GUARD_PORT, METRICS_PORT},
+    pki::{Authorities, Password},
+    plan::{Side, Sides},
+    yaml,
+};
+
+/// `quorate export`.
+pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Result<Export, CommandError> {
+    let server = Server::of(target).await?;
+    let cluster = server.cluster(name).await?;
+    let (name, status, members) = (cluster.name_any(), shown(&cluster)?, server.members(&cluster).await?);
+    if cluster.spec.pointer("/storage/emptyDir").is_some_and(Value::is_object) {
+        return Err(CommandError::new(
+            ExitCode::Refused,
+            "data in an emptyDir goes with its Pod: take a backup instead",
+        ));
+    }
+    let mut authorities = Sides::default();
+    for side in Side::ALL {
+        *authorities.get_mut(side) =
+            Authorities::of(&server.secret(&labels::authority_secret(&name, side)).await?);
+    }
+    let password =
+        server.secret(&labels::login_secret(&name)).await?.get("password").map(|text| Password::new(text));
+    let mut export = Export::new(status, &authorities, password.as_ref())?;
+    let kubeconfig = target
+        .kubeconfig
+        .as_ref()
+        .and_then(|file| std::path::absolute(file).ok())
+        .map(|file| format!(" --kubeconfig {}", quoted(file.display())));
+    let context = target.context.as_ref().map(|context| format!(" --context {}", quoted(context)));
+    let kubectl = format!(
+        "kubectl{} --namespace {}",
+        kubeconfig.into_iter().chain(context).collect::<String>(),
+        server.namespace
+    );
+    let own = format!("--selector {}={name}", labels::CLUSTER);
+    export.step(
+        "Take the cluster from the operator. Pods, claims, Secrets and Services stay.",
+        &[
+            format!("{kubectl} delete etcdcluster {name} --cascade=orphan"),
+            format!("{kubectl} delete etcdmembers {own} --cascade=orphan"),
+            format!("{kubectl} delete pods --selector {}={name}", labels::RECORDS),
+        ],
+    );
+    for name in export.order.clone() {
+        let (member, pod) = (members.iter().find(|one| one.name_any() == name), server.pod(&name).await?);
+        let made = member.zip(pod).and_then(|(member, pod)| {
+            deployment(member, &explain::member(member, status, Some(&pod)).flags?, pod)
+        });
+        let made =
+            made.ok_or_else(|| CommandError::failed(format!("{name} changed a moment ago; try it again")))?;
+        export.files.insert(format!("{name}.yaml"), yaml::to_string(&made)?);
+        let commands = [
+            format!("delete pod {name}"),
+            format!("apply --filename {name}.yaml"),
+            format!("rollout status deployment/{name}"),
+        ];
+        export.step(&name, &commands.map(|words| format!("{kubectl} {words}")));
+    }
+    Ok(export)
+}
+
+/// The member's Pod without its guard, and without what the API server and the scheduler added.
+fn deployment(member: &EtcdMember, flags: &[String], pod: Pod) -> Option<Value> {
+    let (name, mut spec) = (member.name_any(), pod.spec?);
+    (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);
+    spec.init_containers.as_mut()?.retain(|one| one.name != labels::INIT_CONTAINER);
+    let etcd = spec.containers.iter_mut().find(|one| one.name == labels::CONTAINER)?;
+    etcd.command = Some(vec![render::program(member).unwrap_or("etcd").to_owned()]);
+    etcd.args = Some(flags.iter().map(|flag| render::literal(flag)).collect());
+    etcd.env.as_mut()?.retain(|one| one.name != ASSIGNMENT);
+    etcd.ports.as_mut()?.retain(|one| one.container_port != i32::from(GUARD_PORT));
+    etcd.liveness_probe = None;
+    let ready = etcd.readiness_probe.as_mut()?.http_get.as_mut()?;
+    (ready.path, ready.port) = (Some("/readyz".into()), IntOrString::Int(METRICS_PORT.into()));
+    let mut kept = pod.metadata.labels?;
+    kept.retain(|label, _| ![labels::APP_MANAGED_BY, labels::CLUSTER_UID].contains(&label.as_str()));
+    Some(json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": name},
+        "spec": {
+            "replicas": 1,
+            "minReadySeconds": 3,
+            "strategy": {"type": "Recreate"},
+            "selector": {"matchLabels": {labels::MEMBER: name}},
+            "template": {"metadata": {"labels": kept}, "spec": spec},
+        },
+    }))
+}

@@ -1,0 +1,49 @@
+//! The key of an authority in any form that TLS takes. rcgen reads PKCS#8 alone, and cfssl, kubeadm and cert-manager write others.
+
+use rcgen::{PublicKeyData, SignatureAlgorithm, SigningKey, SubjectPublicKeyInfo};
+use rustls::{
+    SignatureScheme,
+    crypto::ring::sign::any_supported_type,
+    pki_types::{PrivateKeyDer, pem::PemObject},
+};
+
+use super::SecretKey;
+
+pub(super) struct Signer {
+    signer: Box<dyn rustls::sign::Signer>,
+    algorithm: &'static SignatureAlgorithm,
+    public: SubjectPublicKeyInfo,
+}
+
+impl Signer {
+    pub fn of(key: &SecretKey) -> Option<Self> {
+        let key = any_supported_type(&PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok()?).ok()?;
+        let known = [
+            (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
+            (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
+            (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
+            (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
+        ];
+        let (signer, algorithm) = known
+            .into_iter()
+            .find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)))?;
+        let public = SubjectPublicKeyInfo::from_der(&key.public_key()?).ok()?;
+        Some(Self { signer, algorithm, public })
+    }
+}
+
+impl PublicKeyData for Signer {
+    fn der_bytes(&self) -> &[u8] {
+        self.public.der_bytes()
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        self.algorithm
+    }
+}
+
+impl SigningKey for Signer {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        self.signer.sign(message).map_err(|_| rcgen::Error::RemoteKeyError)
+    }
+}

@@ -1,0 +1,114 @@
+//! What belongs to a cluster that is being joined: its certificates, and a client that watches and holds a lease.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use quorate::plan::status::ClusterStatus;
+use tempfile::{NamedTempFile, TempDir};
+
+use super::{
+    SECONDS,
+    etcd::{Binary, wait_until},
+    hosts::succeeded,
+};
+
+/// Whether the condition `Joined` has this reason, and nothing is under way.
+pub fn at(reason: &str) -> impl Fn(&ClusterStatus) -> bool {
+    move |status| {
+        status.operation.is_none() && status.condition("Joined").is_some_and(|one| one.reason == reason)
+    }
+}
+
+/// As people make them with OpenSSL: ca.crt with an RSA key in PKCS#1, and client.crt of the user root, for servers too.
+pub fn certificates(names: &str) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let script = format!(
+        "openssl genrsa -traditional -out ca.key 2048
+         openssl req -x509 -key ca.key -subj /C=DE/O=Old/CN=old -days 30 -out ca.crt
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout client.key -subj /CN=root -CA ca.crt -CAkey ca.key \
+           -addext 'subjectAltName={names}' -addext basicConstraints=CA:FALSE -out client.crt
+         cp client.crt tls.crt; cp client.key tls.key"
+    );
+    succeeded(Command::new("sh").current_dir(&folder).args(["-ec", &script]).output().unwrap());
+    folder
+}
+
+/// The flags of an etcd that has those in a folder.
+pub fn tls_flags(folder: &Path) -> Vec<String> {
+    let files = [("cert", "tls.crt"), ("key", "tls.key"), ("trusted-ca", "ca.crt")];
+    let side =
+        |side| files.map(|(flag, file)| format!("--{side}{flag}-file={}", folder.join(file).display()));
+    ["", "peer-"]
+        .into_iter()
+        .flat_map(side)
+        .chain(["--client-cert-auth".into(), "--peer-client-cert-auth".into()])
+        .collect()
+}
+
+/// etcdctl with some flags.
+#[derive(Clone)]
+pub struct Etcdctl(PathBuf, String);
+
+impl Etcdctl {
+    pub fn at(binary: &Binary, endpoints: &[String], flags: &str) -> Self {
+        Self(
+            binary.path.with_file_name("etcdctl"),
+            format!("--endpoints={} --dial-timeout=10s --command-timeout=10s {flags}", endpoints.join(",")),
+        )
+    }
+
+    pub fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(&self.0);
+        command.args(self.1.split_whitespace()).args(words.split(' '));
+        command
+    }
+
+    #[track_caller]
+    pub fn run(&self, words: &str) -> String {
+        succeeded(self.command(words).output().unwrap()).trim().to_owned()
+    }
+}
+
+/// A client that watches the keys of loads, and keeps a lease of ten seconds alive.
+pub struct Watcher {
+    etcdctl: Etcdctl,
+    events: NamedTempFile,
+    children: [Child; 2],
+}
+
+impl Watcher {
+    pub fn start(etcdctl: Etcdctl) -> Self {
+        let (events, lease) = (
+            NamedTempFile::new().unwrap(),
+            etcdctl.run("lease grant 10").split(' ').nth(1).unwrap().to_owned(),
+        );
+        let spawn =
+            |words: &str, to: Stdio| etcdctl.command(words).stdout(to).stderr(Stdio::null()).spawn().unwrap();
+        let children = [
+            spawn(&format!("lease keep-alive {lease}"), Stdio::null()),
+            spawn("watch --prefix load/ --rev=1", events.reopen().unwrap().into()),
+        ];
+        etcdctl.run(&format!("put leased yes --lease={lease}"));
+        Self { etcdctl, events, children }
+    }
+
+    /// Fails unless the lease has lived, and the watch has seen every key.
+    pub fn finish(self) {
+        assert_eq!(self.etcdctl.run("get leased --print-value-only"), "yes");
+        let keys = self.etcdctl.run("get --prefix load/ --keys-only");
+        wait_until("the watch has seen all", SECONDS(20), || {
+            let seen = fs::read_to_string(self.events.path()).unwrap();
+            let seen: std::collections::BTreeSet<_> = seen.lines().collect();
+            keys.split_whitespace().all(|key| seen.contains(key))
+        });
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        self.children.iter_mut().for_each(|child| _ = child.kill().and_then(|()| child.wait()));
+    }
+}

@@ -1,0 +1,197 @@
+//! StatefulSets that are joined. Each has the URLs and flags that a chart or an operator gives to its members.
+
+use std::{process::Command, time::Duration};
+
+use serde_json::json;
+
+use crate::{
+    common::{
+        hosts::succeeded,
+        kubectl,
+        old::{at, certificates, tls_flags},
+        users::user,
+    },
+    namespace::TestNamespace,
+    tls::{secret, soon},
+};
+
+const APPLY: [&str; 3] = ["apply", "--filename", "-"];
+const LIMIT: Duration = Duration::from_secs(90);
+
+/// Starts three members with the Secret `old` at `/old`. In `url`, `NAME` stands for the Pod.
+fn start_old(namespace: &TestNamespace, url: &str, more: &[String]) {
+    let (own, scheme) = (url.replace("NAME", "$(NAME)"), url.split(':').next().unwrap());
+    let all = ["old-0", "old-1", "old-2"]
+        .map(|name| format!("{name}={}:2380", url.replace("NAME", name)))
+        .join(",");
+    let flags = format!(
+        "etcd --name=$(NAME) --data-dir=/data/etcd --initial-cluster={all} --initial-advertise-peer-urls={own}:2380 \
+         --advertise-client-urls={own}:2379 --listen-peer-urls={scheme}://0.0.0.0:2380 --listen-client-urls={scheme}://0.0.0.0:2379 \
+         --listen-metrics-urls=http://0.0.0.0:2381 {}",
+        more.join(" ")
+    );
+    let pod = json!({
+        "securityContext": {"runAsNonRoot": true, "runAsUser": 1001, "seccompProfile": {"type": "RuntimeDefault"}},
+        "volumes": [{"name": "data", "emptyDir": {}}, {"name": "old", "secret": {"secretName": "old", "optional": true}}],
+        "containers": [{
+            "name": "etcd",
+            "image": "quay.io/coreos/etcd:v3.5.35",
+            "command": Vec::from_iter(flags.split_whitespace()),
+            "env": [{"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}, {"name": "GOMAXPROCS", "value": "1"}],
+            "readinessProbe": {"httpGet": {"path": "/readyz", "port": 2381}, "periodSeconds": 2, "timeoutSeconds": 3},
+            "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
+            "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "old", "mountPath": "/old"}],
+        }],
+    });
+    let objects = format!(
+        "apiVersion: v1
+kind: Service
+metadata: {{name: old}}
+spec: {{clusterIP: None, publishNotReadyAddresses: true, selector: {{app: old}}, ports: [{{port: 2379}}]}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{name: old}}
+spec:
+  serviceName: old
+  replicas: 3
+  podManagementPolicy: Parallel
+  selector: {{matchLabels: {{app: old}}}}
+  template: {{metadata: {{labels: {{app: old}}}}, spec: {pod}}}"
+    );
+    namespace.kubectl.must(&APPLY, &objects);
+    namespace.kubectl.must(&["rollout", "status", "statefulset/old", "--timeout=240s"], "");
+}
+
+fn etcdctl(namespace: &TestNamespace, pod: &str, words: &str) -> String {
+    let exec =
+        format!("exec {pod} --container=etcd -- etcdctl --command-timeout=30s --dial-timeout=30s {words}");
+    namespace.kubectl.must(&Vec::from_iter(exec.split(' ')), "").trim().to_owned()
+}
+
+fn finish(namespace: &TestNamespace) {
+    namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
+    namespace.quorate(&["join", "finish", "--wait"]);
+    namespace.kubectl.must(&["delete", "statefulset", "old"], "");
+}
+
+/// As etcd-io/etcd-operator makes it, too.
+#[test]
+fn one_in_plain_text_moves_in_and_out_again() {
+    let namespace = TestNamespace::new("quorate-join");
+    let url = format!("http://NAME.old.{}.svc.cluster.local", namespace.kubectl.name());
+    start_old(&namespace, &url, &[]);
+    let spec = |port| {
+        format!("size: 3\nbootstrap: {{join: {{endpoints: ['{}:{port}']}}}}", url.replace("NAME", "old-0"))
+    };
+    let refused = |name, words| {
+        namespace.wait(name, words, LIMIT, |status| {
+            status.condition("SpecApplied").is_some_and(|one| one.message.contains(words))
+        })
+    };
+    namespace.apply("demo", &spec(1));
+    refused("demo", "no etcd answers at");
+    assert!(namespace.members().is_empty());
+
+    let load = namespace.load_at(namespace.endpoints("old"), Default::default(), 10);
+    namespace.apply("demo", &spec(2379));
+    namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
+    // As `kubectl replace` does.
+    namespace.kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/join-"], "");
+    namespace.apply("second", &spec(2379));
+    refused("second", "is joining them");
+    namespace.kubectl.must(&["delete", "etcd", "second"], "");
+    let moved = crate::common::load::Load::at(namespace.endpoints("demo"), 10);
+    let before = load.finish();
+    finish(&namespace);
+    namespace.wait_ready("demo", 3);
+
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().join("out");
+    namespace.quorate(&["export", "--to", out.to_str().unwrap()]);
+    let path =
+        format!("{}:{}", std::env::var("PATH").unwrap(), kubectl::program().parent().unwrap().display());
+    succeeded(
+        Command::new("timeout")
+            .current_dir(&out)
+            .env("PATH", path)
+            .args(["300", "sh", "-e", "steps.sh"])
+            .output()
+            .unwrap(),
+    );
+    for outcome in [before, moved.finish()] {
+        println!("{outcome}");
+        outcome.assert_most_acknowledged("moving");
+        assert_eq!(outcome.lost, 0);
+    }
+    assert_eq!((namespace.members().len(), namespace.pods().len()), (0, 3));
+}
+
+/// As Bitnami's chart has it: a password for root, signed tokens, and the Service among each member's URLs.
+#[test]
+fn one_with_a_password_moves_in_and_is_upgraded_and_backed_up() {
+    let (namespace, keys) = (TestNamespace::new("quorate-join-login"), certificates("DNS:none"));
+    let key = format!("--from-file=jwt-token.pem={}", keys.path().join("ca.key").display());
+    namespace
+        .kubectl
+        .must(&["create", "secret", "generic", "old", "--from-literal=etcd-root-password=sesame", &key], "");
+    let (service, token) = (
+        format!("old.{}.svc.cluster.local", namespace.kubectl.name()),
+        "jwt,priv-key=/old/jwt-token.pem,sign-method=RS256,ttl=10m",
+    );
+    let flags = [
+        format!("--auth-token={token}"),
+        format!("--advertise-client-urls=http://$(NAME).{service}:2379,http://{service}:2379"),
+    ];
+    start_old(&namespace, &format!("http://NAME.{service}"), &flags);
+    for words in ["put /billing/a kept", "user add root:sesame", "auth enable"] {
+        etcdctl(&namespace, "old-0", words);
+    }
+    let spec = format!(
+        "size: 3
+bootstrap: {{join: {{endpoints: ['http://{service}:2379'], login: {{secretName: old}}}}}}
+etcd: {{extraArgs: {{auth-token: '{token}'}}}}
+podTemplate:
+  spec:
+    volumes: [{{name: old, secret: {{secretName: old}}}}]
+    containers: [{{name: etcd, volumeMounts: [{{name: old, mountPath: /old}}]}}]"
+    );
+    namespace.apply("demo", &spec);
+    namespace.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: Read}"));
+    finish(&namespace);
+    namespace.apply("demo", &format!("{spec}\nversion: 3.6.16"));
+    namespace.wait("demo", "upgraded", LIMIT, |status| {
+        status.is("Ready") && status.version.as_deref() == Some("3.6.16")
+    });
+    soon("the user has its Secret", || secret(&namespace, "billing-etcd").is_some());
+    let held = secret(&namespace, "billing-etcd").unwrap();
+    let get = format!(
+        "--endpoints={} --user=billing:{} get /billing/a --print-value-only",
+        held["endpoints"], held["password"]
+    );
+    assert_eq!(etcdctl(&namespace, &namespace.leader(), &get), "kept");
+    let backup = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {name: now}\nspec: {cluster: demo, store: {claimName: backups}}";
+    namespace.kubectl.must(&APPLY, &format!("{}---\n{backup}", crate::backup::CLAIM));
+    namespace.wait("demo", "a verified backup", LIMIT, |status| status.backup.is_some());
+}
+
+/// As cozystack's operator has it: names without the cluster's domain, and here under TLS.
+#[test]
+fn one_under_tls_moves_in_with_its_authority() {
+    let namespace = TestNamespace::new("quorate-join-tls");
+    let service = format!("old.{}.svc", namespace.kubectl.name());
+    let keys = certificates(&format!("DNS:*.{service},DNS:*.{service}.cluster.local"));
+    namespace
+        .kubectl
+        .must(&["create", "secret", "generic", "old", "--from-file", keys.path().to_str().unwrap()], "");
+    start_old(&namespace, &format!("https://NAME.{service}"), &tls_flags("/old".as_ref()));
+    let files = "--cacert=/old/ca.crt --cert=/old/tls.crt --key=/old/tls.key";
+    namespace.apply("demo", &format!("size: 3\nbootstrap: {{join: {{endpoints: ['https://old-0.{service}:2379'], tls: {{secretName: old}}}}}}"));
+    namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
+    etcdctl(&namespace, "old-0", &format!("{files} --endpoints=https://demo:2379 put old client"));
+    finish(&namespace);
+    let rotates = |status: &quorate::plan::status::ClusterStatus| {
+        status.condition("CertificatesReady").is_some_and(|one| one.reason == "Rotating")
+    };
+    namespace.wait("demo", "peers get an authority of their own", LIMIT, rotates);
+}

@@ -1,0 +1,270 @@
+//! An etcd that was started by hand moves into `quorate up`, and out again.
+
+use std::{fs, process::Command, sync::Arc};
+
+use quorate::plan::{Decision, Step, join::JoinPhase, version::Minor};
+use rustix::process::Signal;
+
+use crate::common::{
+    SECONDS,
+    etcd::{Cluster, Etcd, binary, with_each_version},
+    hosts::{assert_refused, succeeded},
+    in_process::{Then, brisk, drive, runtime},
+    load::{Load, endpoints},
+    old::{Etcdctl, Watcher, at, certificates, tls_flags},
+    ports::free_port,
+    up::{Up, command},
+};
+
+const RATE: u32 = 20;
+
+fn urls(old: &Cluster) -> Vec<String> {
+    old.members.iter().map(|one| one.client_url.clone()).collect()
+}
+
+fn joiner(old: &Cluster, endpoints: &[String], more: &str) -> Up {
+    let up = Up::prepare(&old.binary, 3);
+    up.write_spec(&format!("{{size: 3, bootstrap: {{join: {{endpoints: {endpoints:?}, {more}}}}}}}"));
+    up
+}
+
+fn join(old: &Cluster, more: &str) -> Up {
+    let mut up = joiner(old, &urls(old)[..1], more);
+    up.run();
+    up.wait("both serve", SECONDS(90), at("BothServe"));
+    up
+}
+
+fn end(up: &Up, how: &str) {
+    up.succeed(&["join", how, "--wait", "--timeout=90"]);
+}
+
+#[track_caller]
+fn refused(up: &Up, words: &str) {
+    assert_refused(&up.command(&["up", "--etcd", up.binary.path.to_str().unwrap()]), 3, words);
+    assert_eq!(up.processes(), [0; 0]);
+}
+
+#[track_caller]
+fn undisturbed(load: Load) {
+    let outcome = load.finish();
+    println!("{outcome}");
+    assert_eq!((outcome.failed, outcome.lost), (0, 0), "{outcome}");
+}
+
+#[test]
+fn clients_write_watch_and_hold_leases_all_the_time() {
+    with_each_version(|minor| {
+        let mut old = Cluster::start(&binary(minor), 3, &[]);
+        let (watcher, only_old) = (Watcher::start(Etcdctl::at(&old.binary, &urls(&old), "")), urls(&old));
+        let load = Load::at(Arc::new(move || only_old.clone()), RATE);
+        let up = join(&old, "");
+        let status = up.status();
+        assert!(status.is("Ready") && !status.is("Degraded") && status.ready == "5/5", "{status:#?}");
+        undisturbed(load);
+        watcher.finish();
+
+        let (load, watcher) = (
+            Load::start(&up.dir(), RATE),
+            Watcher::start(Etcdctl::at(&old.binary, &endpoints(&up.dir()), "")),
+        );
+        end(&up, "finish");
+        up.wait_ready(3);
+        undisturbed(load);
+        watcher.finish();
+        old.members.iter_mut().for_each(|one| _ = one.wait_exit(SECONDS(20)));
+        assert_eq!(up.status().cluster_id, status.cluster_id);
+        assert_refused(&up.command(&["join", "abandon"]), 3, "too late");
+        assert!(!up.succeed(&["explain"]).contains("auto-compaction"), "it keeps its history");
+    });
+}
+
+#[test]
+fn a_single_member_with_a_password_is_left_as_it_was() {
+    let old = Cluster::start(&binary(Minor::V3_5), 1, &[]);
+    let root = Etcdctl::at(&old.binary, &urls(&old), "--user=root:sesame");
+    for words in ["user add root:sesame", "auth enable", "put /registry/a 1"] {
+        root.run(words);
+    }
+    let state = || ["member list", "user list", "role list", "get --prefix /"].map(|words| root.run(words));
+    let before = state();
+    let inspect = |user| command(&["inspect", &urls(&old)[0], "--user", user], None);
+    assert_refused(&inspect("root:wrong"), 3, "authentication is on");
+    let told = succeeded(inspect("root:sesame"));
+    assert!(
+        ["leader  3.5", "login       on", "seems to be Kubernetes", "Nothing stands"]
+            .iter()
+            .all(|words| told.contains(words)),
+        "{told}"
+    );
+
+    fs::write(old.folder.path().join("password"), "sesame\n").unwrap();
+    let login = format!("login: {{folder: {}}}", old.folder.path().display());
+    let up = join(&old, &login);
+    refused(&joiner(&old, &urls(&old), &login), "another Quorate is joining it");
+    root.run(&format!("move-leader {}", up.member(&up.follower()).unwrap().id.unwrap()));
+    end(&up, "abandon");
+    assert_eq!((state(), up.processes()), (before, Vec::new()));
+    assert!(!up.log().contains("sesame"));
+}
+
+#[test]
+fn what_cannot_be_joined_is_refused_and_left_alone() {
+    let keys = certificates("IP:127.0.0.1");
+    let signed =
+        format!("--auth-token=jwt,sign-method=RS256,priv-key={}", keys.path().join("ca.key").display());
+    let (mut old, other) =
+        (Cluster::start(&binary(Minor::V3_6), 3, &[]), Cluster::start(&binary(Minor::V3_6), 1, &[&signed]));
+    let all = urls(&old);
+    refused(&joiner(&old, &[format!("http://127.0.0.1:{}", free_port())], ""), "no etcd answers at");
+    refused(&joiner(&old, &[old.members[0].metrics_url.clone()], ""), "no etcd answers at");
+    refused(&joiner(&old, &[all[0].clone(), urls(&other).remove(0)], ""), "these are two clusters");
+    refused(&joiner(&old, &all, "tls: {secretName: a}"), "name a folder");
+    let newer = joiner(&old, &all, "");
+    newer.write_spec(&format!("{{size: 3, version: 3.7.3, bootstrap: {{join: {{endpoints: {all:?}}}}}}}"));
+    refused(&newer, "can't join them");
+
+    fs::write(keys.path().join("password"), "sesame").unwrap();
+    for words in ["user add root:sesame", "auth enable"] {
+        Etcdctl::at(&old.binary, &urls(&other), "").run(words);
+    }
+    refused(
+        &joiner(&other, &urls(&other), &format!("login: {{folder: {}}}", keys.path().display())),
+        "JSON Web Tokens",
+    );
+
+    old.members[2].kill();
+    old.members[0].wait_ready();
+    refused(&joiner(&old, &all[..1], ""), "member \"m2\" does not answer");
+    assert!(Etcdctl::at(&old.binary, &all[..1], "").run("get none -w json").contains("\"revision\":1,"));
+    old.members[1].kill();
+    refused(&joiner(&old, &all[..1], ""), "the cluster has no quorum");
+}
+
+#[test]
+fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again() {
+    let (mut old, keys) = (Cluster::start(&binary(Minor::V3_6), 0, &[]), certificates("IP:127.0.0.1"));
+    old.members = ["a", "b", "c"].map(|name| old.prepare(name)).into();
+    old.members
+        .iter_mut()
+        .flat_map(|one| [&mut one.client_url, &mut one.peer_url])
+        .for_each(|url| *url = url.replace("http", "https"));
+    let (peers, flags) = (Vec::from_iter(old.members.iter().map(Etcd::peer)), tls_flags(keys.path()));
+    old.members
+        .iter_mut()
+        .for_each(|one| one.start("new", &peers, &Vec::from_iter(flags.iter().map(String::as_str))));
+    old.members.iter_mut().for_each(|one| _ = one.wait_ready());
+    let files = format!("--cacert={0}/ca.crt --cert={0}/tls.crt --key={0}/tls.key", keys.path().display());
+    for words in ["user add root --no-password", "auth enable"] {
+        Etcdctl::at(&old.binary, &urls(&old), &files).run(words);
+    }
+    let inspect = format!("inspect {} {files}", urls(&old)[0]);
+    assert_refused(
+        &command(&Vec::from_iter(inspect.split(' ')), None),
+        3,
+        "the peer authority has to be shared",
+    );
+
+    let mut up = join(&old, &format!("tls: {{folder: {}}}", keys.path().display()));
+    let authorities = |up: &Up| {
+        up.status()
+            .certificates
+            .map(|all| [all.peer, all.client].map(|side| side.unwrap().authority))
+            .unwrap()
+    };
+    let (before, dir) = (authorities(&up), up.dir());
+    let load = Load::secured(Arc::new(move || endpoints(&dir)), keys.path().into(), RATE);
+    end(&up, "finish");
+    up.wait_ready(3);
+    undisturbed(load);
+    assert!(authorities(&up)[0] != before[0] && authorities(&up)[1] == before[1]);
+    up.succeed(&["rotate-certificates"]);
+    up.wait("another authority", SECONDS(90), |_| authorities(&up)[1] != before[1]);
+    up.wait_ready(3);
+
+    let (out, pids) = (keys.path().join("it's out"), up.processes());
+    up.succeed(&["export", "--to", out.to_str().unwrap()]);
+    succeeded(
+        Command::new("timeout").current_dir(&out).args(["90", "sh", "-e", "steps.sh"]).output().unwrap(),
+    );
+    assert_eq!(up.join(), None);
+    assert_eq!(up.processes().iter().filter(|pid| !pids.contains(pid)).count(), 3);
+    let read = |name| fs::read_to_string(out.join(name)).unwrap();
+    let flags = format!(
+        "--cacert=ca.crt --cert=tls.crt --key=tls.key --user={}:{}",
+        read("username"),
+        read("password")
+    );
+    let found = Etcdctl::at(&old.binary, &[read("endpoints")], &flags)
+        .command("get --prefix load/")
+        .current_dir(&out)
+        .output();
+    assert!(succeeded(found.unwrap()).contains("load/"));
+}
+
+/// The operator dies after every step, and with it a member after each that changes the membership.
+fn with_kills(of_old: bool) {
+    let mut old = Cluster::start(&binary(Minor::V3_7), 3, &[]);
+    let (mut up, all) = (Up::prepare(&old.binary, 3), Arc::new(std::sync::Mutex::new(urls(&old))));
+    let spec = format!("bootstrap: {{join: {{endpoints: {:?}}}}}", urls(&old));
+    up.apply(&format!("paused: true, {spec}"), "");
+    up.run();
+    up.wait("it has begun", SECONDS(30), at("Joining"));
+    up.succeed(&["join", "finish"]);
+    up.kill();
+    up.apply(&spec, "");
+    let known = Arc::clone(&all);
+    let load = Load::at(Arc::new(move || known.lock().unwrap().clone()), RATE);
+    let (mut steps, mut retired) = (Vec::new(), Vec::new());
+    let world = runtime().block_on(drive(
+        &up,
+        brisk(),
+        SECONDS(240),
+        |world, step, result| {
+            if result.is_err() {
+                return Then::GoOn;
+            }
+            retired.extend(matches!(step, Step::Retire { .. }).then(|| step.member().to_owned()));
+            let new =
+                world.incarnations.iter().filter(|one| one.report.is_some()).max_by_key(|one| one.created);
+            all.lock()
+                .unwrap()
+                .extend(new.filter(|_| step.kind() == "Promote").map(|one| one.client_url.clone()));
+            // Those that start a member again would go on for ever.
+            if ["Reserve", "AddLearner", "Admit", "Promote", "RecordJoin", "Retire", "MoveLeader"]
+                .contains(&step.kind())
+            {
+                match of_old {
+                    true => old
+                        .members
+                        .iter_mut()
+                        .filter(|one| !retired.contains(&one.name))
+                        .take(1)
+                        .for_each(Etcd::restart),
+                    false => new.into_iter().for_each(|one| up.signal_member(&one.name.0, Signal::KILL)),
+                }
+            }
+            let again = steps.last() == Some(&step.kind());
+            steps.push(step.kind());
+            if again && *step == Step::ReleaseClaim { Then::GoOn } else { Then::Crash }
+        },
+        |world, decision| *decision == Decision::Settled && world.record.open_join().is_none(),
+    ));
+    assert_eq!(
+        (world.record.join().unwrap().phase, world.incarnations.len()),
+        (JoinPhase::Finished, 3),
+        "{steps:?}"
+    );
+    let outcome = load.finish();
+    assert!(outcome.lost == 0 && outcome.acknowledged() > 100, "{outcome}");
+}
+
+#[test]
+fn the_operator_and_an_old_member_are_killed_at_each_step() {
+    with_kills(true);
+}
+
+#[test]
+fn the_operator_and_a_new_member_are_killed_at_each_step() {
+    with_kills(false);
+}
