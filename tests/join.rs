@@ -100,6 +100,14 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
 
     fs::write(old.folder.path().join("password"), "sesame\n").unwrap();
     let login = format!("login: {{folder: {}}}", old.folder.path().display());
+    let signing = joiner(&old, &urls(&old), &login);
+    signing.write_spec(&format!(
+        "{{size: 3, etcd: {{extraArgs: {{auth-token: jwt}}}}, bootstrap: {{join: {{endpoints: {:?}, {login}}}}}}}",
+        urls(&old)
+    ));
+    refused(&signing, "the new members give JSON Web Tokens");
+    assert_eq!(state(), before);
+
     let up = join(&old, &login);
     refused(&joiner(&old, &urls(&old), &login), "another Quorate is joining it");
     root.run(&format!("move-leader {}", up.member(&up.follower()).unwrap().id.unwrap()));

@@ -140,7 +140,9 @@ impl Joiner<'_> {
     /// What stands in the way. What was written is taken back then, if the cluster answers.
     pub async fn begin(&self, old: &Inspection, access: &Access) -> Result<Begun, JoinError> {
         let begun = self.check(old, access)?;
-        self.check_tokens(old.client.signs_tokens().await.unwrap_or_default())?;
+        if let Some(signed) = old.client.signs_tokens().await {
+            self.check_tokens(signed)?;
+        }
         let claim = old.client.claim(&self.claim()).await?;
         if claim != self.claim() {
             return Err(JoinError(claimed(&claim)));
@@ -177,13 +179,14 @@ impl Joiner<'_> {
     /// The random part of a simple token is chosen by the member that is logged in to, and one that signs tokens chooses none.
     fn check_tokens(&self, signed: bool) -> Result<(), JoinError> {
         let own = self.spec.etcd.as_ref().and_then(|etcd| etcd.0.extra_args.get("auth-token"));
-        if signed && own.is_none_or(|kind| !kind.starts_with("jwt")) {
-            return Err(JoinError(
-                "the old members give JSON Web Tokens, and beside them the tokens of others can be guessed: give the new ones the same \
-                 auth-token and key in spec.etcd.extraArgs".into(),
-            ));
-        }
-        Ok(())
+        let (who, remedy) = match (signed, own.is_some_and(|kind| kind.starts_with("jwt"))) {
+            (true, false) => ("old", "give the new ones the same auth-token and key in"),
+            (false, true) => ("new", "until the join is finished, leave auth-token out of"),
+            (true, true) | (false, false) => return Ok(()),
+        };
+        Err(JoinError(format!(
+            "the {who} members give JSON Web Tokens, and beside them the tokens of others can be guessed: {remedy} spec.etcd.extraArgs"
+        )))
     }
 }
 

@@ -72,7 +72,7 @@ impl Join {
         matches!(self.phase, JoinPhase::Joining | JoinPhase::Retiring)
     }
 
-    /// How many members of its own a cluster of this size has now. Fewer than three old ones are no quorum beside any other.
+    /// How many members of its own a cluster of this size has now. Fewer than three old ones outlive no failure, so all come.
     pub(super) fn wanted(&self, size: usize, request: Option<JoinRequest>) -> usize {
         match (self.phase, request, self.endpoints.len()) {
             (JoinPhase::Joining, Some(JoinRequest::Abandon), _) | (JoinPhase::Abandoned, ..) => 0,

@@ -408,6 +408,7 @@ fn pods(cases: &mut Vec<Case>) {
     create("asleep: true, auth: {mode: Enabled}, maintenance: {defragment: Never}", Accepted);
     create("asleep: true, storage: {emptyDir: {}}", Refused("all data would be lost"));
     create("auth: {mode: Enabled}, tls: {client: {mode: Disabled}}", Accepted);
+    create("auth: {mode: Enabled}, tls: {client: {plaintext: true}}", Accepted);
     create("auth: {mode: enabled}", Refused("use Enabled or Disabled"));
     create("maintenance: {makeSpace: Daily}", Refused("use Automatic or Never"));
     create("tls: {client: {extraNames: ['*.example.org', 10.0.0.1, 'fd00::1']}}", Accepted);

@@ -5,6 +5,7 @@ use std::{process::Command, sync::Arc, thread::sleep};
 use super::{RATE, end_planned};
 use crate::common::{
     SECONDS,
+    etcd::wait_until,
     hosts::{Hosts, assert_refused, succeeded},
     load::Load,
     old::{Etcdctl, Watcher, at},
@@ -53,9 +54,7 @@ fn they_are_joined_from_other_hosts_and_serve_on_while_those_are_cut_off() {
     assert_eq!(by_hand.run("member list"), members);
     hosts.sh(6, "nft delete table ip closed");
     hosts.succeed(&["down", "--wipe", "--yes"]);
-    while !by_hand.run("get /quorate/leader").is_empty() {
-        sleep(SECONDS(1));
-    }
+    wait_until("the engine's lease ends", SECONDS(120), || by_hand.run("get /quorate/leader").is_empty());
 
     hosts.up(&spec, 3);
     hosts.turn("cut", &[1, 2, 3]);

@@ -57,7 +57,7 @@ impl KubernetesPlatform {
         Ok(access)
     }
 
-    /// The operator reaches the members of all namespaces, and lends that to none.
+    /// Two EtcdClusters would fight over the members. This stops a mistake, and nobody who writes the record by hand.
     fn looks_after(&self, id: ClusterId) -> bool {
         let clusters = &self.objects.writer.stores.clusters;
         clusters.keys().iter().filter_map(|key| clusters.get(&key.namespace, &key.name)).any(|one| {
