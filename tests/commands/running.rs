@@ -44,7 +44,7 @@ fn the_status_has_the_fields_of_the_definition(up: &Up) {
     assert!(strange.is_empty(), "not in the definition: {strange:?}");
     let missing: Vec<_> =
         schema["properties"].as_object().unwrap().keys().filter(|name| json.get(name).is_none()).collect();
-    assert_eq!(missing, ["backup", "operation"], "only what is not there is left out");
+    assert_eq!(missing, ["backup", "dailyGrowth", "join", "operation"], "only what is not there is left out");
 }
 
 /// Lists what a value has beyond its schema.

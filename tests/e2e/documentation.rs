@@ -56,7 +56,8 @@ fn the_server_takes_every_example() {
     };
     let all: Vec<_> = ["examples", "examples/kubernetes"].into_iter().flat_map(manifests).collect();
     assert!(all.len() >= 8, "only {all:?}");
-    for path in all {
+    // EtcdHosts is for `quorate up` alone.
+    for path in all.into_iter().filter(|path| !text(path).contains("kind: EtcdHosts")) {
         let said = namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &text(&path));
         assert!(said.ok, "{}: {}", path.display(), said.err);
     }
