@@ -64,7 +64,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let said = up.succeed(&["backup", "--skip-verification", "--to", &text(&half)]);
     let file = Path::new(said.split_whitespace().nth(1).unwrap()).join("snapshot.db");
     runtime().block_on(fill(&endpoints(&up.dir())[0], size / 2..size));
-    sleep(REST);
+    settle(&endpoints(&up.dir())[0]);
 
     let mut rows = Vec::new();
     for _ in 0..runs() {
@@ -127,18 +127,36 @@ fn text(path: &Path) -> String {
 
 pub async fn fill(url: &str, numbers: Range<usize>) {
     let mut client = Client::connect([url], None).await.unwrap();
+    let mut value: Vec<_> = (0..1_u64 << 17).flat_map(u64::to_le_bytes).collect();
     for number in numbers {
         // No two are alike, in case something on the way would notice.
-        let value: Vec<_> =
-            (0..1 << 17).flat_map(|at: u64| (at * 31 + number as u64).to_le_bytes()).collect();
-        client.put(format!("large-{number}"), value, None).await.unwrap();
+        value.rotate_left(1);
+        let began = Instant::now();
+        while let Err(error) = client.put(format!("large-{number}"), value.clone(), None).await {
+            assert!(began.elapsed() < SECONDS(60), "{error}");
+        }
     }
+}
+
+/// Brings a cluster that was filled to its next raft snapshot. All members delete gigabytes of their logs then, within half a
+/// minute, and the disk stands still for whatever is being measured.
+pub fn settle(url: &str) {
+    runtime().block_on(async {
+        let client = Client::connect([url], None).await.unwrap();
+        let writer = async |_| {
+            for _ in 0..200 {
+                client.kv_client().put("small", "", None).await.unwrap();
+            }
+        };
+        futures::future::join_all((0..50).map(writer)).await;
+    });
+    sleep(SECONDS(40));
+    rustix::fs::sync();
 }
 
 /// By hand: a file beside the cluster, and then into the store.
 fn save(up: &Up, folder: &Path, store: &Path) -> Duration {
     let file = folder.join("by-hand.db");
-    let _ = fs::remove_file(&file);
     let began = Instant::now();
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
     command.args(["snapshot", "save", &text(&file), "--endpoints", &endpoints(&up.dir())[0]]);
@@ -148,7 +166,7 @@ fn save(up: &Up, folder: &Path, store: &Path) -> Duration {
     fs::copy(&file, &copy).unwrap();
     File::open(&copy).unwrap().sync_all().unwrap();
     let took = began.elapsed();
-    fs::remove_file(copy).unwrap();
+    [file, copy].into_iter().for_each(|path| fs::remove_file(path).unwrap());
     took
 }
 

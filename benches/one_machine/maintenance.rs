@@ -3,14 +3,13 @@
 use std::{
     fs,
     process::Command,
-    thread::sleep,
     time::{Duration, Instant},
 };
 
 use etcd_client::{Client, CompactionOptions};
 
 use super::{
-    backups::fill,
+    backups::{fill, settle},
     budget::Budget,
     common::{etcd::Binary, in_process::runtime, load::endpoints, up::Up, users::many},
     report::{
@@ -18,7 +17,7 @@ use super::{
         process::{mib, peak_kib},
         s,
     },
-    tally::{REST, Rows, under_load},
+    tally::{Rows, under_load},
 };
 
 const LIMIT: Duration = Duration::from_secs(600);
@@ -45,7 +44,7 @@ pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
             .await
             .unwrap();
     });
-    sleep(REST);
+    settle(&url);
     let mut rows = Rows::default();
     rows.without_change(&up);
     let outcome = under_load(&up, |up| {

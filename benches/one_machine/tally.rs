@@ -56,6 +56,7 @@ impl Rows {
 
     /// Adds one run to the row of that name, which is made if it is the first.
     pub fn add(&mut self, name: &str, run: Run) {
+        eprintln!("{name}: {}", run.1);
         let at = self.changes.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
             self.changes.push((name.to_owned(), Tally::default()));
             self.changes.len() - 1

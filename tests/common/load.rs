@@ -85,9 +85,14 @@ impl Outcome {
     /// The times without an acknowledgement, longest first, from when the first put was begun until the last was. A retry that is
     /// acknowledged later ends no gap: the puts that would have been acknowledged before it were not begun any more.
     pub fn gaps(&self) -> Vec<Duration> {
+        self.silences().into_iter().map(|(gap, _)| gap).collect()
+    }
+
+    /// The same, each with its beginning.
+    fn silences(&self) -> Vec<(Duration, Instant)> {
         let mut times: Vec<_> = self.acked_in_time().chain(self.began).chain(self.ended).collect();
         times.sort_unstable();
-        let mut gaps: Vec<_> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        let mut gaps: Vec<_> = times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).collect();
         gaps.sort_unstable_by(|a, b| b.cmp(a));
         gaps
     }
@@ -136,13 +141,16 @@ impl Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // To be looked up in the logs of members.
+        let ago = self.silences().first().map(|(_, began)| began.elapsed()).unwrap_or_default();
         write!(
             f,
-            "{} puts, {} acknowledged, gap {} ms, the load itself held up for {} ms, the disk for {} ms, first tries \
+            "{} puts, {} acknowledged, gap {} ms from {}, the load itself held up for {} ms, the disk for {} ms, first tries \
              failed {}, after a retry {}, lost {}",
             self.puts,
             self.acknowledged(),
             self.longest_gap().as_millis(),
+            (jiff::Timestamp::now() - ago).strftime("%T%.3f"),
             self.held_up.as_millis(),
             self.disk.as_millis(),
             self.first_failed,
