@@ -134,14 +134,19 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let mut names = vec![ROOT, operator];
     // Another authority may sign that name for anybody.
     let taken_over = world.certificates.client.authorities.iter().any(|one| world.record.took_over(&one.id));
-    names.extend((desired.tls.client != Source::Given && !taken_over).then_some(CLIENT));
+    let marked = store.roles.contains_key(&role_of(CLIENT));
+    // One that people made may have a password, or be meant to have no rights.
+    let own = marked || !store.users.contains_key(CLIENT);
+    names.extend((desired.tls.client != Source::Given && !taken_over && own).then_some(CLIENT));
     names.dedup();
     let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
+    // etcd turns authentication on only when root has that role, whoever made the user.
     let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
     names.retain(|user| !store.enabled && (needed(user) || roleless(user)));
+    let mark = (own && !marked && names.contains(&CLIENT)).then(|| AuthChange::RoleAdd(role_of(CLIENT)));
     let by_certificate =
         names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);
-    let mut changes: Vec<_> = by_certificate.flatten().collect();
+    let mut changes: Vec<_> = mark.into_iter().chain(by_certificate.flatten()).collect();
     // The operator may be logged in as that one, and must not delete it then.
     let in_use = store.enabled && grant(store, ADMIN, ROOT.into()).is_none();
     if store.password_role.is_some() && !in_use {

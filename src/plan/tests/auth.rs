@@ -32,7 +32,7 @@ fn enabled() -> World {
     store.apply(&AuthChange::UserAdd("peoples".into()));
     let mut world = wanting(cluster(3, 3), &[("billing", "m", May::Read)]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
-    let first = "UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd RoleGrantPermission UserAdd UserGrantRole AuthEnable";
+    let first = "RoleAdd UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd RoleGrantPermission UserAdd UserGrantRole AuthEnable";
     assert_eq!(settle(&mut world), first);
     world
 }
@@ -76,4 +76,14 @@ fn users_are_made_anew_for_a_password_and_the_operator_never_locks_itself_out() 
         Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some(role.into());
         assert_eq!(settle(&mut world), format!("RoleAdd {admin}{user}"));
     }
+}
+
+#[test]
+fn a_user_client_that_people_made_does_not_become_root() {
+    let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
+    store.apply(&AuthChange::UserAdd("client".into()));
+    let mut world = wanting(cluster(3, 3), &[]);
+    (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
+    assert!(settle(&mut world).ends_with("AuthEnable"));
+    assert!(world.auth.unwrap().users["client"].is_empty());
 }
