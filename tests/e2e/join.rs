@@ -38,6 +38,7 @@ fn start_old(namespace: &TestNamespace, url: &str, more: &[String]) {
             "image": "quay.io/coreos/etcd:v3.5.35",
             "command": Vec::from_iter(flags.split_whitespace()),
             "env": [{"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}, {"name": "GOMAXPROCS", "value": "1"}],
+            "resources": {"requests": {"cpu": "50m"}},
             "readinessProbe": {"httpGet": {"path": "/readyz", "port": 2381}, "periodSeconds": 2, "timeoutSeconds": 3},
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
             "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "old", "mountPath": "/old"}],
@@ -94,12 +95,33 @@ fn one_in_plain_text_moves_in_and_out_again() {
     assert!(namespace.members().is_empty());
 
     let load = namespace.load_at(namespace.endpoints("old"), Default::default(), 10);
+    let listed = || etcdctl(&namespace, "old-0", "member list");
+    let old = listed();
+    namespace.apply("tried", &spec(2379));
+    namespace.wait("tried", "one serves", LIMIT, |status| {
+        status.members.iter().any(|one| one.ready && one.name.starts_with("tried"))
+    });
+    namespace.quorate(&["join", "abandon", "--cluster=tried", "--wait"]);
+    namespace.kubectl.must(&["delete", "etcd", "tried"], "");
+    assert_eq!((listed(), &*etcdctl(&namespace, "old-0", "get --prefix /quorate")), (old, ""));
+
     namespace.apply("demo", &spec(2379));
     namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
     // As `kubectl replace` does.
     namespace.kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/join-"], "");
     namespace.apply("second", &spec(2379));
     refused("second", "is joining them");
+    let uid = namespace.kubectl.must(&["get", "etcd", "second", "--output=jsonpath={.metadata.uid}"], "");
+    let join = namespace.status("demo").join.unwrap();
+    let [formed, record] = [
+        format!("quorate.dev/formed={uid}/{}", join.cluster_id),
+        format!("quorate.dev/join={uid}/{}", json!(join)),
+    ];
+    namespace.kubectl.must(&["annotate", "etcd", "second", &formed, &record], "");
+    namespace.wait("second", "a record by hand is refused too", LIMIT, |status| {
+        status.conditions.iter().any(|one| one.status == "Unknown" && one.message.contains("is joining them"))
+    });
+    assert_eq!(namespace.members().len(), 2);
     namespace.kubectl.must(&["delete", "etcd", "second"], "");
     let moved = crate::common::load::Load::at(namespace.endpoints("demo"), 10);
     let before = load.finish();

@@ -34,7 +34,9 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
         KubernetesError::Refused { name: objects.name.clone(), why }
     })?;
     desired.tls = sources(objects, cluster);
-    desired.rotate = annotation(cluster, labels::ROTATE);
+    // One that came with a copied manifest would end an older authority that is taken over, and its clients' certificates.
+    let made = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);
+    desired.rotate = annotation(cluster, labels::ROTATE).filter(|asked| Some(*asked) >= made);
     desired.restores = render::first_data(cluster).is_some();
     desired.not_applied = render::not_applied(&cluster.spec);
     if let Some(Err(why)) = render::data_request(cluster) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kube::ResourceExt;
 use serde_json::json;
 
 use super::{cluster::KubernetesPlatform, formed};
@@ -21,9 +22,7 @@ impl KubernetesPlatform {
         let Some(spec) = cluster.spec.join() else { return Ok(()) };
         let access = self.access(spec).await?;
         let old = Inspection::of(&spec.endpoints, &access).await?;
-        if self.looks_after(old.cluster_id) {
-            return Err(JoinError("another EtcdCluster has these members, or is joining them".into()).into());
-        }
+        self.check_rivals(old.cluster_id, |_| true)?;
         let certificates = self.shared.certificates(cluster);
         let password = certificates.ensure_password(None).await?;
         let begun = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false }
@@ -57,13 +56,29 @@ impl KubernetesPlatform {
         Ok(access)
     }
 
-    /// Two EtcdClusters would fight over the members. This stops a mistake, and nobody who writes the record by hand.
-    fn looks_after(&self, id: ClusterId) -> bool {
-        let clusters = &self.objects.writer.stores.clusters;
-        clusters.keys().iter().filter_map(|key| clusters.get(&key.namespace, &key.name)).any(|one| {
-            let record = one.object.as_ref().map(|cluster| formed::record(cluster)).unwrap_or_default();
-            record.cluster_id == Some(id)
-                && record.join().is_none_or(|join| join.phase != JoinPhase::Abandoned)
+    /// Whoever may edit an EtcdCluster can write its record by hand, so the check of the beginning is made in every pass. Of two that
+    /// join the same members, the older one goes on.
+    pub(super) fn check_join(&self, cluster: &EtcdCluster) -> Result<(), JoinError> {
+        let Some(id) = formed::record(cluster).open_join().map(|join| join.cluster_id) else { return Ok(()) };
+        self.check_rivals(id, |other| {
+            formed::record(other).open_join().is_none()
+                || other.creation_timestamp() <= cluster.creation_timestamp()
         })
+    }
+
+    /// Two EtcdClusters would fight over the members.
+    fn check_rivals(&self, id: ClusterId, wins: impl Fn(&EtcdCluster) -> bool) -> Result<(), JoinError> {
+        let is_rival = |other: &EtcdCluster| {
+            let record = formed::record(other);
+            other.uid().as_ref() != Some(&self.objects.uid)
+                && record.cluster_id == Some(id)
+                && record.join().is_none_or(|join| join.phase != JoinPhase::Abandoned)
+        };
+        let clusters = &self.objects.writer.stores.clusters;
+        let mut all = clusters.keys().into_iter().filter_map(|key| clusters.get(&key.namespace, &key.name));
+        match all.any(|one| one.object.as_ref().is_ok_and(|other| is_rival(other) && wins(other))) {
+            true => Err(JoinError("another EtcdCluster has these members, or is joining them".into())),
+            false => Ok(()),
+        }
     }
 }

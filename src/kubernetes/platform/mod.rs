@@ -7,7 +7,7 @@ pub(crate) mod ensure;
 pub(crate) mod formed;
 pub mod guards;
 pub mod incarnation;
-pub(crate) mod join;
+mod join;
 mod observe;
 pub(crate) mod observe_member;
 pub(crate) mod volumes;

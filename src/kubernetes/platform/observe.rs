@@ -29,6 +29,7 @@ impl KubernetesPlatform {
     /// What the engine is told of the cluster.
     pub(crate) async fn observe_cluster(&self) -> Result<Observed, KubernetesError> {
         let cluster = self.objects.cluster()?;
+        self.check_join(&cluster)?;
         let members = self.objects.members();
         let mut desired = desired(&self.objects, &cluster)?;
         let record = record(&cluster);
