@@ -16,10 +16,9 @@ use super::{
 };
 use crate::{
     etcd::{Credentials, Endpoint, Failure, Key, MemberClient, http::Http},
-    plan::ClusterId,
+    plan::{ClusterId, join::LEADER},
 };
 
-const LEADER: &str = "/quorate/leader";
 const REGISTER: &str = "/quorate/register";
 /// How long the lease lasts, in seconds.
 const TTL: i64 = 6;

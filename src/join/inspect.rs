@@ -8,7 +8,9 @@ use super::{Access, JoinError};
 use crate::{
     etcd::{Credentials, Endpoint, MemberClient, http::Http},
     plan::{
-        ClusterId, EtcdVersion, Listed, MemberId, Report, Scheme, Side, Sides, auth::AuthStore, join::CLAIM,
+        ClusterId, EtcdVersion, Listed, MemberId, Report, Scheme, Side, Sides,
+        auth::AuthStore,
+        join::{CLAIM, LEADER},
     },
 };
 
@@ -87,7 +89,7 @@ impl Inspection {
         let signed = Http::with(access.signed());
         obstacles
             .extend(join_all(members.iter().map(|one| unreached(one, &signed))).await.into_iter().flatten());
-        if client.key(cluster_id, "/quorate/leader").await?.is_some_and(|key| key.lease != 0) {
+        if client.key(cluster_id, LEADER).await?.is_some_and(|key| key.lease != 0) {
             obstacles.push("agents of another Quorate look after it".into());
         }
         let mut auth = AuthStore::default();

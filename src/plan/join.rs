@@ -16,6 +16,8 @@ use super::{
 
 /// The key by which a second Quorate knows that this cluster is being joined.
 pub const CLAIM: &str = "/quorate/join";
+/// The key of the agent that runs the engine of a cluster over hosts. Such a cluster is not joined.
+pub const LEADER: &str = "/quorate/leader";
 
 /// What is recorded of a join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -73,10 +75,10 @@ impl Join {
     }
 
     /// How many members of its own a cluster of this size has now. Fewer than three old ones outlive no failure, so all come.
-    pub(super) fn wanted(&self, size: usize, request: Option<JoinRequest>) -> usize {
-        match (self.phase, request, self.endpoints.len()) {
+    pub(super) fn wanted(&self, size: usize, old: usize, request: Option<JoinRequest>) -> usize {
+        match (self.phase, request, old) {
             (JoinPhase::Joining, Some(JoinRequest::Abandon), _) | (JoinPhase::Abandoned, ..) => 0,
-            (JoinPhase::Joining, None, old @ 3..) => size.min(old - 1),
+            (JoinPhase::Joining, None, 3..) => size.min(old - 1),
             (JoinPhase::Joining | JoinPhase::Retiring | JoinPhase::Finished, ..) => size,
         }
     }

@@ -6,7 +6,7 @@ use super::{
     divergence::{Divergence, Outcome},
     name::{MemberId, MemberName},
     quorum::quorum,
-    world::{Incarnation, Listed, OldMember, Report, World},
+    world::{Incarnation, Listed, Membership, OldMember, Report, World},
 };
 
 /// A confirmed member list beside the incarnations that stand behind its entries.
@@ -33,7 +33,7 @@ impl<'a> View<'a> {
     pub(super) fn new(world: &'a World, list: &'a [Listed], now: Timestamp) -> Self {
         let seats = list.iter().map(|listed| {
             let incarnation = sitting(world, listed);
-            let by_hand = incarnation.is_none() && !is_own(world, listed);
+            let by_hand = is_by_hand(world, listed);
             let old = world
                 .old
                 .iter()
@@ -198,4 +198,23 @@ pub(super) fn sitting<'a>(world: &'a World, listed: &Listed) -> Option<&'a Incar
     let addressed = |one: &&Incarnation| listed.name.is_empty() && one.is_at(&listed.peer_urls);
     let all = &world.incarnations;
     all.iter().find(recorded).or_else(|| all.iter().find(named)).or_else(|| all.iter().find(addressed))
+}
+
+impl World {
+    /// How many members of its own the cluster is to have now.
+    pub(super) fn wanted(&self) -> usize {
+        let size = self.desired.size.get();
+        let Some(join) = self.record.join() else { return size };
+        let old = match &self.membership {
+            Membership::Known(list) => {
+                list.iter().filter(|one| !one.learner && is_by_hand(self, one)).count()
+            }
+            Membership::Unknown { .. } => join.endpoints.len(),
+        };
+        join.wanted(size, old, self.desired.join_request)
+    }
+}
+
+fn is_by_hand(world: &World, listed: &Listed) -> bool {
+    sitting(world, listed).is_none() && !is_own(world, listed)
 }

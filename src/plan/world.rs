@@ -74,12 +74,6 @@ pub struct World {
 }
 
 impl World {
-    /// How many members of its own the cluster is to have now.
-    pub(super) fn wanted(&self) -> usize {
-        let size = self.desired.size.get();
-        self.record.join().map_or(size, |join| join.wanted(size, self.desired.join_request))
-    }
-
     /// Whether the old members go on alone.
     pub(super) fn is_abandoned(&self) -> bool {
         self.record.join().is_some_and(|join| join.phase == JoinPhase::Abandoned)

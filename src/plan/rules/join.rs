@@ -27,12 +27,14 @@ pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
 
 /// Leaves the old members alone for good.
 pub fn rest(world: &World, _: Timestamp) -> Option<Decision> {
-    let reason = "the join is abandoned: the old members go on alone, and what is left here can be deleted";
-    world.is_abandoned().then(|| Decision::Wait {
-        operation: None,
-        reason: reason.into(),
-        again: world.policy.longest_rest,
-    })
+    let join = world.record.join().filter(|_| world.is_abandoned())?;
+    let mut reason =
+        "the join is abandoned: the old members go on alone, and what is left here can be deleted".to_owned();
+    if join.made_admin {
+        // The operator may have ended between the record and its last step.
+        reason += &format!("; so can their user {ADMIN}, if `etcdctl user list` still has it");
+    }
+    Some(Decision::Wait { operation: None, reason, again: world.policy.longest_rest })
 }
 
 /// Takes Quorate's members out, and then what it wrote into the cluster.
