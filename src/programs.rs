@@ -15,3 +15,10 @@ pub fn command(program: &Path, flags: &[String]) -> Command {
     }
     command
 }
+
+/// A text as one word of a shell.
+pub fn quoted(text: impl ToString) -> String {
+    let text = text.to_string();
+    let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
+    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}

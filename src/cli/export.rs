@@ -20,6 +20,7 @@ use crate::{
         status::ClusterStatus,
     },
     process::{folder::Folder, tls::read_authorities},
+    programs::quoted,
 };
 
 /// Ends an agent and leaves its etcd running, under systemd and without it.
@@ -104,13 +105,6 @@ impl Export {
     }
 }
 
-/// A text as one word of a shell.
-pub(super) fn quoted(text: impl ToString) -> String {
-    let text = text.to_string();
-    let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
-    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
 /// That of a cluster on this machine, or over hosts.
 pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
     let site = Site::of(dir)?;
@@ -134,12 +128,14 @@ pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
             (Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts)
         }
     };
-    let password = observed.credentials.login.as_ref().map(|login| login.password());
+    // Hosts have a password from the start, also where no user has it.
+    let is_used = !observed.desired.knows_clients() || observed.record.join.is_some();
+    let password = observed.credentials.login.as_ref().filter(|_| is_used).map(|login| login.password());
     let mut export = Export::new(&status.unwrap_or_default(), &authorities, password)?;
     match hosts.is_empty() {
         true => export.step(
             "End `quorate up` alone. Ctrl-C would stop the members.",
-            &[format!("kill -9 \"$(cat {})\"", quoted(folder.lock().display()))],
+            &[format!("flock -n {0} true || kill -9 \"$(cat {0})\"", quoted(folder.lock().display()))],
         ),
         false => export.step(
             "End the agents; the members run on. All that ssh runs here needs root.",

@@ -21,6 +21,12 @@ impl Password {
         Self(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 
+    /// That of the administrator, from its Secret. The user tells that Secret from others, and not its owner: people bring it along with a backup.
+    pub fn of_login(username: Option<&String>, password: Option<&String>) -> Option<Self> {
+        let password = Self::new(password?);
+        (username? == ADMIN && !password.0.is_empty()).then_some(password)
+    }
+
     /// A new one, of 122 random bits.
     pub fn generate() -> Self {
         Self(uuid::Uuid::new_v4().simple().to_string())

@@ -29,7 +29,7 @@ use crate::{
     etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
     files::{self, FileError},
     pki::{Password, SecretKey},
-    plan::{auth::ADMIN, backups::Recording},
+    plan::backups::Recording,
     shutdown::StopSignals,
     telemetry::logs::{self, Above, LogFormat},
 };
@@ -132,8 +132,7 @@ impl MemberArgs {
     /// The member that a backup is taken from. Certificates are read each time, since they are renewed.
     async fn member(&self) -> Result<MemberClient, CommandError> {
         let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
-        let own = login("username")?.is_some_and(|user| user == ADMIN);
-        let password = login("password")?.filter(|_| own).as_deref().map(Password::new);
+        let password = Password::of_login(login("username")?.as_ref(), login("password")?.as_ref());
         let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password));
         let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
         let members: Vec<_> = self.members.iter().map(member).collect();

@@ -10,12 +10,13 @@ use crate::{
     cli::{
         Target,
         exit::{CommandError, ExitCode},
-        export::{Export, quoted},
+        export::Export,
     },
     kubernetes::{labels, render},
     member::guard::protocol::{ASSIGNMENT, GUARD_PORT, METRICS_PORT},
     pki::{Authorities, Password},
     plan::{Side, Sides},
+    programs::quoted,
     yaml,
 };
 
@@ -35,8 +36,8 @@ pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Resul
         *authorities.get_mut(side) =
             Authorities::of(&server.secret(&labels::authority_secret(&name, side)).await?);
     }
-    let password =
-        server.secret(&labels::login_secret(&name)).await?.get("password").map(|text| Password::new(text));
+    let login = server.secret(&labels::login_secret(&name)).await?;
+    let password = Password::of_login(login.get("username"), login.get("password"));
     let mut export = Export::new(status, &authorities, password.as_ref())?;
     let kubeconfig = target
         .kubeconfig

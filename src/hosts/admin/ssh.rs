@@ -7,6 +7,7 @@ use tokio::{io::AsyncRead, process::Command};
 use crate::{
     api::manifest::hosts::HostSpec,
     hosts::error::{HostsError, Result},
+    programs::quoted,
 };
 
 const SCRIPT: &str = include_str!("../../../packaging/hosts/install.sh");
@@ -20,7 +21,7 @@ pub(super) async fn run(
     mut input: impl AsyncRead + Unpin,
 ) -> Result<String> {
     let destination = host.ssh.clone().unwrap_or_else(|| host.address.to_string());
-    let words: Vec<_> = [SCRIPT, "install"].iter().chain(arguments).map(|word| quoted(word)).collect();
+    let words: Vec<_> = [SCRIPT, "install"].iter().chain(arguments).map(quoted).collect();
     let failed = |why: String| HostsError::Failed(format!("{}: {why}", host.name));
     let mut child = Command::new("ssh")
         .args(["-T", "-oBatchMode=yes", "-oConnectTimeout=5", "-oServerAliveInterval=5", "--", &destination])
@@ -45,9 +46,4 @@ pub(super) async fn run(
         ))),
         _ => Err(failed(said)),
     }
-}
-
-/// One word for the shell on the other side.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
 }

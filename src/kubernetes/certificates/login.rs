@@ -10,13 +10,11 @@ use crate::{
 };
 
 impl ClusterCertificates<'_> {
-    /// Reads it. Its user tells it from others' Secrets, and not its owner: people bring it along with a backup.
+    /// Reads it.
     pub(in crate::kubernetes) async fn password(&self) -> Result<Option<Password>, KubernetesError> {
         let found = self.secret(&labels::login_secret(&self.cluster.name_any()), FRESH).await?;
-        let own = found.filter(|secret| secret.held.get("username").is_some_and(|user| user == ADMIN));
-        Ok(own
-            .and_then(|secret| secret.held.get("password").map(|text| Password::new(text)))
-            .filter(|one| !one.reveal().is_empty()))
+        Ok(found
+            .and_then(|secret| Password::of_login(secret.held.get("username"), secret.held.get("password"))))
     }
 
     /// The same; where there is none it is made, with the one that is `known` if somebody deleted it.
