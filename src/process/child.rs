@@ -149,11 +149,12 @@ fn start_ticks(pid: i32) -> Option<u64> {
     // The second field is the program's name in brackets and may hold anything, so count from the last bracket.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
-    let state = fields.next()?;
-    if matches!(state, "Z" | "X") {
+    let (state, threads) = (fields.next()?, fields.nth(16)?);
+    // The state is that of the first thread. Files, locks and ports are held until the last one has ended.
+    if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
         return None;
     }
-    fields.nth(18)?.parse().ok()
+    fields.nth(1)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -85,7 +85,7 @@ pub(super) async fn until(
         return Ok(());
     }
     wait::follow(&Actor { name: "the agents", look: POLL_INTERVAL }, args, async || {
-        let survey = admin.survey().await?;
+        let survey = admin.survey_patiently().await?;
         let (register, status) = (&survey.replica.register, admin.status(&survey).await?);
         let cluster_id = register.cluster.record.cluster_id.map(|id| id.to_string());
         let noticed = status.observed_generation == Some(register.cluster.generation)

@@ -56,7 +56,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         status.is("Available") && (status.is("Ready") || settled || status.is("Paused"))
     })
     .await?;
-    let survey = admin.survey().await?;
+    let survey = admin.survey_patiently().await?;
     let status = admin.status(&survey).await?;
     match status.condition(AUTH_READY).filter(|one| one.status != "True") {
         Some(unready) => exit::note(&format!("warning: no user gets its files: {}", unready.message)),

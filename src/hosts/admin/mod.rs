@@ -114,6 +114,20 @@ impl Admin {
         Ok(Survey { replica, engine: engine.ok_or(format!("no agent runs the engine{why}")) })
     }
 
+    /// The same for a command that waits anyway: hosts that start their members may all be too busy for a moment.
+    ///
+    /// # Errors
+    /// When none answers for a while.
+    pub async fn survey_patiently(&self) -> Result<Survey> {
+        let deadline = Instant::now() + ENGINE_TIMEOUT;
+        loop {
+            match self.survey().await {
+                Err(HostsError::Failed(_)) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                survey => return survey,
+            }
+        }
+    }
+
     /// The hosts of the cluster; as this folder knew them last where no agent tells.
     pub async fn hosts(&self) -> Vec<HostSpec> {
         match self.survey().await {
