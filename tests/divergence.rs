@@ -46,16 +46,22 @@ fn tamper(up: &mut Up) -> String {
     victim
 }
 
-/// 3.5's own check at the start lets it pass; the comparison from outside finds it.
-#[test]
-fn a_difference_is_told_with_names_and_held_until_the_spec_lets_the_quorum_decide() {
-    let mut up = Up::prepare(&binary(Minor::V3_5), 3);
+/// One that leaves the verdict to a person.
+fn start(minor: Minor) -> Up {
+    let mut up = Up::prepare(&binary(minor), 3);
     up.write_manifest(&format!(
         "{{size: 3, version: {}, maintenance: {{replaceCorrupt: Never}}}}",
         up.binary.version
     ));
     up.run();
     up.wait_ready(3);
+    up
+}
+
+/// 3.5's own check at the start lets it pass; the comparison from outside finds it.
+#[test]
+fn a_difference_is_told_with_names_and_held_until_the_spec_lets_the_quorum_decide() {
+    let mut up = start(Minor::V3_5);
     let names = up.names();
     let victim = tamper(&mut up);
     let took = up.wait("the difference to be told", Duration::from_secs(60), |status| {
@@ -75,11 +81,14 @@ fn a_difference_is_told_with_names_and_held_until_the_spec_lets_the_quorum_decid
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
-/// From 3.6 on the member itself refuses to start on data that differs: told, and not replaced by itself.
+/// From 3.6 on the member itself refuses to start on data that differs.
 #[test]
-fn a_member_that_finds_itself_different_stays_down_until_a_person_decides() {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn a_member_that_finds_itself_different_stays_down_until_the_spec_lets_the_quorum_decide() {
+    [Minor::V3_6, Minor::V3_7].into_iter().for_each(finds_itself_different);
+}
+
+fn finds_itself_different(minor: Minor) {
+    let mut up = start(minor);
     let names = up.names();
     let victim = tamper(&mut up);
     up.wait("its last words to be told", Duration::from_secs(60), |status| {
@@ -91,8 +100,9 @@ fn a_member_that_finds_itself_different_stays_down_until_a_person_decides() {
     println!("{}", up.member(&victim).unwrap().message.unwrap());
     assert_eq!(up.names(), names);
     assert!(up.member_dir(&victim).join("data/member/snap/db").exists(), "its data is kept");
-    up.succeed(&["replace", &victim, "--wait"]);
-    assert!(!up.names().contains(&victim));
+    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
+    up.wait_ready(3);
+    assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
 /// All members refuse writes then, and each but for this alarm would call itself ready.

@@ -15,7 +15,9 @@ use super::{
 /// voter answers; only the first comparison does without those that are silent, since nobody goes before there was one.
 pub fn due(world: &World, now: Timestamp) -> Option<Question> {
     let Membership::Known(list) = &world.membership else { return None };
-    let voters: BTreeSet<_> = View::new(world, list, now).own_voters().map(|seat| seat.listed.id).collect();
+    let view = View::new(world, list, now);
+    let voters: BTreeSet<_> =
+        view.own_voters().filter(|seat| !seat.awaits_verdict(world)).map(|seat| seat.listed.id).collect();
     let last = world.divergence.as_ref();
     if last.is_some_and(|last| last.voters == voters && waited(last.at, now) < pause(last, &world.policy)) {
         return None;

@@ -24,6 +24,11 @@ pub fn of_corruption(log: &str) -> Option<String> {
     Some(format!("{meaning} ({})", shorten(line)))
 }
 
+/// Whether a log says that etcd's check at the start found a peer with other data. It does not know whose are right.
+pub fn of_a_difference(log: &str) -> bool {
+    log.contains("found data inconsistency with peers")
+}
+
 /// Whether a log says that there was no room left for the data.
 pub fn of_a_full_disk(log: &str) -> bool {
     log.contains("no space left on device")

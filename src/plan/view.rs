@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::{
     divergence::{Divergence, Outcome},
+    evidence,
     name::{MemberId, MemberName},
     quorum::quorum,
     world::{Incarnation, Listed, Membership, OldMember, Report, World},
@@ -161,6 +162,12 @@ impl<'a> Seat<'a> {
     /// Whether it serves and its data is where it should be.
     pub(super) fn healthy(&self, world: &World) -> bool {
         self.serving(world) && self.data_fault().is_none()
+    }
+
+    /// Whether it does not start because its data differs from a peer's, and the spec leaves the verdict to the others.
+    pub(super) fn awaits_verdict(&self, world: &World) -> bool {
+        world.may_outvote()
+            && self.incarnation.and_then(Incarnation::keeps_ending).is_some_and(evidence::of_a_difference)
     }
 
     /// What a member that a person added is, and what to do with it.

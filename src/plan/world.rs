@@ -79,6 +79,12 @@ impl World {
         self.record.join().is_some_and(|join| join.phase == JoinPhase::Abandoned)
     }
 
+    /// Whether a member is replaced whose HashKV differs from a quorum's. Releases of etcd have differed in what they hash.
+    pub(super) fn may_outvote(&self) -> bool {
+        let versions = || self.incarnations.iter().map(|one| one.version);
+        self.desired.maintenance.replace_corrupt && versions().min() == versions().max()
+    }
+
     /// Whether the alarm NOSPACE is raised.
     pub fn is_full(&self) -> bool {
         let reports = self.incarnations.iter().filter_map(|one| one.report.as_ref());

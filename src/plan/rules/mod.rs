@@ -176,6 +176,11 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(repair::replace_lost),
     },
     Rule {
+        name: "replace-outvoted",
+        why: "etcd does not start on data that differs from a peer's, and all other voters have one HashKV",
+        decide: WithQuorum(repair::replace_outvoted),
+    },
+    Rule {
         name: "replace-unhealthy",
         why: "a person asked for it, and a voter that does not serve is no loss to the quorum",
         decide: WithQuorum(repair::replace_requested_unhealthy),

@@ -62,9 +62,7 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// Replaces a voter whose data differs from that of a quorum: the leader first, since it would give its data to whoever joins.
 pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else { return None };
-    // Releases of etcd have differed in what they hash.
-    let versions: Vec<_> = view.world.incarnations.iter().map(|one| one.version).collect();
-    if !view.world.desired.maintenance.replace_corrupt || versions.iter().min() != versions.iter().max() {
+    if !view.world.may_outvote() {
         return None;
     }
     let hash_of = |seat: &Seat<'_>| hashes.iter().find(|(name, _)| seat.is(name)).map(|(_, hash)| *hash);
@@ -75,6 +73,18 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     let seat = odd.min_by_key(|seat| (!seat.begun(), view.leader() != Some(seat.listed.id)))?;
     let why = format!("{} is replaced: {}", seat.label(), divergence::describe(hashes));
     Some(departure::decide(view, seat, Purpose::Replace, &why))
+}
+
+/// Replaces a voter that its own check keeps from starting, once all others are found to hold the same data.
+pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
+    let (odd, others): (Vec<&Seat<'_>>, Vec<_>) =
+        view.voters.iter().partition(|seat| seat.awaits_verdict(view.world));
+    let (seat, compared) = (odd.first()?, view.world.divergence.as_ref()?);
+    let agree = compared.outcome == Outcome::Agree
+        && compared.voters == others.iter().map(|seat| seat.listed.id).collect();
+    let why =
+        format!("{} is replaced: its data differs from that of all other voters, which agree", seat.label());
+    agree.then(|| departure::decide(view, seat, Purpose::Replace, &why))
 }
 
 /// While nobody knows whose data is right, only a person's request removes a member.

@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 
 use super::builder::*;
 use crate::plan::{
-    EtcdOptions, Step, World,
+    EtcdOptions, MemberId, Process, Step, World,
     divergence::Outcome,
     maintenance::{Maintenance, NOSPACE, Sample, Syncs, quota},
 };
@@ -98,6 +98,24 @@ fn only_a_quorum_outvotes_a_member() {
         ("each its own", hashed(&[7, 8, 9]), "wait"),
         ("one was silent", hashed(&[7, 8]), "wait"),
         ("never", hashed(&[7, 7, 8]).with(never), "wait"),
+    ]);
+}
+
+#[test]
+fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
+    let found = |voters: u64, outcome| {
+        let last_words = "checkInitialHashKV failed: 3 found data inconsistency with peers".to_owned();
+        let process = Process::Exited { at: ago(0), failures: 3, last_words };
+        sized(1, 1).dead(3).change(3, |one| one.process = process).with(|world| {
+            world.divergence = compared(outcome);
+            world.divergence.as_mut().unwrap().voters = (1..=voters).map(MemberId).collect();
+        })
+    };
+    check([
+        ("they agree", found(2, Outcome::Agree), "Remove 3"),
+        ("they did before", found(3, Outcome::Agree), "wait"),
+        ("they differ", found(2, Outcome::Differ(vec![(name(1), 7), (name(2), 8)])), "wait"),
+        ("never", found(2, Outcome::Agree).with(never), "wait"),
     ]);
 }
 
