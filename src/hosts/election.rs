@@ -2,6 +2,9 @@
 //!
 //! The leader key is attached to a lease. Its holder acts for less than that lease lasts, counted from when it sent the last
 //! renewal, and writes the register only in a transaction that finds the key still its own. A renewal is no write.
+//!
+//! A full etcd grants no lease, and only an engine makes space. So the agent beside etcd's own leader stands in: raft has one leader
+//! in a term, and that term fences the engines before it. Whatever a stand-in writes or removes, most hosts have to accept first.
 
 use std::{
     cell::{Cell, RefCell},
@@ -32,16 +35,23 @@ fn boot_time() -> Duration {
     clock_gettime(ClockId::Boottime).try_into().unwrap_or(Duration::MAX)
 }
 
-/// The leader key, while it is held.
+/// The right to run the engine.
 #[derive(Debug)]
 pub(super) struct Lease {
+    /// That of the leader key; 0 for a stand-in, as etcd has it for a key that is not there.
     id: i64,
     /// The revision at which it was written.
     pub term: i64,
+    /// The raft term of a stand-in.
+    pub raft_term: u64,
     renewed: Cell<Duration>,
 }
 
 impl Lease {
+    pub fn stands_in(&self) -> bool {
+        self.id == 0
+    }
+
     /// Whether its holder may still act.
     pub fn holds(&self) -> bool {
         boot_time().saturating_sub(self.renewed.get()) < ACTS
@@ -95,7 +105,34 @@ impl Election {
             let renewed = Cell::new(boot_time());
             let id = member.new_lease(TTL).await?;
             let term = member.put_if((LEADER, 0), LEADER, Key { value: host.into(), lease: id }).await?;
-            Ok(term.map(|term| Lease { id, term, renewed }))
+            Ok(term.map(|term| Lease { id, term, raft_term: 0, renewed }))
+        })
+        .await
+    }
+
+    /// Stands in, if etcd is full, nobody has the leader key, and the member at this endpoint leads.
+    pub async fn stand_in(&self, own: &Endpoint) -> Option<Lease> {
+        let member = self.members.borrow().iter().find(|one| one.endpoint() == own)?.clone();
+        let renewed = Cell::new(boot_time());
+        let report = member.report_of_ready().await.ok().filter(|report| report.leader == Some(report.id))?;
+        let lease = Lease { id: 0, term: report.revision, raft_term: report.term, renewed };
+        self.renew(&lease).await.ok().map(|()| lease)
+    }
+
+    async fn renew(&self, lease: &Lease) -> Result<()> {
+        if !lease.stands_in() {
+            self.ask(async |member| member.keep_alive(lease.id).await).await?;
+        } else if !self.is_full().await? {
+            return Err(HostsError::NotLeading);
+        }
+        // A leader of etcd that is cut off renews leases for a while yet, and a client may have deleted the key.
+        self.confirm(lease).await
+    }
+
+    async fn is_full(&self) -> Result<bool> {
+        self.ask(async |member| match member.new_lease(TTL).await {
+            Err(Failure { code: Some(tonic::Code::ResourceExhausted), .. }) => Ok(true),
+            answer => answer.map(|_| false),
         })
         .await
     }
@@ -106,12 +143,7 @@ impl Election {
         while lease.holds() {
             tokio::time::sleep(pause).await;
             let sent = boot_time();
-            // A leader of etcd that is cut off renews leases for a while yet, and a client may have deleted the key.
-            let renewed = async {
-                self.ask(async |member| member.keep_alive(lease.id).await).await?;
-                self.confirm(lease).await
-            };
-            pause = match renewed.await {
+            pause = match self.renew(lease).await {
                 Ok(()) => {
                     lease.renewed.set(sent);
                     RENEW_INTERVAL
@@ -122,10 +154,10 @@ impl Election {
         }
     }
 
-    /// Makes sure by a linearizable read that the leader key is held.
+    /// Makes sure by a linearizable read that the leader key is held; for a stand-in, that nobody holds it.
     pub async fn confirm(&self, lease: &Lease) -> Result<()> {
         let key = self.ask(async |member| member.key(self.cluster, LEADER).await).await?;
-        key.filter(|key| key.lease == lease.id).map(drop).ok_or(HostsError::NotLeading)
+        (key.map_or(0, |key| key.lease) == lease.id).then_some(()).ok_or(HostsError::NotLeading)
     }
 
     /// Lets the next one in at once. If etcd does not hear it, the lease runs out.
@@ -140,6 +172,9 @@ impl Election {
 
     /// Writes it, and answers whether etcd took it: under the alarms NOSPACE and CORRUPT it does not.
     pub async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
+        if lease.stands_in() {
+            return Ok(false);
+        }
         let written = self.ask(async |member| {
             match member.put_if((LEADER, lease.id), REGISTER, Key { value: value.into(), lease: 0 }).await {
                 Err(Failure {

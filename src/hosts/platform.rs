@@ -17,7 +17,7 @@ use super::{
     error::{HostsError, Result},
     observe,
     protocol::Order,
-    register::{AgentId, MemberEntry, Register, Replica},
+    register::{AgentId, MemberEntry, Register, Replica, Stamp},
     wish::Wish,
 };
 use crate::{
@@ -108,12 +108,13 @@ impl HostsPlatform {
             replica = replica.merged(stored.into());
         }
         let mut replica = self.agents.newest(replica).await;
-        let (stamp, term) =
-            (&mut replica.register.stamp, self.elected.as_ref().map_or(0, |(_, lease)| lease.term));
-        if stamp.life != life || stamp.term > term {
+        let (term, raft_term) =
+            self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
+        let stamp = Stamp { life, term, raft_term, ..replica.register.stamp };
+        if stamp.is_fenced_by(replica.register.stamp) {
             return Err(HostsError::NotLeading);
         }
-        stamp.term = term;
+        replica.register.stamp = stamp;
         self.replica.replace(Rc::new(replica));
         self.change(|_| Ok(())).await
     }
@@ -346,6 +347,9 @@ impl Platform for Rc<HostsPlatform> {
 
     async fn confirm(&self, _: &Step) -> Result<()> {
         let Some((election, lease)) = &self.elected else { return Ok(()) };
+        if lease.stands_in() {
+            Box::pin(self.spread(&self.replica())).await?;
+        }
         election.confirm(lease).await
     }
 

@@ -38,6 +38,8 @@ pub struct Stamp {
     pub life: u64,
     /// The revision at which its writer got the leader key; 0 before there is an etcd.
     pub term: i64,
+    /// The raft term, if its writer stands in while etcd is full; `term` is the revision at which it began then. Else 0.
+    pub raft_term: u64,
     /// Counts the writes.
     pub number: u64,
 }
@@ -45,7 +47,7 @@ pub struct Stamp {
 impl Stamp {
     /// Whether another engine has taken over from the writer of this one.
     pub(super) fn is_fenced_by(self, known: Self) -> bool {
-        (self.life, self.term) < (known.life, known.term)
+        Self { number: 0, ..self } < Self { number: 0, ..known }
     }
 }
 

@@ -46,8 +46,9 @@ fn register() -> Register {
 #[test]
 fn a_later_life_or_engine_outranks_any_number_of_writes() {
     let first = register();
-    let at =
-        |life, term, number| Replica::from(Register { stamp: Stamp { life, term, number }, ..first.clone() });
+    let at = |life, term, number| {
+        Replica::from(Register { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
+    };
     for (old, new, fenced) in [
         (at(0, 5, 9), at(0, 6, 1), true),
         (at(0, 5, 9), at(1, 0, 0), true),

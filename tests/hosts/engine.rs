@@ -80,6 +80,13 @@ fn its_host_dies_in_each_step_of_an_upgrade() {
         || _ = hosts.try_up("size: 3", 3, 0),
         upgraded,
     );
+    // Apart, since each death above may take the leadership from the member that would have had to hand it over.
+    let leader = hosts.member_on(hosts.leader()).name;
+    let restart = || {
+        hosts.succeed(&["restart", &leader]);
+        hosts.wait("it has begun", |status| !status.is("Ready"));
+    };
+    die_after(&hosts, 3, &["MoveLeader"], restart, upgraded);
     assert_eq!(hosts.wait_well(), members);
     hosts.end_load("upgrade").assert_most_acknowledged("upgrade");
 }
@@ -113,11 +120,16 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
         etcdctl.display()
     ));
     hosts.wait_told("NOSPACE");
+    // etcd grants no lease to the next one.
+    let engine = hosts.engine();
+    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[engine]));
+    hosts.wait_told("NOSPACE");
     let manifest = hosts.manifest("size: 3, auth: {mode: Enabled}, etcd: {quotaBackendBytes: 167772160}", 3);
     let text = std::fs::read_to_string(&manifest).unwrap() + &crate::common::users::many(1);
     std::fs::write(&manifest, text).unwrap();
     hosts.succeed(&["up", "-f", &manifest, "--etcd", &crate::common::hosts::etcds()]);
     hosts.etcdctl(&["put", "room", "again"]);
+    back();
     assert!(
         hosts.etcdctl(&["auth", "status"]).contains("true")
             && hosts.dir().join("users/user0/tls.key").exists()

@@ -24,6 +24,8 @@ use crate::{
 
 /// How often an agent that hears no engine asks for the leader key.
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(500);
+/// For how long no engine was heard before an agent stands in: no lease tells that the last stand-in is only busy.
+const STAND_IN_AFTER: Duration = Duration::from_secs(15);
 /// How long to rest after a look that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -73,7 +75,16 @@ impl Agent {
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
             election.follow(register, &own, observe::credentials(&replica, credentials)?);
-            let Some(lease) = election.campaign(&host.spec.name).await? else { return Ok(None) };
+            let lease = match (election.campaign(&host.spec.name).await, register.member_on(host)) {
+                (Err(why), Some(member))
+                    if self.heard.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
+                {
+                    let own = register.ports(host.spec.address).endpoint(&member.recipe.transport);
+                    Some(election.stand_in(&own).await.ok_or(why)?)
+                }
+                (lease, _) => lease?,
+            };
+            let Some(lease) = lease else { return Ok(None) };
             elected = Some((election, lease));
         }
         Ok(Some(HostsPlatform::new(own, Rc::clone(agents), Replica::clone(&replica), elected)))
