@@ -35,6 +35,7 @@ use crate::{
         transport::AuthorityId,
         version::Minor,
     },
+    process::tls::UserFiles,
 };
 
 /// After so many looks an engine ends whose host has lost its address: no command would reach it to tell the new one.
@@ -54,6 +55,7 @@ pub(super) struct HostsPlatform {
     credentials: OperatorCredentials,
     /// The last look.
     seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
+    user_files: RefCell<Option<UserFiles>>,
     fenced: Cell<bool>,
     /// In how many looks in a row this agent did not answer at the address of its own host.
     unreached: Cell<u32>,
@@ -77,6 +79,7 @@ impl HostsPlatform {
             writing: tokio::sync::Mutex::default(),
             credentials: OperatorCredentials::default(),
             seen: RefCell::default(),
+            user_files: RefCell::default(),
             fenced: Cell::default(),
             unreached: Cell::default(),
             wished: Notify::new(),
@@ -196,6 +199,15 @@ impl Platform for Rc<HostsPlatform> {
     /// Puts the register back into etcd where a client deleted or changed it. Without a quorum the look says what is wrong.
     async fn ensure(&self) -> Result<Vec<String>> {
         let Some((election, lease)) = &self.elected else { return Ok(Vec::new()) };
+        if let Some(files) =
+            self.user_files.take().filter(|files| *files != self.replica().register.user_files)
+        {
+            self.change(|replica| {
+                replica.register.user_files = files;
+                Ok(())
+            })
+            .await?;
+        }
         let _writing = self.writing.lock().await;
         let replica = self.replica();
         election.follow(&replica.register, &self.own, observe::credentials(&replica, &self.credentials)?);
@@ -358,8 +370,10 @@ impl Platform for Rc<HostsPlatform> {
         Ok(())
     }
 
-    /// `quorate up` writes them, on the machine where a person needs them.
-    fn hand_out(&self, _: &Arc<AuthStore>, _: &World) {}
+    /// Agents write them, once the next pass has put this into the register.
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+        self.user_files.replace(Some(UserFiles::of(store, world)));
+    }
 
     /// Commands ask for it: in etcd it would be a write in every pass.
     async fn publish(&self, status: &ClusterStatus) -> Result<()> {

@@ -13,6 +13,7 @@ use crate::{
     process::{
         backups::BackupsFile,
         state::{Ports, RecordFile},
+        tls::UserFiles,
     },
 };
 
@@ -75,6 +76,8 @@ pub struct Register {
     pub join_request: Option<JoinRequest>,
     /// How backups went.
     pub backups: BackupsFile,
+    /// The users whose files every agent keeps.
+    pub(super) user_files: UserFiles,
 }
 
 /// A host of the register.
@@ -148,6 +151,7 @@ impl Register {
             authorities: Sides::default(),
             rotate: None,
             join_request: None,
+            user_files: UserFiles::default(),
             backups: BackupsFile::default(),
         }
     }

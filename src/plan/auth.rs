@@ -113,7 +113,7 @@ impl AuthChange {
 }
 
 /// How far a wanted user is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UserState {
     /// etcd has it as it is wanted. Only then does it get a certificate.
     Ready,

@@ -14,7 +14,7 @@ use crate::{
     etcd::Credentials,
     files::FileError,
     pki::Authorities,
-    plan::{Side, Sides, World, auth::AuthStore, certificates::Certificates, transport::Listen},
+    plan::{Side, Sides, certificates::Certificates, transport::Listen},
 };
 
 /// How often the folders of users are read while nothing changes.
@@ -26,32 +26,22 @@ impl Members {
         *self.extra_names.lock() = Tls::extra_names(spec.tls.as_ref());
     }
 
-    /// Keeps the folders of users.
-    pub(super) fn hand_out(&self, store: &AuthStore, world: &World) -> Result<(), TlsError> {
-        let users = world
-            .desired
-            .users
-            .iter()
-            .flatten()
-            .map(|(name, wanted)| (name.clone(), store.state(name, wanted)));
-        let voters = world
-            .incarnations
-            .iter()
-            .filter(|one| one.data.started && one.report.as_ref().is_none_or(|report| !report.learner));
-        let files = UserFiles {
-            users: users.collect(),
-            password: tls::read_password(&self.folder)?.filter(|_| store.password_role.is_some()),
-            endpoints: voters.map(|one| one.client_url.clone()).collect(),
-        };
-        let known = tls::read_authorities(&self.folder, Side::Client)?;
+    /// The work of keeping the folders of users, if it is due. For a thousand new ones it takes seconds.
+    pub(crate) fn hand_out(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
+        let known = tls::read_authorities(&self.folder, Side::Client).ok()?;
         let mut last = self.handed_out.lock();
         if last.as_ref().is_some_and(|(same, mark, at)| {
-            *same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
+            same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
         }) {
-            return Ok(());
+            return None;
         }
-        let (files, ..) = last.insert((files, known.mark(), Instant::now()));
-        files.keep(&self.folder, &known, self.policy.leaf_life)
+        *last = Some((files.clone(), known.mark(), Instant::now()));
+        let (files, folder, life) = (files.clone(), self.folder.clone(), self.policy.leaf_life);
+        Some(move || {
+            if let Err(error) = files.keep(&folder, &known, life) {
+                tracing::warn!(%error, "the files of a user are due and can't be made");
+            }
+        })
     }
 
     fn authorities(&self) -> Result<Sides<Authorities>, FileError> {

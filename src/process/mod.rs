@@ -266,8 +266,8 @@ impl Platform for ProcessPlatform {
     }
 
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
-        if let Err(error) = self.members.hand_out(store, world) {
-            tracing::warn!(%error, "the files of a user are due and can't be made");
+        if let Some(work) = self.members.hand_out(&tls::UserFiles::of(store, world)) {
+            work();
         }
     }
 

@@ -1,10 +1,10 @@
 //! Backups, restores, and a majority that is gone.
 
 use super::RATE;
-use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds};
+use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded};
 
 #[test]
-fn a_backup_comes_back_in_place_and_into_a_new_cluster() {
+fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() {
     let Some(hosts) = Hosts::prepare(3) else { return };
     hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
     hosts.wait("the engine's host records", |status| status.is("Recording") && status.is("BackedUp"));
@@ -25,6 +25,12 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster() {
     assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");
     hosts.succeed(&["restore", "-f", &hosts.manifest("size: 3", 3), "--from", &store, "--etcd", &etcds()]);
     hosts.wait_well();
+    assert_eq!(value(), "kept\n");
+
+    assert!(succeeded(hosts.try_up("size: 3, asleep: true", 3, 120)).contains("the cluster sleeps"));
+    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[2]));
+    (1..=3).for_each(|host| hosts.wait_on(host, "pgrep -x quorate && sleep 1 && ! pgrep -x etcd"));
+    hosts.up("size: 3", 3);
     assert_eq!(value(), "kept\n");
 }
 

@@ -134,4 +134,5 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
         hosts.etcdctl(&["auth", "status"]).contains("true")
             && hosts.dir().join("users/user0/tls.key").exists()
     );
+    (1..=3).for_each(|host| hosts.wait_on(host, "[ -s /var/lib/quorate/users/user0/tls.key ]"));
 }

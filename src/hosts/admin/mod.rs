@@ -161,18 +161,19 @@ impl Admin {
         Ok(keep_client_leaf(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
-    /// Writes the files of all users into this folder.
+    /// Writes the files of all users into an admin's folder. An agent keeps its own.
     ///
     /// # Errors
     /// When the file system refuses.
     pub fn hand_out(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
+        if self.folder.is_of_agent() {
+            return Ok(());
+        }
         let users =
             replica.register.cluster.users.keys().map(|name| (name.clone(), UserState::Ready)).collect();
-        let in_plain_text = !observe::desired(&replica.register, &[])?.knows_clients();
-        let password = replica.password.clone().filter(|_| in_plain_text);
         let files = UserFiles {
             users,
-            password,
+            passwords: !observe::desired(&replica.register, &[])?.knows_clients(),
             endpoints: status.members.iter().map(|one| one.client_url.clone()).collect(),
         };
         Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)

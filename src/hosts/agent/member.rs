@@ -33,11 +33,22 @@ impl Agent {
             {
                 warn!("{trouble}");
             }
+            self.hand_out().await;
             tokio::select! {
                 () = self.wake.notified() => {}
                 () = self.members.ended.notified() => {}
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
+        }
+    }
+
+    /// Keeps the folders of users; on another thread, since this one has to renew the engine's lease.
+    async fn hand_out(&self) {
+        let _working = self.working.lock().await;
+        if let Some(work) =
+            self.replica().and_then(|replica| self.members.hand_out(&replica.register.user_files))
+        {
+            let _ = tokio::task::spawn_blocking(work).await;
         }
     }
 

@@ -250,6 +250,7 @@ impl Agent {
     fn leave_cluster(&self) -> Result<()> {
         files::remove_folder(&self.folder.tls())?;
         files::remove_folder(&self.folder.login())?;
+        files::remove_folder(&self.folder.users())?;
         for path in [self.folder.authority(), self.folder.down_request(), self.folder.register()] {
             files::remove(&path)?;
         }

@@ -6,36 +6,57 @@ use std::{
 };
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
-use super::{TlsError, set};
+use super::{TlsError, read_password, set};
 use crate::{
     files::{self, FileError},
-    pki::{Authorities, Password, USER_FILES},
-    plan::auth::UserState,
+    pki::{Authorities, USER_FILES},
+    plan::{
+        World,
+        auth::{AuthStore, UserState},
+    },
     process::folder::Folder,
 };
 
-/// What the folders of users are made from, beside the authorities.
-#[derive(Debug, PartialEq, Eq)]
+/// What the folders of users are made from, beside the authorities and the administrator's password.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UserFiles {
     pub users: BTreeMap<String, UserState>,
     pub endpoints: BTreeSet<String>,
-    /// That of the administrator, while users have passwords.
-    pub password: Option<Password>,
+    /// Whether users have passwords.
+    pub passwords: bool,
 }
 
 impl UserFiles {
+    /// By one look.
+    pub fn of(store: &AuthStore, world: &World) -> Self {
+        let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
+            return Self::default();
+        };
+        let voters = world
+            .incarnations
+            .iter()
+            .filter(|one| one.data.started && one.report.as_ref().is_none_or(|report| !report.learner));
+        Self {
+            users: users.iter().map(|(name, wanted)| (name.clone(), store.state(name, wanted))).collect(),
+            endpoints: voters.map(|one| one.client_url.clone()).collect(),
+            passwords: store.password_role.is_some(),
+        }
+    }
+
     /// Writes what is due for the users that are ready, and deletes the folders of those that are gone.
     pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
             (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
+        let password = read_password(folder)?.filter(|_| self.passwords);
         remove_users(folder, |name| !self.users.contains_key(name))?;
         for (user, _) in self.users.iter().filter(|(_, state)| **state == UserState::Ready) {
             let place = all.join(user);
             let read = |name: &str| Some((name.to_owned(), files::read(&place.join(name)).ok()??));
             let held = USER_FILES.into_iter().filter_map(read).collect();
             let wanted =
-                known.user_files(user, &endpoints, self.password.as_ref(), &held, Timestamp::now(), life)?;
+                known.user_files(user, &endpoints, password.as_ref(), &held, Timestamp::now(), life)?;
             if wanted != held {
                 set::write(
                     &place,
