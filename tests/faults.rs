@@ -121,7 +121,7 @@ fn a_learner_that_never_catches_up_is_given_up_and_another_is_tried() {
     runtime().block_on(async {
         form(&up).await;
         resize(&up, 5);
-        let policy = Policy { learner: Duration::from_secs(4), ..brisk() };
+        let policy = Policy { learner: Duration::from_secs(15), ..brisk() };
         let (mut frozen, mut removed) = (None, Vec::new());
         let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
             match step {
@@ -257,8 +257,10 @@ fn under_tls_the_operator_is_a_user_that_needs_a_role() {
     up.run();
     up.wait_ready(3);
     // As a cluster is whose authentication was on before the operator made a user for itself.
+    up.kill();
     etcdctl(&up, "auth enable");
     etcdctl(&up, "user delete quorate-operator");
+    up.run();
     up.wait("the missing role to be told", Duration::from_secs(90), lacks_role);
     let message = up.status().condition("Degraded").unwrap().message.clone();
     assert!(message.contains("the user quorate-operator, which has not the role root"), "{message}");

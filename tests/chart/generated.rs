@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::chart::tree::{path, read, run, said, tool};
+use crate::common::tree::{path, read, run, said, tool};
 
 fn files(folder: &Path, below: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(folder).unwrap() {

@@ -3,7 +3,7 @@
 use quorate::api;
 use serde_json::{Value, json};
 
-use crate::chart::tree::{Objects, objects, only, path, read, run, said};
+use crate::common::tree::{Objects, objects, only, path, read, run, said};
 
 #[test]
 fn the_definitions_are_those_of_the_types_in_a_file_of_their_own() {

@@ -5,6 +5,5 @@
 mod generated;
 mod manifests;
 mod render;
-pub mod tree;
 mod values;
 mod versions;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use quorate::{api, yaml};
 use serde_json::{Value, json};
 
-use crate::chart::tree::{Objects, objects, only, read, run, said, tool};
+use crate::common::tree::{Objects, objects, only, read, run, said, tool};
 
 fn render(helm: &Path, values: &[&str]) -> Result<Objects, String> {
     let mut arguments = vec!["template", "quorate", "charts/quorate", "--namespace", "quorate-system"];

@@ -3,7 +3,7 @@
 use quorate::yaml;
 use serde_json::Value;
 
-use crate::chart::tree::read;
+use crate::common::tree::read;
 
 /// Compares values with the schema, both ways; a map that people fill is compared as a whole.
 fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {

@@ -3,7 +3,7 @@
 use quorate::yaml;
 use serde_json::Value;
 
-use crate::chart::tree::{objects, only, read};
+use crate::common::tree::{objects, only, read};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

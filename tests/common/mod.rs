@@ -11,6 +11,7 @@
 
 pub mod cases;
 pub mod clock;
+pub mod cloud;
 pub mod definition;
 pub mod etcd;
 pub mod guard;
@@ -27,6 +28,7 @@ pub mod readiness;
 pub mod rows;
 pub mod schema;
 pub mod shell;
+pub mod tree;
 pub mod up;
 pub mod users;
 pub mod volumes;

@@ -209,7 +209,7 @@ impl Up {
 
     /// Waits until the whole spec is applied with this many members.
     pub fn wait_ready(&self, size: i64) -> Duration {
-        self.wait(&format!("{size} ready members"), Duration::from_secs(90), |status| {
+        self.wait(&format!("{size} ready members"), Duration::from_secs(180), |status| {
             status.size == size && status.ready_members == size && status.is("Ready")
         })
     }

@@ -1,6 +1,6 @@
 //! Backups on Kubernetes: taken by a Pod, proven, and the beginning of another cluster.
 
-use std::time::Instant;
+use std::{net::UdpSocket, time::Instant};
 
 use kube::{ResourceExt, api::ListParams};
 use quorate::api::EtcdBackup;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{
     adoption::{etcdctl, until},
-    common::SECONDS,
+    common::{SECONDS, cloud::Cloud},
     namespace::TestNamespace,
 };
 
@@ -142,4 +142,34 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let message = &status.condition("BackedUp").unwrap().message;
     assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
     assert!(status.is("Ready") && status.condition("Recording").is_none(), "{status:?}");
+}
+
+#[test]
+fn a_backup_in_s3_comes_back_in_another_namespace() {
+    let (home, other) =
+        (TestNamespace::with_cluster("quorate-s3", 3), TestNamespace::new("quorate-s3-other"));
+    // The address that this machine has in the Pods' network. Nothing is sent to find it.
+    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+    socket.connect((home.address(&home.leader()), 2379)).unwrap();
+    let buckets = tempfile::tempdir().unwrap();
+    let Some(cloud) = Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), buckets.path()) else {
+        return;
+    };
+    let settings = Value::from_iter(cloud.settings());
+    let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: s3}}\nstringData: {settings}\n");
+    let store = "store: {url: s3://backups/etcd, secretName: s3}";
+
+    etcdctl(&home, &["put", "kept", "yes"]);
+    let backup = format!(
+        "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: now}}\nspec: {{cluster: demo, {store}}}"
+    );
+    home.kubectl.must(&["apply", "--filename", "-"], &format!("{secret}---\n{backup}"));
+    home.wait("demo", "a verified backup", SECONDS(60), |status| status.backup.is_some());
+    let from = format!("{{{store}, cluster: {}/demo}}", home.kubectl.name());
+    drop(home);
+
+    other.kubectl.must(&["apply", "--filename", "-"], &secret);
+    other.apply("demo", &format!("size: 3\nbootstrap: {{from: {from}}}"));
+    other.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&other, &["get", "kept", "--print-value-only"]), "yes");
 }

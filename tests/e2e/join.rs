@@ -38,7 +38,7 @@ fn start_old(namespace: &TestNamespace, url: &str, more: &[String]) {
             "image": "quay.io/coreos/etcd:v3.5.35",
             "command": Vec::from_iter(flags.split_whitespace()),
             "env": [{"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}, {"name": "GOMAXPROCS", "value": "1"}],
-            "resources": {"requests": {"cpu": "50m"}},
+            "resources": {"requests": {"cpu": "10m"}},
             "readinessProbe": {"httpGet": {"path": "/readyz", "port": 2381}, "periodSeconds": 2, "timeoutSeconds": 3},
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
             "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "old", "mountPath": "/old"}],
@@ -101,7 +101,7 @@ fn one_in_plain_text_moves_in_and_out_again() {
     namespace.wait("tried", "one serves", LIMIT, |status| {
         status.members.iter().any(|one| one.ready && one.name.starts_with("tried"))
     });
-    namespace.quorate(&["join", "abandon", "--cluster=tried", "--wait"]);
+    namespace.quorate(&["join", "abandon", "tried", "--wait"]);
     namespace.kubectl.must(&["delete", "etcd", "tried"], "");
     assert_eq!((listed(), &*etcdctl(&namespace, "old-0", "get --prefix /quorate")), (old, ""));
 

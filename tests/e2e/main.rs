@@ -28,6 +28,7 @@ mod lease;
 mod life;
 mod load_report;
 mod loss;
+mod maintenance;
 mod metrics;
 mod namespace;
 mod operator;

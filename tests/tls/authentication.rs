@@ -107,7 +107,7 @@ fn what_is_seen_of_members(minor: Minor) {
     let platform = ProcessPlatform::new(Folder::new(up.dir()), Binaries::default(), 0);
     runtime().block_on(async {
         let mut root = connect(&up.status().members[0].client_url).await.unwrap();
-        root.user_add("root", "secret", None).await.unwrap();
+        root.user_add("root", "", Some(etcd_client::UserAddOptions::new().with_no_pwd())).await.unwrap();
         root.role_add("root").await.unwrap();
         root.user_grant_role("root", "root").await.unwrap();
         root.auth_enable().await.unwrap();

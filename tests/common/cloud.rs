@@ -1,0 +1,123 @@
+//! Servers that act object stores.
+
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpStream,
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use jiff::Timestamp;
+use ring::hmac;
+
+use super::{etcd::wait_until, ports::free_port, tree::tool};
+
+pub const LOOPBACK: &str = "127.0.0.1";
+/// The account and the key that everybody who runs Azurite has.
+const ACCOUNT: &str = "devstoreaccount1";
+const KEY: &str = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
+
+/// A server that acts a cloud, with a bucket named `backups`. It ends with this value.
+pub struct Cloud {
+    child: Child,
+    pub url: String,
+}
+
+impl Cloud {
+    /// `None` where its program can't be had; it is said that the test checks nothing then.
+    fn start(name: &str, host: &str, flags: &[&str], environment: &[(&str, &str)]) -> Option<Self> {
+        let program = tool(name)?;
+        let port = free_port();
+        let flags = flags.iter().map(|flag| flag.replace("PORT", &port.to_string()));
+        let child = Command::new(program)
+            .args(flags)
+            .envs(environment.iter().copied())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let cloud = Self { child, url: format!("http://{host}:{port}") };
+        let serves = || TcpStream::connect((host, port)).is_ok();
+        wait_until(&format!("{name} serves"), Duration::from_secs(60), serves);
+        Some(cloud)
+    }
+
+    /// That of Amazon and of Google.
+    pub fn moto(environment: &[(&str, &str)]) -> Option<Self> {
+        let cloud = Self::start("moto_server", LOOPBACK, &["-H", LOOPBACK, "-p", "PORT"], environment)?;
+        cloud.put("/backups", "");
+        Some(cloud)
+    }
+
+    /// That of Amazon for those who sign what they ask, with the buckets of a folder.
+    pub fn versitygw(host: &str, folder: &Path) -> Option<Self> {
+        fs::create_dir_all(folder.join("backups")).unwrap();
+        let flags = ["--port", &format!("{host}:PORT"), "posix", folder.to_str().unwrap()];
+        Self::start(
+            "versitygw",
+            host,
+            &flags,
+            &[("ROOT_ACCESS_KEY", "test"), ("ROOT_SECRET_KEY", "testtest")],
+        )
+    }
+
+    pub fn azurite() -> Option<Self> {
+        // It would tell its makers who uses it.
+        let flags = ["--inMemoryPersistence", "--skipApiVersionCheck", "--disableTelemetry"];
+        let cloud =
+            Self::start("azurite-blob", LOOPBACK, &[&["--blobPort", "PORT"], &flags[..]].concat(), &[])?;
+        let time = Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
+        let headers = format!("x-ms-date:{time}\nx-ms-version:2021-08-06\n");
+        let signed =
+            format!("PUT{}{headers}/{ACCOUNT}/{ACCOUNT}/backups\nrestype:container", "\n".repeat(12));
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64.decode(KEY).unwrap());
+        let signature = BASE64.encode(hmac::sign(&key, signed.as_bytes()));
+        cloud.put(
+            &format!("/{ACCOUNT}/backups?restype=container"),
+            &format!(
+                "x-ms-date: {time}\r\nx-ms-version: 2021-08-06\r\nAuthorization: SharedKey {ACCOUNT}:{signature}\r\n"
+            ),
+        );
+        Some(cloud)
+    }
+
+    fn put(&self, path: &str, headers: &str) {
+        let address = self.url.trim_start_matches("http://");
+        let mut stream = TcpStream::connect(address).unwrap();
+        let request = format!(
+            "PUT {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\nConnection: close\r\n{headers}\r\n"
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
+    }
+
+    /// The settings of a client. There are keys always, so that nobody asks a metadata address for some.
+    pub fn settings(&self) -> Vec<(String, String)> {
+        let settings = [
+            ("AWS_ENDPOINT", self.url.as_str()),
+            ("AWS_ALLOW_HTTP", "true"),
+            ("AWS_REGION", "us-east-1"),
+            ("AWS_ACCESS_KEY_ID", "test"),
+            ("AWS_SECRET_ACCESS_KEY", "testtest"),
+            ("GOOGLE_BASE_URL", &self.url),
+            ("GOOGLE_ALLOW_HTTP", "true"),
+            ("GOOGLE_BEARER_TOKEN", "Credential=test/20260101/us-east-1/s3/aws4_request"),
+            ("AZURE_STORAGE_USE_EMULATOR", "true"),
+            ("AZURE_ALLOW_HTTP", "true"),
+            ("AZURITE_BLOB_STORAGE_URL", &self.url),
+        ];
+        settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
+    }
+}
+
+impl Drop for Cloud {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
