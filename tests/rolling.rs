@@ -10,7 +10,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::{status::ClusterStatus, version::Minor};
+use quorate::{
+    etcd::{Endpoint, MemberClient, http::Http},
+    plan::{status::ClusterStatus, version::Minor},
+};
 use rustix::process::Signal;
 
 use crate::common::{
@@ -122,6 +125,13 @@ fn from_3_5_to_3_7_and_back_under_load() {
     let mut written = 0;
     for (from, to) in [(0, 1), (1, 2), (2, 1), (1, 0)] {
         let what = format!("{} → {}", versions[from], versions[to]);
+        if to == 2 {
+            // A short log takes another way, which tests/crash.rs goes.
+            let member =
+                MemberClient::new(Endpoint::at(&up.status().members[0].client_url), Http::new(), None);
+            let runtime = crate::common::in_process::runtime();
+            (0..4).for_each(|_| runtime.block_on(member.advance_log()).unwrap());
+        }
         let said = up.log().len();
         let outcome = change(&up, &what, 3, &spec(3, &versions[to], ""));
         let status = up.status();
@@ -135,15 +145,13 @@ fn from_3_5_to_3_7_and_back_under_load() {
             "all of the {written} puts before the change are in {kept:?}"
         );
         written += outcome.acknowledged();
-        // By etcd's own means: its data are in the older form before the first member goes down, and what is enabled for
-        // the sake of raft snapshots is taken back.
+        // By etcd's own means: its data are in the older form before the first member goes down.
         let log = up.log().split_off(said);
         let steps = |kind: &str| log.matches(&format!("step=\"{kind}\"")).count();
         let (enabled, cancelled) = (steps("EnableDowngrade"), steps("CancelDowngrade"));
         match (from, to) {
             (0, 1) => assert_eq!((enabled, cancelled), (0, 0), "{what}"),
-            // Where some member took no raft snapshot yet.
-            (1, 2) => assert_eq!(enabled > 0, cancelled > 0, "{what}"),
+            (1, 2) => assert!(enabled == 0 && steps("AdvanceLog") > 0, "{what}"),
             // Asked again, it is so already.
             _ => assert!(enabled > 0 && cancelled == 0, "{what}: {enabled} {cancelled}"),
         }

@@ -89,6 +89,7 @@ pub(super) async fn carry_out<P: Platform>(
         Step::RecordJoin(join) => platform.record_join(join).await,
         Step::ReleaseClaim => return done(ask(clients, world, None)?.release_claim().await),
         Step::EnableDowngrade { to } => return done(ask(clients, world, None)?.downgrade(Some(*to)).await),
+        Step::AdvanceLog => return done(ask(clients, world, None)?.advance_log().await),
         Step::CancelDowngrade => return done(ask(clients, world, None)?.downgrade(None).await),
         Step::UpdatePeerUrl { id, peer_url, .. } => {
             return done(ask(clients, world, None)?.update_peer_url(*id, peer_url).await);

@@ -1,8 +1,9 @@
-//! The calls that make room in the database, and what takes that room.
+//! The calls that make room in the database and the log, and what takes that room.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use etcd_client::{CompactionOptions, GetOptions};
+use futures::future::try_join_all;
 
 use super::{Call, MemberClient, client::Result};
 
@@ -10,6 +11,9 @@ use super::{Call, MemberClient, client::Result};
 const PAGE: i64 = 1 << 20;
 /// How many prefixes are counted at a time.
 const COUNTED: usize = 1000;
+/// How many entries advance the log together, with one write to each disk; and how often in one call.
+const AT_ONCE: usize = 25;
+const ROUNDS: usize = 20;
 
 impl MemberClient {
     /// Writes the member's database anew.
@@ -27,6 +31,17 @@ impl MemberClient {
     pub async fn compact(&self, revision: i64) -> Result<()> {
         let options = CompactionOptions::new().with_physical();
         self.change(Call::Compact, async move |mut etcd| etcd.kv.compact(revision, Some(options)).await).await
+    }
+
+    /// Appends raft entries that change neither a key nor the revision: a question for the alarms goes through the log.
+    ///
+    /// # Errors
+    /// By class.
+    pub async fn advance_log(&self) -> Result<()> {
+        for _ in 0..ROUNDS {
+            try_join_all((0..AT_ONCE).map(|_| self.alarms())).await?;
+        }
+        Ok(())
     }
 
     /// The three prefixes with the most bytes in keys and values. etcd tells no sizes, so all values are read.

@@ -117,6 +117,8 @@ pub enum Step {
     },
     /// Ask etcd to give up a downgrade that was enabled.
     CancelDowngrade,
+    /// Append some hundred raft entries that change nothing, so that the next raft snapshot comes sooner.
+    AdvanceLog,
     /// Make a new authority of the cluster's own. The first of a side signs at once, a further one is only trusted yet.
     AddAuthority {
         /// Of which side.
@@ -196,6 +198,7 @@ impl Step {
             Step::Recreate { .. } => "Renew",
             Step::Snapshot { .. } => "Snapshot",
             Step::EnableDowngrade { .. } => "EnableDowngrade",
+            Step::AdvanceLog => "AdvanceLog",
             Step::CancelDowngrade => "CancelDowngrade",
             Step::AddAuthority { .. } => "AddAuthority",
             Step::UseAuthority { .. } => "UseAuthority",
@@ -234,6 +237,7 @@ impl Step {
             Step::RecordFormed { .. }
             | Step::EnableDowngrade { .. }
             | Step::CancelDowngrade
+            | Step::AdvanceLog
             | Step::Compact { .. }
             | Step::DisarmNospace
             | Step::Auth(_)

@@ -100,11 +100,14 @@ impl Model {
             Step::Defragment { .. }
             | Step::Compact { .. }
             | Step::DisarmNospace
+            | Step::AdvanceLog
             | Step::Auth(_)
             | Step::RecordJoin(_)
             | Step::Retire { .. }
             | Step::ReleaseClaim => {
-                panic!("{step:?}: the model asks for no maintenance, and has neither users nor old members")
+                panic!(
+                    "{step:?}: the model asks for no maintenance, and has no users, old members or long logs"
+                )
             }
             Step::Drain { name } => {
                 self.cover.hit("drain");

@@ -262,6 +262,7 @@ fn tells(operation: OperationKind, step: &Step) -> bool {
         Step::Reserve { .. }
         | Step::Auth(_)
         | Step::ReleaseClaim
+        | Step::AdvanceLog
         | Step::Admit { .. }
         | Step::RecordFormed { .. }
         | Step::Drain { .. }

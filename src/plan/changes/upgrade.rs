@@ -24,6 +24,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// How long the form of the data of a cluster that was just made may be an older one: a cluster of 3.7 begins with that
 /// of 3.5 (measured: for some seconds).
 const YOUNG: Duration = Duration::from_secs(60);
+/// From so many raft entries on, clients notice that members read their logs (measured: 150 ms for 14,000).
+const LONG_LOG: u64 = 2000;
+/// How many entries are appended at the most to reach a raft snapshot. etcd 3.6 takes one every 10,000 unless it is told otherwise.
+const MOST_ENTRIES: i64 = 100_000;
 
 /// Why the version of the spec is not applied; `None` when it is.
 pub fn refusal(world: &World) -> Option<String> {
@@ -153,7 +157,8 @@ impl Stage<'_, '_> {
     }
 
     /// What makes every member take a raft snapshot at once is that the cluster version goes down (measured): a downgrade is
-    /// enabled for that, and taken back after it.
+    /// enabled for that, and taken back after it. All members read their logs then and apply no write meanwhile, so a long log is
+    /// advanced to its next snapshot instead.
     fn raft_snapshots(&self, from: Minor, to: Minor) -> Option<Decision> {
         if self.reports().any(|report| report.raft_snapshots.is_none()) {
             return Some(
@@ -162,13 +167,20 @@ impl Stage<'_, '_> {
         }
         let none = |seat: &&Seat<'_>| report(seat).and_then(|report| report.raft_snapshots) == Some(0);
         let missing = self.view.voters.iter().find(none)?.label();
+        let is_near =
+            |one: &Incarnation| one.options.snapshot_count.is_none_or(|count| count <= MOST_ENTRIES);
+        let advance = self.reports().any(|report| report.raft_index >= LONG_LOG)
+            && self.view.world.incarnations.iter().all(is_near);
+        let why = format!(
+            "etcd {to} cannot read raft entries of 3.5, and {missing} took no raft snapshot under {from}"
+        );
         match self.downgrade() {
+            None if self.settled(from).is_none() && advance => Some(
+                self.act(Step::AdvanceLog, format!("{why}: entries that change nothing bring the next one")),
+            ),
             None if self.settled(from).is_none() => Some(self.act(
                 Step::EnableDowngrade { to: Minor::V3_5 },
-                format!(
-                    "etcd {to} cannot read raft entries of 3.5, and {missing} took no raft snapshot under {from}: a downgrade is \
-                     enabled and taken back, which makes every member take one"
-                ),
+                format!("{why}: a downgrade is enabled and taken back, which makes every member take one"),
             )),
             // One whose process began after the cluster version went down takes none: then all of it is done anew.
             Some(Minor::V3_5) if self.settled(Minor::V3_5).is_some() => {

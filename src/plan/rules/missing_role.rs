@@ -29,6 +29,7 @@ pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::RecordJoin(_)
         | Step::Retire { .. }
         | Step::ReleaseClaim
+        | Step::AdvanceLog
         | Step::CancelDowngrade => true,
         Step::Drain { .. } => in_vain,
         Step::Adopt { .. }

@@ -357,6 +357,11 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
         ("not told yet", reports(up(), |report| report.raft_snapshots = None), "wait"),
         ("none", none(up()), "EnableDowngrade"),
         (
+            "a long log",
+            reports(none(up()), |report| (report.raft_index, report.applied_index) = (5000, 5000)),
+            "AdvanceLog",
+        ),
+        (
             "one of three has none",
             up().change(3, |one| one.report.as_mut().unwrap().raft_snapshots = Some(0)),
             "EnableDowngrade",
