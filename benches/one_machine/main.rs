@@ -5,7 +5,7 @@
 //! cargo bench --bench one_machine                        # everything: about eight minutes a version
 //! cargo bench --bench one_machine -- planned footprint   # some sections
 //! QUORATE_BENCH_RUNS=5                                   # runs of each change and fault; 1 if absent
-//! QUORATE_BENCH_JOIN_MIB=8192                            # the data of the section `join`, six times on the disk; 1024 if absent
+//! QUORATE_BENCH_JOIN_MIB=8192                            # the data of the section `join`, eight times on the disk; 1024 if absent
 //! QUORATE_BENCH_REPORT=report.md                         # a file that gets the output too
 //! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # the etcd programs; `make bench` names one a version
 //! QUORATE_BENCH_PROGRAM=/path/quorate                    # the program to measure, such as that of the image

@@ -1,14 +1,14 @@
 //! Comparing the members' data: HashKV of every voter at one revision.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jiff::Timestamp;
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, error, info};
 
 use super::observe::Clients;
 use crate::{
-    etcd::{Class, Failure, MemberClient},
+    etcd::{Call, Class, Failure, MemberClient},
     plan::{
         MemberName,
         divergence::{self, Divergence, Hash, Outcome, Question},
@@ -36,6 +36,10 @@ async fn run(question: Question, asked: Vec<(MemberName, MemberClient)>) -> Dive
             Err(error) => debug!(%error, "no hash"),
         }
         took = took.max(began.elapsed());
+        // etcd hashes on when its caller has given up.
+        if took >= Call::HashKv.deadline() {
+            break;
+        }
     }
     let outcome = divergence::compare(&hashes, question.voters);
     question.answered(Timestamp::now(), took, outcome)
@@ -74,10 +78,14 @@ mod tests {
         });
         let comparison =
             tokio::spawn(run(Question { members: Vec::new(), voters: 2, revision: 1 }, asked.into()));
-        let (busy, _) = first.accept().await.unwrap();
+        let _busy = first.accept().await.unwrap();
         assert!(timeout(Duration::from_millis(100), second.accept()).await.is_err(), "it was asked, too");
-        drop((busy, first));
-        drop((second.accept().await.unwrap(), second));
-        assert!(matches!(comparison.await.unwrap().outcome, Outcome::Unclear(_)));
+        tokio::time::pause();
+        tokio::time::advance(Call::HashKv.deadline()).await;
+        tokio::time::resume();
+        tokio::select! {
+            _ = second.accept() => panic!("it was asked while the first one may hash on"),
+            done = comparison => assert!(matches!(done.unwrap().outcome, Outcome::Unclear(_))),
+        }
     }
 }

@@ -19,7 +19,11 @@ pub fn due(world: &World, now: Timestamp) -> Option<Question> {
     let voters: BTreeSet<_> =
         view.own_voters().filter(|seat| !seat.awaits_verdict(world)).map(|seat| seat.listed.id).collect();
     let last = world.divergence.as_ref();
-    if last.is_some_and(|last| last.voters == voters && waited(last.at, now) < pause(last, &world.policy)) {
+    // A join changes the voters several times in a row, and a large database holds each of them up for seconds.
+    let joins = world.record.open_join().is_some();
+    if last.is_some_and(|last| {
+        (joins || last.voters == voters) && waited(last.at, now) < pause(last, &world.policy)
+    }) {
         return None;
     }
     let reports = world.incarnations.iter().filter_map(|one| Some((&one.name, one.report.as_ref()?)));
