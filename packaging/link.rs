@@ -1,17 +1,25 @@
 //! Has the table of all pointers packed, which a program needs that may lie anywhere in memory: it is read once at the start,
-//! stays in memory, and takes 24 bytes a pointer, 1.6 MiB in all; packed, it is a thirtieth of that.
+//! stays in memory, and takes 24 bytes a pointer, 1.6 MiB in all; packed, it is a thirtieth of that. The code of a
+//! static program is laid out by `sections.ld`.
 
-use std::{env, process::Command};
+use std::{env, fs, io, process::Command};
 
-fn main() {
+fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=packaging/link.rs");
     let set = |name: &str| env::var(name).unwrap_or_default();
     // GNU's linker for arm64 does not know how yet.
     let is_able = set("TARGET") == "x86_64-unknown-linux-gnu";
     let is_static = set("CARGO_CFG_TARGET_FEATURE").split(',').any(|feature| feature == "crt-static");
+    if is_static {
+        // A copy, since clones of the tree share what cargo has built.
+        let script = format!("{}/sections.ld", set("OUT_DIR"));
+        fs::write(&script, include_str!("sections.ld"))?;
+        println!("cargo::rustc-link-arg-bins=-T{script}");
+    }
     if is_able && (is_static || set("HOST") == set("TARGET") && is_read_here()) {
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
+    Ok(())
 }
 
 /// Whether this machine's C library starts such programs, as it does since 2.36.
