@@ -8,10 +8,11 @@ use crate::{
     common::{
         hosts::succeeded,
         kubectl,
+        load::Load,
         old::{at, certificates, tls_flags},
         users::user,
     },
-    namespace::TestNamespace,
+    namespace::{TestNamespace, rate_or},
     tls::{secret, soon},
 };
 
@@ -123,7 +124,9 @@ fn one_in_plain_text_moves_in_and_out_again() {
     });
     assert_eq!(namespace.members().len(), 2);
     namespace.kubectl.must(&["delete", "etcd", "second"], "");
-    let moved = crate::common::load::Load::at(namespace.endpoints("demo"), 10);
+    let new = namespace.endpoints("demo");
+    soon("the Service has the new members", || new().len() == 2);
+    let moved = Load::at(new, rate_or(10));
     let before = load.finish();
     finish(&namespace);
     namespace.wait_ready("demo", 3);

@@ -380,16 +380,14 @@ impl TestNamespace {
         self.load_at(self.endpoints("demo"), PathBuf::new(), rate)
     }
 
-    /// The same at such endpoints; `tls` is the folder with what clients under TLS need. Where a test has the machine for
-    /// itself, `QUORATE_E2E_RATE` says how many puts a second.
+    /// The same at such endpoints; `tls` is the folder with what clients under TLS need.
     pub fn load_at(&self, endpoints: Endpoints, tls: PathBuf, rate: u32) -> Load {
-        let rate = std::env::var("QUORATE_E2E_RATE").ok().and_then(|rate| rate.parse().ok()).unwrap_or(rate);
         let start = Instant::now();
         while endpoints().len() < 3 {
             assert!(start.elapsed() < Duration::from_secs(20), "the client Service has {:?}", endpoints());
             std::thread::sleep(POLL_INTERVAL);
         }
-        Load::secured(endpoints, tls, rate)
+        Load::secured(endpoints, tls, rate_or(rate))
     }
 }
 
@@ -416,6 +414,11 @@ pub fn until_all_gone() {
             tokio::time::sleep(3 * POLL_INTERVAL).await;
         }
     });
+}
+
+/// Where a test has the machine for itself, `QUORATE_E2E_RATE` says how many puts a second.
+pub fn rate_or(usual: u32) -> u32 {
+    std::env::var("QUORATE_E2E_RATE").ok().and_then(|rate| rate.parse().ok()).unwrap_or(usual)
 }
 
 pub fn runtime() -> tokio::runtime::Runtime {
