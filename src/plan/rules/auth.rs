@@ -140,10 +140,9 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     names.extend((desired.tls.client != Source::Given && !taken_over && own).then_some(CLIENT));
     names.dedup();
     let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
-    // etcd turns authentication on only when root has that role, whoever made the user.
     let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
     names.retain(|user| !store.enabled && (needed(user) || roleless(user)));
-    let mark = (own && !marked && names.contains(&CLIENT)).then(|| AuthChange::RoleAdd(role_of(CLIENT)));
+    let mark = (!marked && names.contains(&CLIENT)).then(|| AuthChange::RoleAdd(role_of(CLIENT)));
     let by_certificate =
         names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);
     let mut changes: Vec<_> = mark.into_iter().chain(by_certificate.flatten()).collect();
