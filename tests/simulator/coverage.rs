@@ -45,6 +45,7 @@ pub const EXPECTED: &[&str] = &[
     "learner given up",
     "leader moved",
     "leader move: no answer",
+    "log advanced",
     "operator crashed after an effect",
     "operator crashed before an effect",
     "platform call failed",

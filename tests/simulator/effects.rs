@@ -96,18 +96,16 @@ impl Model {
             }
             Step::Snapshot { name, to } => Ok(self.begin_snapshot(name, *to)),
             Step::EnableDowngrade { to } => Ok(self.enable_downgrade(*to)),
+            Step::AdvanceLog => Ok(self.advance_log()),
             Step::CancelDowngrade => Ok(self.cancel_downgrade()),
             Step::Defragment { .. }
             | Step::Compact { .. }
             | Step::DisarmNospace
-            | Step::AdvanceLog
             | Step::Auth(_)
             | Step::RecordJoin(_)
             | Step::Retire { .. }
             | Step::ReleaseClaim => {
-                panic!(
-                    "{step:?}: the model asks for no maintenance, and has no users, old members or long logs"
-                )
+                panic!("{step:?}: the model asks for no maintenance, and has neither users nor old members")
             }
             Step::Drain { name } => {
                 self.cover.hit("drain");

@@ -197,6 +197,14 @@ impl Model {
         }
     }
 
+    pub fn advance_log(&mut self) -> Answer {
+        let etcd = self.etcd.as_ref().ok_or("request timed out")?;
+        let leader = etcd.serving(&self.places).ok_or("request timed out")?.uid;
+        self.places.iter_mut().find(|place| place.uid == leader).unwrap().log.append(etcd.term, 500);
+        self.cover.hit("log advanced");
+        Ok(())
+    }
+
     pub fn enable_downgrade(&mut self, to: Minor) -> Answer {
         let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.places).is_some()) else {
             return Err("request timed out");
