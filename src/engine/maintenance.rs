@@ -10,7 +10,7 @@ use super::observe::{Clients, spokesman};
 use crate::{
     etcd::{Failure, MemberClient},
     plan::{
-        ClusterId, MemberName, World,
+        ClusterId, MemberName, World, comparison,
         maintenance::{Findings, Sample, Syncs},
     },
 };
@@ -70,6 +70,7 @@ impl Caretaker {
             self.findings.compacted = Some(compacted);
             self.findings.defragmented.clear();
         }
+        self.findings.agreed = comparison::agreed(world).or(self.findings.agreed);
         world.findings = self.findings.clone();
     }
 

@@ -39,6 +39,14 @@ pub fn due(world: &World, now: Timestamp) -> Option<Question> {
     })
 }
 
+/// When the last comparison was made, if all of today's voters took part and agreed.
+pub fn agreed(world: &World) -> Option<Timestamp> {
+    let Membership::Known(list) = &world.membership else { return None };
+    let last = world.divergence.as_ref().filter(|last| last.outcome == Outcome::Agree)?;
+    let all = View::new(world, list, last.at).own_voters().all(|seat| last.voters.contains(&seat.listed.id));
+    all.then_some(last.at)
+}
+
 /// How long members are left to their work after a comparison. However large the database is, one takes a member at most a
 /// thousandth of its time; one that came to no result a hundredth, since an answer that never came took the whole deadline.
 fn pause(last: &Divergence, policy: &Policy) -> Duration {

@@ -24,7 +24,7 @@ pub struct Maintenance {
     pub replace_corrupt: bool,
 }
 
-/// What the engine has found out beside the members' reports. The next engine begins without it, which costs time and nothing else.
+/// What the engine has found out beside the members' reports. The next engine begins without it, which costs time and no data.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
     /// The member that defragments now. It answers no call meanwhile.
@@ -39,6 +39,8 @@ pub struct Findings {
     pub samples: Vec<Sample>,
     /// The members whose disks were slow between the last two samples.
     pub slow_disks: Vec<MemberName>,
+    /// When all voters were last found to hold the same data.
+    pub agreed: Option<Timestamp>,
 }
 
 /// The database at one moment.

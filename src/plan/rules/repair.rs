@@ -9,7 +9,7 @@ use crate::plan::{
     divergence::{self, Outcome},
     quorum::quorum,
     view::{Seat, View},
-    world::waited,
+    world::{ClusterState, Incarnation, waited},
 };
 
 /// Replaces a voter whose data is lost or bad: removed first and added after, under a new name. Dead ones go first.
@@ -66,10 +66,12 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
         return None;
     }
     let hash_of = |seat: &Seat<'_>| hashes.iter().find(|(name, _)| seat.is(name)).map(|(_, hash)| *hash);
-    let holders = |hash| view.voters.iter().filter(|seat| hash_of(seat) == Some(hash)).count();
-    let right =
-        view.voters.iter().filter_map(hash_of).find(|hash| holders(*hash) >= quorum(view.voters.len()))?;
-    let odd = view.voters.iter().filter(|seat| hash_of(seat).is_some_and(|hash| hash != right));
+    let holders = |hash| view.voters.iter().filter(move |seat| hash_of(seat) == Some(hash));
+    let outvoted = |odd: &&Seat<'_>| {
+        let mut others = hashes.iter().filter(|(_, hash)| hash_of(odd).is_some_and(|own| own != *hash));
+        others.any(|(_, hash)| outvote(view, holders(*hash), odd))
+    };
+    let odd = view.voters.iter().filter(outvoted);
     let seat = odd.min_by_key(|seat| (!seat.begun(), view.leader() != Some(seat.listed.id)))?;
     let why = format!("{} is replaced: {}", seat.label(), divergence::describe(hashes));
     Some(departure::decide(view, seat, Purpose::Replace, &why))
@@ -81,10 +83,22 @@ pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
         view.voters.iter().partition(|seat| seat.awaits_verdict(view.world));
     let (seat, compared) = (odd.first()?, view.world.divergence.as_ref()?);
     let agree = compared.outcome == Outcome::Agree
-        && compared.voters == others.iter().map(|seat| seat.listed.id).collect();
+        && compared.voters == others.iter().map(|seat| seat.listed.id).collect()
+        && outvote(view, others.into_iter(), seat);
     let why =
         format!("{} is replaced: its data differs from that of all other voters, which agree", seat.label());
     agree.then(|| departure::decide(view, seat, Purpose::Replace, &why))
+}
+
+/// Whether voters that agree are a quorum against another one. A member that joins gets the leader's data, right or wrong: it
+/// counts against an older member only if all voters were seen to agree since.
+fn outvote<'s>(view: &View<'_>, agreeing: impl Iterator<Item = &'s Seat<'s>>, odd: &Seat<'_>) -> bool {
+    let until = view.world.findings.agreed.max(odd.incarnation.map(|one| one.created));
+    let founded =
+        |one: &Incarnation| one.admission.as_ref().is_some_and(|told| told.state == ClusterState::New);
+    let witnesses =
+        agreeing.filter_map(|seat| seat.incarnation).filter(|one| founded(one) || Some(one.created) <= until);
+    witnesses.count() >= quorum(view.voters.len())
 }
 
 /// While nobody knows whose data is right, only a person's request removes a member.

@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 
 use super::builder::*;
 use crate::plan::{
-    EtcdOptions, MemberId, Process, Step, World,
+    ClusterState, EtcdOptions, MemberId, Process, Step, World, comparison,
     divergence::Outcome,
     maintenance::{Maintenance, NOSPACE, Sample, Syncs, quota},
 };
@@ -86,12 +86,35 @@ fn space_is_made_within_the_retention() {
     assert_eq!([None, Some(0), Some(-1), Some(7)].map(of), [Some(2 << 30), Some(2 << 30), None, Some(7)]);
 }
 
+fn hashed(hashes: &[u32]) -> World {
+    let hashes = (1..).map(name).zip(hashes.iter().copied()).collect();
+    sized(1, 1).with(|world| world.divergence = compared(Outcome::Differ(hashes)))
+}
+
+/// The member joined a hundred seconds ago, and all voters agreed so many seconds ago.
+fn joined(world: World, serial: u64, agreed: Option<i64>) -> World {
+    let told = Some(admission(ClusterState::Existing, 1..=3));
+    let world = world.change(serial, |one| (one.admission, one.created) = (told, ago(100)));
+    world.with(|world| world.findings.agreed = agreed.map(ago))
+}
+
+#[test]
+fn a_copy_of_the_leader_makes_no_majority() {
+    check([
+        ("they differed when it joined", joined(hashed(&[7, 8, 7]), 3, Some(200)), "wait"),
+        ("nobody knows", joined(hashed(&[7, 8, 7]), 3, None), "wait"),
+        ("they agreed since", joined(hashed(&[7, 8, 7]), 3, Some(50)), "Drain 2"),
+        ("it is the odd one itself", joined(hashed(&[7, 7, 8]), 3, None), "Drain 3"),
+    ]);
+    let agreed = |voters: u64| {
+        let voters = (1..=voters).map(MemberId).collect();
+        comparison::agreed(&sized(1, 1).with(|world| world.divergence.as_mut().unwrap().voters = voters))
+    };
+    assert_eq!([agreed(3), agreed(2), comparison::agreed(&hashed(&[7, 8, 7]))], [Some(ago(1)), None, None]);
+}
+
 #[test]
 fn only_a_quorum_outvotes_a_member() {
-    let hashed = |hashes: &[u32]| {
-        let hashes = (1..).map(name).zip(hashes.iter().copied()).collect();
-        sized(1, 1).with(|world| world.divergence = compared(Outcome::Differ(hashes)))
-    };
     check([
         ("two against one", hashed(&[7, 7, 8]).drained(3), "Remove 3"),
         ("against the leader", hashed(&[8, 7, 7]).drained(1), "MoveLeader 2"),
@@ -113,6 +136,7 @@ fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
     };
     check([
         ("they agree", found(2, Outcome::Agree), "Remove 3"),
+        ("one is a copy of the other", joined(found(2, Outcome::Agree), 2, Some(200)), "wait"),
         ("they did before", found(3, Outcome::Agree), "wait"),
         ("they differ", found(2, Outcome::Differ(vec![(name(1), 7), (name(2), 8)])), "wait"),
         ("never", found(2, Outcome::Agree).with(never), "wait"),
