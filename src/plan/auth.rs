@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,8 @@ pub const CLIENT: &str = "client";
 pub const ADMIN: &str = "quorate-admin";
 /// How the names of all roles begin that Quorate makes.
 pub const OWN: &str = "quorate:";
+/// How the name of the empty role begins that says when access was taken away.
+pub(super) const REVOKED: &str = "quorate::revoked:";
 
 /// What may be done with keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -143,6 +146,11 @@ impl AuthStore {
             }
             _ => UserState::Pending,
         }
+    }
+
+    /// When access was taken away, as long as members may be older, with the roles that say so.
+    pub(super) fn revocations(&self) -> impl Iterator<Item = (Timestamp, &String)> {
+        self.roles.keys().filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
     }
 
     /// Whether a user is to have a password, and is not known to have that of today.

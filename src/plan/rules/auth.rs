@@ -9,7 +9,9 @@ use jiff::Timestamp;
 
 use crate::plan::{
     answers::OPERATOR,
-    auth::{ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, ROOT, UserState, Users, role_of},
+    auth::{
+        ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, REVOKED, ROOT, UserState, Users, role_of,
+    },
     certificates::Source,
     changes::{
         departure::{self, Purpose},
@@ -23,7 +25,6 @@ use crate::plan::{
 
 /// No user's name begins with a colon.
 const REVOKING: &str = "quorate::revoking";
-const REVOKED: &str = "quorate::revoked:";
 /// How many changes one pass makes, and for how many a password counts: etcd hashes it for a tenth of a second.
 const BATCH: usize = 200;
 const PASSWORD: usize = 10;
@@ -39,11 +40,20 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
     Some(act(changes, reason))
 }
 
+/// Deletes the users that are gone, and takes from the others what they may not do any more.
+pub fn revoke(view: &View<'_>) -> Option<Decision> {
+    let (store, users) = view.world.auth.as_deref().zip(view.world.desired.users.as_ref())?;
+    let has_more = |(user, held): (&str, &Vec<Permission>)| {
+        held.iter().any(|one| users.get(user).is_none_or(|wanted| !wanted.contains(one)))
+    };
+    (store.enabled && owned(store).any(has_more)).then(|| decide(view))?
+}
+
 /// Restarts the members that may serve a watch which would be refused now, the leader last.
 pub fn end_watches(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
     // One of the future would never be done.
-    let (at, role) = revocations(store).filter(|(at, _)| *at <= view.now).max()?;
+    let (at, role) = store.revocations().filter(|(at, _)| *at <= view.now).max()?;
     let older = view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?)));
     let older = older
         .filter(|(_, one)| store.enabled && matches!(one.process, Process::Running { since } if since <= at));
@@ -61,11 +71,6 @@ pub fn end_watches(view: &View<'_>) -> Option<Decision> {
     }
     let why = format!("{} is restarted, to end the watches of a user who lost access", one.name);
     Some(departure::decide(view, seat, Purpose::Change, &why))
-}
-
-/// When access was taken away, as long as members may be older, with the roles that say so.
-pub fn revocations(store: &AuthStore) -> impl Iterator<Item = (Timestamp, &String)> {
-    store.roles.keys().filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
 }
 
 fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
@@ -114,7 +119,7 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
 
 /// What records that restarts are owed. A time is deleted before more is taken away, so one that is there is late enough.
 fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
-    let (begun, mut times) = (store.roles.contains_key(REVOKING), revocations(store));
+    let (begun, mut times) = (store.roles.contains_key(REVOKING), store.revocations());
     let mut changes = Vec::new();
     if store.enabled && takes_reading_away(store, users) {
         changes.extend((!begun).then(|| AuthChange::RoleAdd(REVOKING.into())));

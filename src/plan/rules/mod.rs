@@ -146,6 +146,11 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(outage::wait_after_data_loss),
     },
     Rule {
+        name: "revoke",
+        why: "a user who lost access must not keep it while a learner catches up or a member defragments",
+        decide: WithQuorum(auth::revoke),
+    },
+    Rule {
         name: "wait-for-defragment",
         why: "the member answers nobody until it is done, and is not ill",
         decide: WithQuorum(maintenance::wait),
@@ -219,6 +224,11 @@ pub const RULES: &[Rule] = &[
         name: "wait-for-old",
         why: "etcd adds no member while a voter is away, and only a person can start an old one",
         decide: WithQuorum(join::wait_for_old),
+    },
+    Rule {
+        name: "before-scale-out",
+        why: "a further member may never get a node or a host, and `make-space` and `end-watches` can't wait for that",
+        decide: WithQuorum(before_scale_out),
     },
     Rule {
         name: "scale-out",
@@ -350,4 +360,8 @@ pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
 fn paused(world: &World) -> Option<Decision> {
     let reason = "the cluster is paused: spec.paused is true, so nothing is touched";
     world.desired.paused.then(|| Decision::wait(None, reason))
+}
+
+fn before_scale_out(view: &View<'_>) -> Option<Decision> {
+    resize::waits_for_more(view).then(|| maintenance::make_space(view).or_else(|| auth::end_watches(view)))?
 }

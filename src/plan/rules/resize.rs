@@ -46,8 +46,16 @@ pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// requests for ever, and the first one's successor would never be added. With fewer than the smallest size, that holds
 /// even while the members' data differ: without a third voter, no request could be followed any more.
 pub fn fill_up(view: &View<'_>) -> Option<Decision> {
-    let few = view.own_voters().count() < ClusterSize::MIN as usize;
-    if view.data_differs() && !few { None } else { grow(view) }
+    if view.data_differs() && !are_few(view) { None } else { grow(view) }
+}
+
+/// Whether a further member is waited for that the cluster can do without.
+pub fn waits_for_more(view: &View<'_>) -> bool {
+    !are_few(view) && matches!(fill_up(view), Some(Decision::Wait { .. }))
+}
+
+fn are_few(view: &View<'_>) -> bool {
+    view.own_voters().count() < ClusterSize::MIN as usize
 }
 
 /// Adds one learner when there are too few voters: a place first, so that its name and address are known to the end.

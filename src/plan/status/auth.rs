@@ -28,7 +28,7 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
     if !auth::changes(world, now).is_empty() {
         fact(false, "Changing", "etcd's users and roles are not yet as they are wanted")
-    } else if auth::revocations(store).next().is_some() {
+    } else if store.revocations().next().is_some() {
         fact(
             false,
             "EndingWatches",

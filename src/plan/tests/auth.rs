@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::builder::*;
 use crate::plan::{
-    World,
+    Step, World,
     auth::{AuthChange, AuthStore, May, Permission},
     auth_changes,
 };
@@ -54,6 +54,18 @@ fn members_are_restarted_only_for_who_may_read_less() {
         let mut world = wanting(enabled(), users);
         assert_eq!((&*settle(&mut world), &*world.answer()), (calls, then), "{users:?}");
     }
+}
+
+#[test]
+fn access_ends_whatever_else_is_waited_for() {
+    let revoked = "RoleAdd, UserDelete, RoleDelete";
+    let kinds = |world: World| Vec::from_iter(world.decide().steps().iter().map(Step::kind)).join(", ");
+    let defragments = |world: &mut World| world.findings.defragmenting = Some(name(2));
+    assert_eq!(kinds(wanting(enabled(), &[]).with(defragments)), revoked);
+    assert_eq!(kinds(wanting(enabled(), &[]).learner(4, true).change(4, |one| one.report = None)), revoked);
+    let mut world = wanting(enabled(), &[]).unplaced();
+    settle(&mut world);
+    assert_eq!(world.answer(), "Drain 2");
 }
 
 #[test]

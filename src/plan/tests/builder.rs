@@ -102,6 +102,15 @@ impl World {
         })
     }
 
+    /// Five members are wanted, and the Pod of the fourth can't be scheduled.
+    pub fn unplaced(self) -> Self {
+        self.with(|world| {
+            let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
+            world.incarnations.push(Incarnation { supervised: true, process, ..place(4) });
+            (world.desired.size, world.record.serial) = (none(5).desired.size, 4);
+        })
+    }
+
     pub fn decide(&self) -> Decision {
         decide(self, second(NOW))
     }

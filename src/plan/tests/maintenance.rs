@@ -60,6 +60,12 @@ fn space_is_made_within_the_retention() {
         ("none", full(2100), "Drain 2"),
         ("none to be had", done(full(2100), &[1, 2, 3]), "settled"),
         ("never", full(1900).with(never), "settled"),
+        ("a further member has no place", full(1900).unplaced(), "DisarmNospace"),
+        (
+            "all else waits for that",
+            done(full(2100), &[1, 2, 3]).unplaced().change(2, |one| one.replace_requested = true),
+            "wait",
+        ),
     ]);
     for (mode, retention, expected) in [
         ("revision", "1000", Some(4000)),
