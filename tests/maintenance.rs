@@ -1,18 +1,20 @@
 //! A database that is fragmented or full, and a cluster that sleeps.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions};
 use quorate::{
+    engine::StepError,
     etcd::{Endpoint, MemberClient, http::Http},
     pki::{Authority, Certificate, Request, SecretKey},
-    plan::version::Minor,
+    plan::{Step, World, version::Minor},
 };
 
 use crate::common::{
     etcd::{binary, with_each_version},
-    in_process::runtime,
+    in_process::{Then, brisk, drive, runtime, settled},
     load::{Load, connect_with, endpoints},
+    old::{Etcdctl, Watcher},
     up::Up,
     users::user,
 };
@@ -111,7 +113,9 @@ fn a_fragmented_database_shrinks_under_load() {
             peer_url: String::new(),
             metrics_url: None,
         };
-        let syncs = MemberClient::new(endpoint, Http::new(), None).syncs().await.unwrap();
+        let member = MemberClient::new(endpoint, Http::new(), None);
+        let syncs = member.syncs().await.unwrap();
+        assert_eq!(member.defragments().await, Ok(false));
         assert!(syncs.slow < syncs.all, "{syncs:?}");
     });
     let load = Load::start(&up.dir(), 50);
@@ -121,6 +125,28 @@ fn a_fragmented_database_shrinks_under_load() {
     let outcome = load.finish();
     outcome.assert_most_acknowledged("defragmenting");
     assert_eq!((outcome.lost, pids()), (0, before));
+}
+
+/// The operator dies after each step, and no leader defragments: that would end the lease.
+#[test]
+fn space_is_made_by_an_operator_that_ends_after_each_step() {
+    let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
+    let fields = format!("tls: {{client: {{mode: Disabled}}}}, etcd: {{{SMALL}, {retention}}}");
+    let mut up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, {fields}"));
+    let watcher = Watcher::start(Etcdctl::at(&up.binary, &endpoints(&up.dir()), ""));
+    fill(&up, |_| "same".into());
+    up.kill();
+    up.apply(&fields, "");
+    let mut steps = BTreeSet::new();
+    let crash = |_: &World, step: &Step, _: &Result<(), StepError>| {
+        steps.insert(step.kind());
+        Then::Crash
+    };
+    runtime().block_on(drive(&up, brisk(), LIMIT, crash, settled(3)));
+    assert!(steps.is_superset(&["Compact", "Defragment", "MoveLeader", "DisarmNospace"].into()), "{steps:?}");
+    up.run();
+    wait_for_writes(&up);
+    watcher.finish();
 }
 
 #[test]

@@ -8,9 +8,9 @@ use tracing::{debug, info, warn};
 
 use super::observe::{Clients, spokesman};
 use crate::{
-    etcd::{Failure, MemberClient},
+    etcd::{Call, Failure, MemberClient},
     plan::{
-        ClusterId, MemberName, World, comparison,
+        ClusterId, Incarnation, MemberName, World, comparison, elapsed,
         maintenance::{Findings, Sample, Syncs},
     },
 };
@@ -72,6 +72,9 @@ impl Caretaker {
         }
         self.findings.agreed = comparison::agreed(world).or(self.findings.agreed);
         world.findings = self.findings.clone();
+        if self.findings.defragmenting.is_none() {
+            world.findings.defragmenting = Box::pin(left_defragmenting(world, clients)).await;
+        }
     }
 
     async fn sample(&mut self, world: &World, clients: &Clients) {
@@ -87,7 +90,7 @@ impl Caretaker {
             revision: report.revision,
             in_use: report.db_size_in_use,
         });
-        // A failure is told for a while after the last try, not for ever.
+        // A failure is told for a while after the last try, and a database that stays full is tried once an hour.
         defragmented.retain(|_, (at, _)| Timestamp::now().duration_since(*at).as_hours() < 1);
         // An operator that starts has enough to do.
         if self.sampled.replace(Instant::now()).is_none() {
@@ -121,6 +124,16 @@ impl Caretaker {
         self.findings.defragmenting = Some(name.clone());
         self.defragmenting = Some(tokio::spawn(async move { client.defragment().await }));
     }
+}
+
+/// The member that an engine before this one has had begin to defragment. One that takes longer than the call may is ill.
+async fn left_defragmenting(world: &World, clients: &Clients) -> Option<MemberName> {
+    let is_silent =
+        |one: &&Incarnation| one.running() && one.report.as_ref().is_none_or(|report| !report.ready);
+    let in_time = |since| elapsed(since, Timestamp::now()) < Call::Defragment.deadline();
+    let one =
+        world.incarnations.iter().filter(|one| one.draining_since().is_some_and(in_time)).find(is_silent)?;
+    clients.get(&one.name)?.defragments().await.ok()?.then(|| one.name.clone())
 }
 
 async fn ended<T>(task: &mut Task<T>) -> Option<Result<T, String>> {

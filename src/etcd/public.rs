@@ -59,6 +59,14 @@ impl MemberClient {
         self.values(["etcd_server_has_leader"]).await.map(|[known]| known == 1.0)
     }
 
+    /// Whether the member writes its database anew. It answers no call meanwhile.
+    ///
+    /// # Errors
+    /// When its metrics do not tell it.
+    pub async fn defragments(&self) -> Result<bool> {
+        self.values(["etcd_disk_defrag_inflight"]).await.map(|[inflight]| inflight == 1.0)
+    }
+
     /// Up to which revision the member has compacted.
     ///
     /// # Errors

@@ -53,9 +53,13 @@ pub fn make_space(view: &View<'_>) -> Option<Decision> {
         return Some(act(Step::Compact { revision }, reason));
     }
     next(view, |one, report| {
-        let failed = world.findings.defragmented.get(&one.name).is_some_and(|(_, why)| why.is_some());
-        // etcd counts pages as free only after a later write, and there is none now: it has to be tried.
-        is_tight(one, report) && (is_rested(view, one) || !failed && free(report) >= LEAST_FREE_WHEN_FULL)
+        let may_help = match world.findings.defragmented.get(&one.name) {
+            // etcd counts pages as free only after a later write, and there is none now: it has to be tried.
+            None => true,
+            Some((_, Some(_failure))) => is_rested(view, one),
+            Some((_, None)) => free(report) >= LEAST_FREE_WHEN_FULL,
+        };
+        is_tight(one, report) && may_help
     })
 }
 

@@ -55,10 +55,17 @@ fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
 
 #[test]
 fn space_is_made_within_the_retention() {
+    let later = |failure: Option<&'static str>| {
+        move |world: &mut World| {
+            _ = world.findings.defragmented.insert(name(2), (ago(700), failure.map(Into::into)))
+        }
+    };
     check([
         ("room", full(1900), "DisarmNospace"),
         ("none", full(2100), "Drain 2"),
         ("none to be had", done(full(2100), &[1, 2, 3]), "settled"),
+        ("nor a while later", done(full(2100), &[1, 2, 3]).with(later(None)), "settled"),
+        ("unless it failed", done(full(2100), &[1, 2, 3]).with(later(Some("no room"))), "Drain 2"),
         ("never", full(1900).with(never), "settled"),
         ("a further member has no place", full(1900).unplaced(), "DisarmNospace"),
         (
