@@ -59,7 +59,8 @@ fn is_done(status: &ClusterStatus, request: JoinRequest) -> Result<bool, Command
     let joined = status.condition(JOINED).ok_or_else(|| refused("this cluster has begun no join".into()))?;
     match (request, joined.reason.as_str()) {
         (JoinRequest::Finish, "Finished") | (JoinRequest::Abandon, "Abandoned") => Ok(true),
-        (JoinRequest::Finish, "Abandoned") | (JoinRequest::Abandon, "Retiring" | "Finished") => {
+        (JoinRequest::Finish, "Abandoned")
+        | (JoinRequest::Abandon, "NoWayBack" | "Retiring" | "Finished") => {
             Err(refused(format!("it is too late: {}", joined.message)))
         }
         _ => Ok(false),

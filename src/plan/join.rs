@@ -77,7 +77,7 @@ impl Join {
     /// How many members of its own a cluster of this size has now. Fewer than three old ones outlive no failure, so all come.
     pub(super) fn wanted(&self, size: usize, old: usize, request: Option<JoinRequest>) -> usize {
         match (self.phase, request, old) {
-            (JoinPhase::Joining, Some(JoinRequest::Abandon), _) | (JoinPhase::Abandoned, ..) => 0,
+            (JoinPhase::Joining, Some(JoinRequest::Abandon), 1..) | (JoinPhase::Abandoned, ..) => 0,
             (JoinPhase::Joining, None, 3..) => size.min(old - 1),
             (JoinPhase::Joining | JoinPhase::Retiring | JoinPhase::Finished, ..) => size,
         }

@@ -16,6 +16,9 @@ pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
         ),
         (JoinPhase::Joining, None) => ("Joining", "new members come in one by one"),
         (JoinPhase::Joining, Some(JoinRequest::Finish)) => ("Finishing", "the last new members come in"),
+        (JoinPhase::Joining, Some(JoinRequest::Abandon)) if world.wanted() > 0 => {
+            ("NoWayBack", "no old member is left that could go on alone: run `quorate join finish`")
+        }
         (JoinPhase::Joining, Some(JoinRequest::Abandon)) => {
             ("Abandoning", "the new members leave one by one")
         }

@@ -57,8 +57,10 @@ fn the_old_members_stay_a_quorum_until_a_person_has_spoken() {
         ("back", joined(3, 2, Joining, Some(Abandon)), "Drain 5"),
         ("not at the cost of the quorum", away(joined(3, 1, Joining, Some(Abandon)), 2), "wait"),
         ("back to one", joined(1, 1, Joining, Some(Abandon)).drained(2), "Remove 2"),
+        ("nobody to go back to", joined(0, 3, Joining, Some(Abandon)), "settled"),
         ("the other end", joined(3, 0, Joining, Some(Abandon)), "ReleaseClaim, RecordJoin, UserDelete"),
     ]);
+    assert_eq!(joined(0, 3, Joining, Some(Abandon)).condition("Joined").reason, "NoWayBack");
     let first = |world: World| world.decide().steps()[0].member().to_owned();
     assert_eq!(first(joined(3, 3, Retiring, None)), "old2");
     assert_eq!(first(away(joined(3, 3, Retiring, None), 3)), "old3");
