@@ -2,15 +2,16 @@
 
 use std::{fs, process::Command, sync::Arc};
 
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use quorate::plan::{Decision, Step, join::JoinPhase, version::Minor};
 use rustix::process::Signal;
 
 use crate::common::{
     SECONDS,
-    etcd::{Cluster, Etcd, binary, with_each_version},
+    etcd::{Cluster, Etcd, binary, wait_until, with_each_version},
     hosts::{assert_refused, succeeded},
     in_process::{Then, brisk, drive, runtime},
-    load::{Load, endpoints},
+    load::{Load, connect, endpoints},
     old::{Etcdctl, Watcher, at, certificates, tls_flags},
     ports::free_port,
     up::{Up, command},
@@ -110,6 +111,7 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
 
     let up = join(&old, &login);
     refused(&joiner(&old, &urls(&old), &login), "another Quorate is joining it");
+    assert_refused(&up.command(&["down", "--wipe"]), 3, "`quorate join abandon` takes them out first");
     root.run(&format!("move-leader {}", up.member(&up.follower()).unwrap().id.unwrap()));
     end(&up, "abandon");
     assert_eq!((state(), up.processes()), (before, Vec::new()));
@@ -140,6 +142,25 @@ fn what_cannot_be_joined_is_refused_and_left_alone() {
         &joiner(&other, &urls(&other), &format!("login: {{folder: {}}}", keys.path().display())),
         "JSON Web Tokens",
     );
+
+    let etcdctl = Etcdctl::at(&old.binary, &all, "");
+    let mut added = String::new();
+    wait_until("etcd takes a learner", SECONDS(30), || {
+        let words = format!("member add late --learner --peer-urls=http://127.0.0.1:{}", free_port());
+        added = String::from_utf8(etcdctl.command(&words).output().unwrap().stdout).unwrap();
+        !added.is_empty()
+    });
+    let id = added.split_whitespace().nth(1).unwrap();
+    refused(&joiner(&old, &all, ""), &format!("etcdctl member remove {id}"));
+    etcdctl.run(&format!("member remove {id}"));
+    runtime().block_on(async {
+        let mut client = connect(&all[0]).await.unwrap();
+        let mut options = AlarmOptions::new();
+        options.with_member(client.status().await.unwrap().header().unwrap().member_id());
+        client.alarm(AlarmAction::Activate, AlarmType::Nospace, Some(options)).await.unwrap();
+    });
+    refused(&joiner(&old, &all, ""), "has the alarm NOSPACE");
+    etcdctl.run("alarm disarm");
 
     old.members[2].kill();
     old.members[0].wait_ready();
@@ -208,6 +229,40 @@ fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again()
         .current_dir(&out)
         .output();
     assert!(succeeded(found.unwrap()).contains("load/"));
+}
+
+#[test]
+fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
+    let mut old = Cluster::start(&binary(Minor::V3_6), 3, &["--strict-reconfig-check=false"]);
+    let root = Etcdctl::at(&old.binary, &urls(&old)[..2], "");
+    let grant = [
+        "role add app",
+        "role grant-permission app read /app/ --prefix",
+        "user add app:word",
+        "user grant-role app app",
+    ];
+    grant.iter().for_each(|words| _ = root.run(words));
+    let up = join(&old, "");
+    root.run(&format!("member remove {}", up.member("m2").unwrap().id.unwrap()));
+    // It may have led.
+    wait_until("there is a leader", SECONDS(30), || {
+        root.command("get none").output().unwrap().status.success()
+    });
+    let mut next = old.prepare("m3");
+    let added = root.run(&format!("member add m3 --peer-urls={}", next.peer_url));
+    let list =
+        added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER=")).unwrap().trim_matches('"');
+    let peers =
+        list.split(',').filter_map(|peer| peer.split_once('=')).map(|(name, url)| (name.into(), url.into()));
+    next.start("existing", &Vec::from_iter(peers), &[]);
+    up.wait("it serves", SECONDS(60), |status| {
+        status.members.iter().any(|one| one.name == "m3" && one.ready)
+    });
+    end(&up, "finish");
+    up.wait_ready(3);
+    old.members.iter_mut().chain([&mut next]).for_each(|one| _ = one.wait_exit(SECONDS(20)));
+    let new = Etcdctl::at(&old.binary, &endpoints(&up.dir()), "");
+    assert!(new.run("user get app").ends_with("Roles: app") && new.run("role get app").contains("/app/"));
 }
 
 /// The operator dies after every step, and with it a member after each that changes the membership.

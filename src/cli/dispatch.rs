@@ -92,7 +92,7 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Operator(args) => operator::run(args, cli.log_format).await,
         Command::Down { dir, wipe, yes } => match dir.hosts() {
             Some(folder) => hosts::requests::down(&Admin::open(folder)?, wipe, yes).await,
-            None => down::run(&dir, wipe).await,
+            None => down::run(&dir, wipe, yes).await,
         },
         Command::Completions { shell } => {
             let mut script = Vec::new();

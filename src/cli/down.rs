@@ -6,7 +6,9 @@ use jiff::Timestamp;
 
 use super::{
     Dir,
+    backup::restore::confirm,
     exit::{self, CommandError, ExitCode},
+    status,
 };
 use crate::process::{
     Members,
@@ -19,11 +21,16 @@ use crate::process::{
 /// How long the running `up` gets to stop its members; each of nine may take its whole grace.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// What people are told who stop members that have joined others.
+pub(super) const DURING_A_JOIN: &str = "They are voters of the cluster that is being joined, which may lose its quorum: `quorate join abandon` takes them out first";
 
-pub(super) async fn run(dir: &Dir, wipe: bool) -> Result<(), CommandError> {
+pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
     if !folder.record().exists() && !folder.members().exists() {
         return Err(CommandError::no_cluster(&folder));
+    }
+    if wipe && status::read(&folder).is_ok_and(|status| status.join.is_some_and(|join| join.is_open())) {
+        confirm(&format!("the members will be deleted with their data. {DURING_A_JOIN}"), yes)?;
     }
     if Lock::is_held(&folder) {
         requests::ask(&folder.down_request(), Timestamp::now())?;

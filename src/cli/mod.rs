@@ -169,7 +169,7 @@ pub enum Command {
         /// Delete the members with their data too; only the manifest stays.
         #[arg(long)]
         wipe: bool,
-        /// On hosts: do it without a question.
+        /// Do it without a question: on hosts, or during a join.
         #[arg(long)]
         yes: bool,
     },

@@ -13,6 +13,7 @@ use crate::{
         Report, Scheme, Silence, World,
         auth::ADMIN,
         divergence::{Divergence, Outcome},
+        join::Join,
         maintenance::Findings,
         version,
     },
@@ -62,14 +63,20 @@ impl Clients {
         self.old.clear();
     }
 
-    /// Has clients of the members that others run at these URLs, and of no others.
-    fn follow_old(&mut self, urls: &[String]) {
-        if !self.old.iter().map(|one| &one.endpoint().client_url).eq(urls) {
-            let client = |url: &String| {
-                MemberClient::new(Endpoint::at(url), self.http.by_url(), Some(Arc::clone(&self.observer)))
-            };
-            self.old = urls.iter().map(client).collect();
+    /// Asks the members that others run: where the join found them, and those that are not there where etcd lists them.
+    async fn ask_old(&mut self, join: &Join, own: &str, learner: Option<MemberId>) -> old::Answers {
+        let client = |url: &String| {
+            MemberClient::new(Endpoint::at(url), self.http.by_url(), Some(Arc::clone(&self.observer)))
+        };
+        self.old.truncate(join.endpoints.len());
+        if !self.old.iter().map(|one| &one.endpoint().client_url).eq(&join.endpoints) {
+            self.old = join.endpoints.iter().map(client).collect();
         }
+        let mut answers = old::look(&self.old, join.cluster_id, learner).await;
+        let more: Vec<_> = answers.unasked(&self.old, own).await.iter().flatten().map(client).collect();
+        answers.members.extend(old::look(&more, join.cluster_id, learner).await.members);
+        self.old.extend(more);
+        answers
     }
 
     /// All members that answered in a look, the cluster's own first.
@@ -131,14 +138,15 @@ pub async fn look(
         }
     }
     tell_leader(&mut incarnations);
-    let join = observed.record.open_join();
-    clients.follow_old(join.map_or(&[], |join| &join.endpoints));
     let learner = incarnations
         .iter()
         .find_map(|one| one.report.as_ref().filter(|report| report.learner).map(|report| report.id));
-    let (old, list) = match join {
-        Some(join) => Box::pin(old::look(&clients.old, join.cluster_id, learner)).await,
-        None => (Vec::new(), None),
+    let old::Answers { members: old, list } = match observed.record.open_join() {
+        Some(join) => Box::pin(clients.ask_old(join, &observed.cluster, learner)).await,
+        None => {
+            clients.old.clear();
+            old::Answers::default()
+        }
     };
     let membership = match (list, observed.record.cluster_id) {
         (Some(list), _) => Membership::Known(list),

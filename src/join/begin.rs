@@ -169,8 +169,14 @@ impl Joiner<'_> {
             Http::with(access.signed().with_password(password)),
             None,
         );
-        let refused = || {
-            JoinError(format!("the operator can't log in as {ADMIN}: delete that user if it is from before"))
+        let refused = || match old.auth.users.contains_key(ADMIN) {
+            true => JoinError(format!(
+                "the operator can't log in as {ADMIN}. If that user is from before, make another one with a password and the role \
+                 root, name that in `login`, and only then delete {ADMIN}"
+            )),
+            false => {
+                JoinError(format!("the cluster did not answer the login of {ADMIN} in time: try it again"))
+            }
         };
         self.check_tokens(admin.signs_tokens().await.ok_or_else(refused)?)?;
         Ok(old.client.change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None).await?)

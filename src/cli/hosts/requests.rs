@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
+
 use crate::{
     cli::{
         AskArgs, RestartArgs, WaitArgs,
         backup::restore::confirm,
-        exit::{self, CommandError},
+        down::DURING_A_JOIN,
+        exit::{self, CommandError, ExitCode},
         requests::{ROTATION, restart_text},
         wait::{self, Actor},
     },
-    hosts::{Wish, admin::Admin, register::Register},
+    hosts::{Wish, admin::Admin, folder::AGENT, register::Register},
     plan::{MemberName, status::ClusterStatus},
 };
 
@@ -63,16 +66,42 @@ pub async fn rotate_certificates(admin: &Admin) -> Result<(), CommandError> {
 
 /// It asks first: on a host, a person may take it for a command about that host alone.
 pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandError> {
-    let register = admin.survey().await?.replica.register;
+    let mut register = admin.survey().await?.replica.register;
     let what = if wipe { "stopped and deleted with their data" } else { "stopped" };
-    confirm(&format!("the members of cluster {} on ALL hosts will be {what}", register.cluster.name), yes)?;
-    // Also before a wipe, which then begins only if all hosts are there.
+    let mut question =
+        format!("the members of cluster {} on ALL hosts will be {what}", register.cluster.name);
+    if register.cluster.record.open_join().is_some() {
+        question += &format!(". {DURING_A_JOIN}");
+    }
+    confirm(&question, yes)?;
+    if wipe {
+        leave_silent_out(admin, &mut register).await?;
+    }
     admin.down(&register, true).await?;
     if wipe {
         admin.wipe(&register).await?;
         return exit::print(&format!("the members are {what}; the agents wait for another cluster\n"));
     }
     exit::print("the members are stopped; their data stays, and `quorate up` starts them again\n")
+}
+
+/// A host that missed a wipe would keep its data. Before the cluster formed it has none, and can't be forgotten either.
+async fn leave_silent_out(admin: &Admin, register: &mut Register) -> Result<(), CommandError> {
+    let silent = join_all(
+        register.hosts.iter().map(async |host| (!admin.answers(host).await).then(|| host.spec.name.clone())),
+    );
+    let silent: Vec<_> = silent.await.into_iter().flatten().collect();
+    for name in &silent {
+        if register.cluster.record.cluster_id.is_some() {
+            let why = format!(
+                "{name} does not answer, so nothing was stopped: wait for it, or `quorate host forget {name}`"
+            );
+            return Err(CommandError::new(ExitCode::Refused, why));
+        }
+        exit::note(&format!("{name} does not answer: delete {AGENT} there before it is used again"));
+    }
+    register.hosts.retain(|host| !silent.contains(&host.spec.name));
+    Ok(())
 }
 
 /// Follows the engine's status until `done` says so of the newest spec, if that was asked for.

@@ -77,7 +77,7 @@ pub(super) fn all(
     always
         .into_iter()
         .chain(auth::ready(view.world, now))
-        .chain(maintenance::at_risk(view.world))
+        .chain(maintenance::at_risk(view.world, view.now))
         .chain(join::joined(view))
         .collect()
 }

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
 use super::{AT_RISK, amount, fact::Fact};
-use crate::plan::{Decision, World, maintenance::quota};
+use crate::plan::{Decision, World, elapsed, maintenance::quota};
 
-/// How long before the database is full that is told.
+/// How long before it happens trouble is told.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 /// By how much a member's clock may be off. Asking for it takes time too.
 const DRIFT: SignedDuration = SignedDuration::from_secs(10);
 
 /// The condition that warns in time. A cluster has it only while there is something to say.
-pub(super) fn at_risk(world: &World) -> Option<Fact> {
+pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
     let findings = &world.findings;
     let mut risks = Vec::new();
     if let Some(quota) = quota(&world.desired.options)
@@ -26,6 +26,15 @@ pub(super) fn at_risk(world: &World) -> Option<Fact> {
             amount(quota)
         );
         risks.push(("FillingUp", words));
+    }
+    // Quorate replaces every other authority by itself.
+    let taken_over =
+        world.certificates.client.authorities.last().filter(|one| world.record.took_over(&one.id));
+    if let Some(until) = taken_over.map(|one| one.until).filter(|until| elapsed(now, *until) < NOTICE) {
+        let words = format!(
+            "the client authority of the old members ends at {until:.0}: give clients EtcdUsers, then run `quorate rotate-certificates`"
+        );
+        risks.push(("AuthorityEnds", words));
     }
     for one in &world.incarnations {
         let name = &one.name;

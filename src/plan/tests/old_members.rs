@@ -66,3 +66,16 @@ fn the_old_members_stay_a_quorum_until_a_person_has_spoken() {
     assert_eq!(first(away(joined(3, 3, Retiring, None), 3)), "old3");
     joined(3, 0, Joining, None).no_quorum().waits_for("may serve their clients all the same");
 }
+
+#[test]
+fn the_end_of_an_authority_that_was_taken_over_is_told_in_time() {
+    let told = |days: i64| {
+        let world = joined(0, 3, JoinPhase::Finished, None).secured().with(|world| {
+            let authority = world.certificates.client.authorities.last_mut().unwrap();
+            authority.until = ago(-days * 24 * 3600);
+            world.record.join.as_mut().unwrap().authorities.insert(authority.id.clone());
+        });
+        world.status().condition("AtRisk").map(|one| one.reason.clone())
+    };
+    assert_eq!([told(15), told(13)], [None, Some("AuthorityEnds".into())]);
+}
