@@ -4,6 +4,7 @@
 #   inspect           prints what is there, and changes nothing
 #   put PATH SHA256   installs the program that comes on standard input
 #   start UNIT        keeps the agents' authority that comes on standard input, and has the agent run now and after each boot
+#   withdraw          deletes that authority again, unless the host belongs to a cluster
 set -eu
 umask 022
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -19,6 +20,7 @@ inspect() {
   sha256sum $program $lib/etcd/*/* 2>/dev/null | sed 's/^/program /'
   # Without a register it is what an `up` left that formed nothing.
   if [ -e $dir/register.json ] && [ -e $dir/agents.pem ]; then sed 's/^/authority /' $dir/agents.pem; fi
+  for data in "$dir"/members/*/data; do [ ! -d "$data" ] || echo "data $data"; done
   echo "time $(date +%s)"
 }
 
@@ -50,6 +52,8 @@ start() {
     "umask 077; cd $dir; cat >agents.new; grep -q 'END PRIVATE KEY' agents.new; sync agents.new; mv agents.new agents.pem"
   if [ -z "$ours" ]; then return; elif [ -d /run/systemd/system ]; then by_systemd "$1"; else by_rc_local; fi
 }
+
+withdraw() { [ -e $dir/register.json ] || rm -f $dir/agents.pem; }
 
 by_systemd() {
   verb=start

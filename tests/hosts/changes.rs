@@ -1,13 +1,16 @@
 //! Planned changes.
 
 use super::{RATE, end_planned};
-use crate::common::hosts::{Hosts, MEMBERS};
+use crate::common::hosts::{Hosts, MEMBERS, assert_refused};
 
 #[test]
 fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     let Some(hosts) = Hosts::prepare(4) else { return };
     hosts.up("size: 3", 3);
     hosts.begin_load(RATE);
+    let wrong = hosts.command(&["host", "add", &format!("host2={}", hosts.address(4))]);
+    assert_refused(&wrong, 3, "host2 is another host");
+    hosts.sh(4, "[ ! -e /var/lib/quorate/agents.pem ]");
     hosts.add(4);
     let engine = hosts.engine();
     let moved = hosts.member_on(engine).name;
@@ -22,6 +25,7 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
 
     // That of the engine's host, which no command reaches then; the spare is off, so that this one has a member.
     hosts.turn("off", &[engine]);
+    assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so nothing was stopped");
     hosts.carry_out(&["host", "forget", &format!("host{engine}")]);
     let (members, engine) = (hosts.wait_well(), hosts.engine());
     let (old, new) = (hosts.address(engine), hosts.address(14));
@@ -54,4 +58,29 @@ fn authorities_are_replaced() {
         "{before}\n{after}"
     );
     assert!(keys(2) == after && keys(3) == after);
+}
+
+/// As in a container, where etcd ends with its agent, and `up` finds an agent that runs.
+#[test]
+fn agents_that_take_their_members_along_wait_for_their_turn() {
+    let Some(hosts) = Hosts::prepare(3) else { return };
+    let start = |host| {
+        hosts.sh(
+            host,
+            "mkdir -p /var/lib/quorate; setsid -f quorate host run --stop-member >>/var/log/quorate.log 2>&1",
+        );
+        hosts.wait_on(host, "[ -e /var/lib/quorate/agent.yaml ]");
+    };
+    (1..=3).for_each(start);
+    hosts.up("size: 3", 3);
+    hosts.sh(1, "[ ! -e /usr/local/lib/quorate/agent ]");
+    let members = hosts.wait_well();
+    hosts.begin_load(RATE);
+    for host in [hosts.leader(), hosts.engine()] {
+        hosts.sh(host, "pkill -x quorate");
+        hosts.wait_on(host, "! pgrep -x 'quorate|etcd'");
+        start(host);
+        assert_eq!(hosts.wait_well(), members);
+    }
+    end_planned(&hosts, "agents end");
 }

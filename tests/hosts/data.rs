@@ -21,6 +21,13 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() 
     assert_eq!(value(), "kept\n");
     hosts.sh(2, &format!("[ -f {MEMBERS}/.removed/{old}/data/member/snap/db ]"));
 
+    (1..=3).for_each(|host| {
+        _ = hosts.sh(host, &format!("rm -r {MEMBERS}/.disk {MEMBERS}/*; pkill -KILL -x etcd || true"))
+    });
+    hosts.succeed(&["restore", "--from", &store, "--yes"]);
+    hosts.wait_well();
+    assert_eq!(value(), "kept\n", "all disks were new");
+
     hosts.succeed(&["down", "--wipe", "--yes"]);
     assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");
     hosts.succeed(&["restore", "-f", &hosts.manifest("size: 3", 3), "--from", &store, "--etcd", &etcds()]);

@@ -1,7 +1,7 @@
 //! Disks that are emptied, full or not mounted.
 
 use super::RATE;
-use crate::common::hosts::{Hosts, MEMBERS};
+use crate::common::hosts::{Hosts, MEMBERS, assert_refused};
 
 const KILL: &str = "pkill -KILL -x etcd";
 
@@ -24,6 +24,7 @@ fn a_member_whose_data_is_gone_is_replaced() {
     hosts.sh(3, "mv /var/lib/quorate /var/lib/wiped");
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[3]));
     hosts.wait_told("the agent of host3 does not answer");
+    assert_refused(&hosts.try_up("size: 3", 3, 60), 1, "mount its disk, or give");
     hosts.add(3);
     replaced(&old);
     hosts.end_load("emptied").assert_most_acknowledged("emptied");
@@ -42,6 +43,7 @@ fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1]));
     hosts.wait_told("is not the disk that it was made on");
     assert_eq!(hosts.sh(1, &format!("ls -A {MEMBERS}")), "", "nothing is written in its place");
+    assert_eq!(hosts.succeed(&["host", "list"]).matches(" well").count(), 2);
     hosts.sh(1, &mount);
     assert_eq!(hosts.wait_well(), members);
 
@@ -50,5 +52,13 @@ fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     hosts.succeed(&["scale", "3"]);
     hosts.sh(2, "rm /var/lib/quorate/filling");
     assert_eq!(hosts.wait_well(), members);
+
+    let old = hosts.member_on(1).name;
+    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1]));
+    hosts.sh(1, &format!("mkdir /srv/new; mount --bind /srv/new {MEMBERS}"));
+    hosts.succeed(&["replace", &old]);
+    hosts.wait_told("the agent may not write");
+    hosts.sh(1, &format!("chown quorate: {MEMBERS}"));
+    assert!(!hosts.wait_well().contains(&old));
     hosts.end_load("disks").assert_most_acknowledged("disks");
 }

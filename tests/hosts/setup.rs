@@ -5,7 +5,7 @@ use std::fs;
 use super::{RATE, end_planned};
 use crate::common::{
     MILLIS, SECONDS,
-    hosts::{Hosts, assert_refused},
+    hosts::{Hosts, MEMBERS, assert_refused},
 };
 
 #[test]
@@ -83,6 +83,10 @@ fn what_stands_in_the_way_is_said_before_anything_is_formed() {
     );
     hosts.sh(2, "nft flush ruleset");
     hosts.sh(3, "kill $(cat /run/other.pid)");
+
+    hosts.sh(3, &format!("mkdir -p {MEMBERS}/demo-gpkfc/data"));
+    refused(1, &["host3 has the data of a former cluster"]);
+    hosts.sh(3, &format!("rm -r {MEMBERS}"));
 
     // Once the first host has the register, nothing needs the command, and all hosts may reboot.
     assert_refused(&hosts.try_up("size: 3", 3, 0), 5, "it goes on");

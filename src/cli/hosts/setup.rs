@@ -58,10 +58,11 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     .await?;
     let survey = admin.survey_patiently().await?;
     let status = admin.status(&survey).await?;
-    match status.condition(AUTH_READY).filter(|one| one.status != "True") {
-        Some(unready) => exit::note(&format!("warning: no user gets its files: {}", unready.message)),
-        None if status.joining().is_some() => {}
-        None => admin.hand_out(&survey.replica, &status)?,
+    if let Some(unready) = status.condition(AUTH_READY).filter(|one| one.status != "True") {
+        exit::note(&format!("warning: not every user gets its files: {}", unready.message));
+    }
+    if status.joining().is_none() {
+        admin.hand_out(&survey.replica, &status)?;
     }
     if let Some(applied) =
         status.condition("SpecApplied").filter(|one| one.status != "True" || one.message.contains(';'))
@@ -107,23 +108,29 @@ pub(super) async fn add(admin: Admin, args: AddArgs) -> Result<(), CommandError>
     };
     let others = register.hosts.iter().map(|one| one.spec.clone()).filter(|one| one.name != host.name);
     hosts::check(&others.chain([host.clone()]).collect::<Vec<_>>()).map_err(refused)?;
-    let entries = match register.host(&host.name).map(|known| HostEntry {
+    let enter = async |entries: Vec<HostEntry>| {
+        admin.check_ports(&register, &entries).await?;
+        admin.wish(Wish::Apply(None, entries)).await.map(drop)
+    };
+    match register.host(&host.name).map(|known| HostEntry {
         spec: host.clone(),
         leaving: false,
         ..known.clone()
     }) {
         // Its agent runs, at whichever address, so ssh need not know that.
-        Ok(known) if admin.answers(&known).await => vec![known],
+        Ok(known) if admin.answers(&known).await => enter(vec![known]).await?,
         _ => {
             let installation =
                 Installation::inspect(admin.folder.clone(), std::slice::from_ref(&host)).await?;
             // Also one that is known has to be there for this.
             installation.check(None)?;
-            install(&installation, &register.cluster, Some(&register), &args.etcd).await?
+            let entries = install(&installation, &register.cluster, Some(&register), &args.etcd).await?;
+            if let Err(error) = enter(entries).await {
+                installation.withdraw(&exit::note).await;
+                return Err(error.into());
+            }
         }
-    };
-    admin.check_ports(&register, &entries).await?;
-    admin.wish(Wish::Apply(None, entries)).await?;
+    }
     exit::print(&format!(
         "{} at {} is a host of cluster {}\n",
         host.name, host.address, register.cluster.name
@@ -170,6 +177,9 @@ async fn form(
         let hosts = install(installation, &running.cluster, None, etcd).await?;
         running.register(hosts)?
     } else {
+        if origin.is_none() {
+            installation.check_empty()?;
+        }
         let cluster = RecordFile::new(manifest, Kept::of_new_cluster());
         let hosts = install(installation, &cluster, None, etcd).await?;
         Register::new(cluster, hosts)
@@ -225,6 +235,10 @@ async fn update(
         cluster.spec =
             follow(&cluster, manifest).map_err(|problems| manifest::refused(text, file, &problems))?;
     }
+    if let Err(error) = installation.check_kept(&register) {
+        installation.withdraw(&exit::note).await;
+        return Err(error.into());
+    }
     let mut entries = install(installation, &cluster, Some(&register), etcd).await?;
     for HostEntry { spec: HostSpec { name, .. }, .. } in &register.hosts {
         if entries.iter().all(|one| one.spec.name != *name) {
@@ -237,8 +251,11 @@ async fn update(
     // One that leaves goes on leaving.
     entries
         .retain(|new| !register.hosts.iter().any(|old| (&old.spec, &old.agent) == (&new.spec, &new.agent)));
-    if !entries.is_empty() {
-        admin.check_ports(&register, &entries).await?;
+    if !entries.is_empty()
+        && let Err(error) = admin.check_ports(&register, &entries).await
+    {
+        installation.withdraw(&exit::note).await;
+        return Err(error.into());
     }
     if let Err(silent) = admin.down(&register, false).await {
         silent.to_string().lines().for_each(exit::note);

@@ -19,7 +19,7 @@ use crate::{
     hosts::{
         authority::AgentAuthority,
         error::{HostsError, Result},
-        folder::{HostFolder, PROGRAMS},
+        folder::{AGENT, HostFolder, PROGRAMS},
         register::Register,
     },
     pki::SecretKey,
@@ -42,6 +42,8 @@ struct Found {
     programs: BTreeMap<String, String>,
     /// The agents' authority, if the host belongs to a cluster.
     pem: Option<SecretKey>,
+    /// The data folder of a member, if there is one.
+    data: Option<String>,
 }
 
 /// Hosts that were looked at by ssh, and on which nothing was changed yet.
@@ -69,6 +71,49 @@ impl Installation {
         self.reached().any(|(_, found)| found.pem.is_some())
     }
 
+    /// Makes sure that an empty cluster takes the place of no data: hosts that were installed anew may have kept their disks.
+    ///
+    /// # Errors
+    /// Those that have some.
+    pub fn check_empty(&self) -> Result<()> {
+        let check = |(host, found): (&HostSpec, &Found)| match &found.data {
+            Some(data) => Err(HostsError::Refused(format!(
+                "{} has the data of a former cluster in {data}: go on with the newest such folder by `quorate restore -f FILE --from \
+                 COPY`, or move it away",
+                host.name
+            ))),
+            None => Ok(()),
+        };
+        all(self.reached().map(check)).map(drop)
+    }
+
+    /// Makes sure that no member is given up by the way: a host whose disk is not mounted looks like one that was wiped.
+    ///
+    /// # Errors
+    /// Those that had a member and know nothing of the cluster.
+    pub fn check_kept(&self, register: &Register) -> Result<()> {
+        let check = |(host, found): (&HostSpec, &Found)| {
+            let (name, address) = (&host.name, host.address);
+            let member = register.host(name).ok().and_then(|known| register.member_on(known));
+            match member.filter(|one| one.started && one.by_hand.is_none() && found.pem.is_none()) {
+                Some(member) => Err(HostsError::Refused(format!(
+                    "{name} has nothing of the cluster in {AGENT}: mount its disk, or give {} up with `quorate host add {name}={address}`",
+                    member.name
+                ))),
+                None => Ok(()),
+            }
+        };
+        all(self.reached().map(check)).map(drop)
+    }
+
+    /// Takes the agents' authority from those hosts again that did not get into the cluster.
+    pub async fn withdraw(&self, say: &dyn Fn(&str)) {
+        let on = async |(host, _): (&HostSpec, &Found)| ssh::run(host, &["withdraw"], empty()).await;
+        if let Err(error) = all(join_all(self.reached().map(on)).await) {
+            say(&format!("warning: delete {AGENT}/agents.pem on {error}"));
+        }
+    }
+
     fn reached(&self) -> impl Iterator<Item = (&HostSpec, &Found)> {
         self.hosts.iter().filter_map(|(host, found)| Some((host, found.as_ref().ok()?)))
     }
@@ -92,7 +137,8 @@ impl Installation {
     fn check_host(&self, name: &str, found: &Found) -> Result<Option<String>> {
         if found.pem.as_ref().is_some_and(|pem| *pem != self.admin.pem) {
             return Err(HostsError::Refused(format!(
-                "{name} has another agents.pem, so it belongs to another cluster; after `quorate host rekey` on another machine, delete {}",
+                "{name} has another agents.pem, so it belongs to another cluster. If it was forgotten before a `quorate host rekey`, stop its \
+                 agent and delete {AGENT} there; if that rekey ran on another machine, delete {} here",
                 self.admin.folder.authority().display()
             )));
         }
@@ -201,6 +247,7 @@ async fn inspect(host: &HostSpec) -> Result<Found> {
         processor: values("processor ").collect(),
         ahead: time.duration_since(Timestamp::now()),
         programs: programs.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
+        data: values("data ").next().map(str::to_owned),
         pem: (!pem.is_empty()).then(|| SecretKey::new(pem)),
     })
 }

@@ -28,7 +28,11 @@ use crate::{
     etcd::OperatorCredentials,
     files::{self, FileError},
     pki::SecretKey,
-    plan::{self, Decision, MemberName, Policy, Side, World, auth::UserState, status::ClusterStatus},
+    plan::{
+        self, Decision, MemberName, Policy, Side, World,
+        auth::UserState,
+        status::{AUTH_READY, ClusterStatus},
+    },
     process::tls::{UserFiles, ensure_password, keep_client_leaf, keep_password},
 };
 
@@ -169,8 +173,12 @@ impl Admin {
         if self.folder.is_of_agent() {
             return Ok(());
         }
-        let users =
-            replica.register.cluster.users.keys().map(|name| (name.clone(), UserState::Ready)).collect();
+        // The register follows the status a pass later.
+        let state = |name| match status.is(AUTH_READY) {
+            true => UserState::Ready,
+            false => replica.register.user_files.users.get(name).copied().unwrap_or(UserState::Pending),
+        };
+        let users = replica.register.cluster.users.keys().map(|name| (name.clone(), state(name))).collect();
         let files = UserFiles {
             users,
             passwords: !observe::desired(&replica.register, &[])?.knows_clients(),

@@ -46,7 +46,7 @@ impl Admin {
         }
     }
 
-    /// Sends a snapshot to a host that is well, and gives that host.
+    /// Sends a snapshot to a host, and gives that host.
     ///
     /// # Errors
     /// When there is none, or it does not take the file.
@@ -56,15 +56,7 @@ impl Admin {
         path: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<HostEntry> {
-        let well = self
-            .glance(replica)
-            .await?
-            .hosts
-            .into_iter()
-            .find(|host| host.trouble.is_none() && !host.leaving);
-        let well = well
-            .ok_or_else(|| HostsError::Failed("no host can take the data: see `quorate host list`".into()))?;
-        let host = replica.register.host(&well.name)?;
+        let host = self.receiver(replica).await?;
         let failed = |error| FileError::io("reading", path, error);
         let mut file = tokio::fs::File::open(path).await.map_err(failed)?;
         let size = file.metadata().await.map_err(failed)?.len();
@@ -75,6 +67,19 @@ impl Admin {
             self.agents.send(&host.spec, offset, part).await?;
         }
         Ok(host.clone())
+    }
+
+    /// One that is well; else one that answers, since all disks may be new.
+    async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
+        let mut hosts = self.glance(replica).await?.hosts;
+        hosts.sort_by_key(|host| host.trouble.is_some());
+        for seen in hosts.iter().filter(|host| !host.leaving) {
+            let host = replica.register.host(&seen.name)?;
+            if self.answers(host).await {
+                return Ok(host);
+            }
+        }
+        Err(HostsError::Failed("no host can take the data: see `quorate host list`".into()))
     }
 
     /// Has a host make a snapshot of what its member has, and gives the revision.

@@ -5,6 +5,7 @@
 use std::{convert::Infallible, fs, time::Duration};
 
 use jiff::Timestamp;
+use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
 
 use super::{Agent, AgentFile};
@@ -83,7 +84,7 @@ impl Agent {
             self.keep_running(member)?;
         }
         self.members.keep_certificates();
-        saved.and(self.check_room())
+        saved.and(self.check_mounted()).and(self.check_room())
     }
 
     /// The member whose folder this agent has made.
@@ -195,8 +196,27 @@ impl Agent {
         }
     }
 
+    fn check_mounted(&self) -> Result<()> {
+        if self.member().is_none() || self.folder.disk_mark().exists() {
+            return Ok(());
+        }
+        let members = self.folder.members();
+        Err(HostsError::Failed(format!(
+            "{} is not the disk that it was made on: mount that",
+            members.display()
+        )))
+    }
+
+    /// Whether a member could keep its data here.
     pub(super) fn check_room(&self) -> Result<()> {
         let members = self.folder.members();
+        if rustix::fs::access(&members, Access::WRITE_OK) == Err(Errno::ACCESS) {
+            return Err(HostsError::Failed(format!(
+                "the agent may not write to {0}, as to any new disk: `chown --reference={1} {0}`",
+                members.display(),
+                self.folder.root().display()
+            )));
+        }
         let disk = rustix::fs::statvfs(&members).or_else(|_| rustix::fs::statvfs(self.folder.root()));
         match disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM) {
             true => Err(HostsError::Failed(format!(
@@ -218,16 +238,10 @@ impl Agent {
             Ok(read) => read,
             Err(error) => {
                 // Data is lost only where it is gone beside its mark.
-                let mounted = self.folder.disk_mark().exists();
+                let unmounted = self.check_mounted().err();
                 let gone = matches!(error, ProcessError::NoSuchMember(_))
                     && !self.folder.member(&name).data_present();
-                let why = match mounted {
-                    true => error.to_string(),
-                    false => format!(
-                        "{} is not the disk that it was made on: mount that",
-                        self.folder.members().display()
-                    ),
-                };
+                let why = unmounted.as_ref().map_or_else(|| error.to_string(), ToString::to_string);
                 let stopped = blocked(format!("{why}, or give the member up with `quorate replace {name}`"));
                 let process = self
                     .members
@@ -237,7 +251,7 @@ impl Agent {
                     name,
                     made: None,
                     process,
-                    data: Data { started: true, present: !(mounted && gone) },
+                    data: Data { started: true, present: unmounted.is_some() || !gone },
                 });
             }
         };
