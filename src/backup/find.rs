@@ -80,8 +80,8 @@ pub async fn find(store: &Store, source: &Source) -> Result<Found, FindError> {
                 .push(format!("the backup of {:.3} failed its verification and is passed over", place.time));
             continue;
         }
-        // Who names a backup by its time means that backup.
-        let named = source.at == Some(Until::Time(place.time));
+        // Who names a backup by its time or its place means that backup, and not what happened since.
+        let named = source.at.map_or(store.prefix() == place.folder, |at| at == Until::Time(place.time));
         let until = if named { Some(Until::Revision(manifest.revision)) } else { source.at };
         let chain = chain(store.log(place.life(), manifest.revision).await?, manifest.revision, until);
         missing.extend(unreached(&chain, &manifest, until));

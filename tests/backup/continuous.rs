@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate::{backup::log::SegmentName, plan::version::Minor};
 use rustix::process::Signal;
 
-use super::{ask, manifests, put, restore, restored, with};
+use super::{ask, manifests, put, restore, restored, succeeds, with};
 use crate::{
     bad_input::{ends, says, wait_for},
     common::{
@@ -139,6 +139,10 @@ fn what_was_not_recorded_is_said() {
     let store = folder.path().join("store");
     let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
     wait_recorded(&store, put(&up, "recorded"));
+
+    let first = format!("/{}", manifests(&store)[0].0.folder);
+    let said = succeeds(&restore(&Up::prepare(&up.binary, 3), &first, &[]));
+    assert!(!said.contains("what was recorded after it"), "a place names that very backup: {said}");
 
     // While nobody recorded, it may have happened at any time.
     up.kill();
