@@ -1,7 +1,10 @@
 //! What happens to the keys of a cluster, one revision after the other: told as it happens, and done again elsewhere.
 
+use std::collections::HashSet;
+
 use etcd_client::{
-    EventType, LeaseGrantOptions, PutOptions, Txn, TxnOp, WatchOptions, WatchResponse, WatchStream,
+    DeleteOptions, EventType, LeaseGrantOptions, PutOptions, Txn, TxnOp, WatchOptions, WatchResponse,
+    WatchStream,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -107,12 +110,10 @@ impl MemberClient {
     /// # Errors
     /// By class.
     pub async fn replay(&self, changes: Vec<Change>) -> Result<i64> {
-        let operation = |change: Change| match change.value {
-            Some(value) => TxnOp::put(change.key, value, Some(PutOptions::new().with_lease(change.lease))),
-            None => TxnOp::delete(change.key, None),
-        };
-        let all = Txn::new().and_then(changes.into_iter().map(operation).collect::<Vec<_>>());
-        let answer = self.grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(all).await).await?;
+        let all = transaction(changes);
+        // The answer has a dozen bytes for each key, and one revision may delete millions.
+        let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
+        let answer = self.grpc(Call::Replay, call).await?;
         Ok(self.identity(Call::Replay, answer.header())?.2)
     }
 }
@@ -151,6 +152,31 @@ impl History {
             }
         }
     }
+}
+
+/// etcd refuses a transaction that puts and deletes one key (`checkIntervals`), but for two forms that its clients can use too: the
+/// delete is of all keys from one on, or it comes later and in a nested transaction.
+fn transaction(changes: Vec<Change>) -> Txn {
+    let (mut put_later, mut deleted_later) = (HashSet::new(), HashSet::new());
+    let (mut operations, mut nested) = (Vec::with_capacity(changes.len()), false);
+    for Change { key, value, lease } in changes.iter().rev() {
+        operations.push(match value {
+            Some(value) => {
+                put_later.insert(key);
+                nested |= deleted_later.contains(key);
+                TxnOp::put(key.clone(), value.clone(), Some(PutOptions::new().with_lease(*lease)))
+            }
+            None => {
+                deleted_later.insert(key);
+                TxnOp::delete(
+                    key.clone(),
+                    put_later.contains(key).then(|| DeleteOptions::new().with_from_key()),
+                )
+            }
+        });
+    }
+    let wrap = |one| if nested { TxnOp::txn(Txn::new().and_then([one])) } else { one };
+    Txn::new().and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
 }
 
 fn changes(answer: &WatchResponse) -> Vec<(i64, Change)> {

@@ -59,6 +59,13 @@ async fn write(client: &mut Client) -> i64 {
     let many = |number: u8| TxnOp::put(format!("many-{number}"), [number; 3000], None);
     client.txn(Txn::new().and_then((0..100).map(many).collect::<Vec<_>>())).await.unwrap();
     client.delete("many-1", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+    // One key twice in a revision.
+    let (from, put) = (
+        || TxnOp::delete("many-8", Some(DeleteOptions::new().with_from_key())),
+        |key| TxnOp::put(key, "", None),
+    );
+    client.txn(Txn::new().and_then([from(), put("many-85")])).await.unwrap();
+    client.txn(Txn::new().and_then([put("many-99"), from()])).await.unwrap();
     let lease = client.lease_grant(4_000, None).await.unwrap().id();
     client.put("kept", "", Some(PutOptions::new().with_lease(lease))).await.unwrap();
     let lease = client.lease_grant(3, None).await.unwrap().id();
