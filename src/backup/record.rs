@@ -20,6 +20,8 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How often a member is asked whether it told everything that happened before it was asked at all.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(300);
+/// Changes are not read while the store is written to. After so long, the time at which they are read is not theirs any more.
+const LATE: Duration = Duration::from_secs(2);
 /// How many bytes wait at the most, but for a single revision.
 const SIZE: usize = 4 * 1024 * 1024;
 /// What a change takes in memory beside its key and value.
@@ -156,6 +158,7 @@ impl<'r> Recorder<'r> {
                     }
                 },
             };
+            let read = Instant::now();
             if let (Some(first), Some(last)) = (whole.first(), whole.last()) {
                 let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
                 let name =
@@ -165,6 +168,7 @@ impl<'r> Recorder<'r> {
                 self.done = Some((cluster_id, name.last));
             }
             tell(Told::Recorded(waiting.done));
+            late |= read.elapsed() > LATE;
         }
     }
 }

@@ -75,7 +75,7 @@ impl fmt::Display for Replayed {
         if let Some(unsure) = self.unsure {
             write!(
                 f,
-                ". The next one was read at {unsure} only, since nobody recorded for a while, and may have been there: name it \
+                ". The next one was read at {unsure} only, since the recorder was away or held up, and may have been there: name it \
                  (--at {}) if it should be",
                 self.revision + 1
             )?;

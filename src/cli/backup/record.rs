@@ -1,8 +1,9 @@
 //! `spec.backup.continuous`, in a Pod and in `quorate up`: a recorder is kept at work through whichever member serves.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, pin::pin, time::Duration};
 
 use parking_lot::Mutex;
+use tokio::{sync::Notify, time::timeout};
 use tracing::{info, warn};
 
 use crate::{
@@ -17,6 +18,8 @@ use crate::{
 
 /// How long a member or store that fails is left alone.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A recorder that works is heard of every ten seconds. A store that never answers takes minutes to become an error.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long after a backup that failed the next one is made.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(120);
 
@@ -28,7 +31,13 @@ pub(super) async fn record(
     state: &Mutex<Option<Recording>>,
 ) -> Infallible {
     let is_new = |now: Recording| state.lock().replace(now.clone()) != Some(now);
-    let tell = |told| match told {
+    let fails = |why: String| {
+        if is_new(Recording::Fails(why.clone())) {
+            warn!("changes are not recorded at the moment; it is tried again: {why}");
+        }
+    };
+    let heard = Notify::new();
+    let show = |told| match told {
         Told::Missing(revision) => warn!(
             "what happened after revision {revision} was compacted before it could be recorded; from there to the next backup no \
              moment can be brought back"
@@ -38,11 +47,15 @@ pub(super) async fn record(
         }
         Told::Recorded(_) => {}
     };
+    let tell = |told| {
+        heard.notify_one();
+        show(told);
+    };
     is_new(Recording::Starts);
     loop {
         let (why, rest) = match member().await {
             Err(error) => (error.to_string(), RETRY_INTERVAL),
-            Ok(member) => match recorder.record(&member, &tell).await {
+            Ok(member) => match watched(recorder.record(&member, &tell), &heard, fails).await {
                 Err(RecordError::NoBackup) => {
                     is_new(Recording::Starts);
                     match back_up().await {
@@ -56,9 +69,35 @@ pub(super) async fn record(
                 Err(error) => (error.to_string(), RETRY_INTERVAL),
             },
         };
-        if is_new(Recording::Fails(why.clone())) {
-            warn!("changes are not recorded at the moment; it is tried again: {why}");
-        }
+        fails(why);
         tokio::time::sleep(rest).await;
     }
+}
+
+/// Awaits work, and says so while nothing is heard of it. It goes on meanwhile: a slow store may still get there.
+async fn watched<T>(work: impl Future<Output = T>, heard: &Notify, fails: impl Fn(String)) -> T {
+    let mut work = pin!(work);
+    loop {
+        tokio::select! {
+            done = &mut work => return done,
+            heard = timeout(SILENCE_TIMEOUT, heard.notified()) => if heard.is_err() {
+                fails(format!("nothing got into the store for {} s", SILENCE_TIMEOUT.as_secs()));
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_store_that_never_answers_is_told() {
+    let (heard, told) = (Notify::new(), Mutex::new(Vec::new()));
+    let work = async {
+        for seconds in [20, 20, 30] {
+            assert!(told.lock().is_empty());
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            heard.notify_one();
+        }
+    };
+    watched(work, &heard, |why| told.lock().push(why)).await;
+    assert_eq!(*told.lock(), ["nothing got into the store for 25 s"]);
 }

@@ -47,7 +47,13 @@ pub fn of_pod(pod: &Pod) -> Stage {
         return Stage::Ended(Err(told().unwrap_or_else(|| "its Pod ended and does not say why".to_owned())));
     }
     if container.is_some_and(|one| one.state.running.is_some()) {
-        return Stage::Runs;
+        // On a node that is lost it would stay so for ever, and the schedule would wait for it.
+        let deleted = pod.metadata.deletion_timestamp.is_some();
+        return if deleted {
+            Stage::Ended(Err("its Pod was deleted or evicted".into()))
+        } else {
+            Stage::Runs
+        };
     }
     let waiting = |one: &ContainerStatus| one.state.waiting.clone().filter(|one| !one.message.is_empty());
     let troubled = pod.status.init_container_statuses.iter().chain(all).find_map(waiting);
@@ -200,6 +206,13 @@ mod tests {
         assert_eq!(given_up(&starts, &before, at(500)), None);
         assert!(given_up(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
         assert_eq!(given_up(&Stage::Runs, &before, at(70_000)), None);
+    }
+
+    #[test]
+    fn a_backup_on_a_lost_node_fails() {
+        let status = json!({ "containerStatuses": [{ "name": "backup", "state": { "running": {} } }] });
+        let pod = json!({ "metadata": { "deletionTimestamp": at(0) }, "status": status });
+        assert!(matches!(of_pod(&serde_json::from_value(pod).unwrap()), Stage::Ended(Err(_))));
     }
 
     #[test]
