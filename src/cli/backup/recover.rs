@@ -12,16 +12,25 @@ use crate::{
         exit::{self, CommandError, ExitCode},
         folder,
         progress::{Progress, stoppable},
+        status,
     },
     engine::{Clients, look},
-    plan::{Incarnation, MemberName, Membership, Policy, World, quorum},
+    plan::{Incarnation, MemberName, Membership, Policy, World, backups::VerifiedBackup, quorum},
     process::{ProcessPlatform, binaries::Binaries, folder::Folder, work::Work},
     telemetry::metrics::Metrics,
 };
 
-/// What may be lost, whoever the survivor is.
-pub const LOSS: &str =
-    "what the others alone had is lost: usually nothing, at the most the last writes before the end";
+/// What may be lost, with the revisions that a survivor's is to be held against: the highest that was seen, and that of the newest backup.
+pub fn loss(seen: Option<i64>, backup: Option<&VerifiedBackup>) -> String {
+    let mut words =
+        "what the others alone had is lost: the last writes, or all since it was cut off or stopped"
+            .to_owned();
+    words.extend(seen.map(|revision| format!(". The cluster was seen at revision {revision}")));
+    words.extend(
+        backup.map(|one| format!(". `quorate restore` has revision {} of {}", one.revision, one.time)),
+    );
+    words
+}
 
 /// `quorate recover`.
 #[derive(Debug, Args)]
@@ -48,6 +57,7 @@ pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(platform.glance()?, &mut clients, Policy::default(), None).await;
     let (survivors, lost) = voters(&world, args)?;
+    let seen = status::read(&folder).ok().and_then(|status| status.revision);
     // Of an `up` that was killed. Without a quorum they serve nobody.
     platform.members.stop_all().await?;
     let (programs, _) = args.place.programs(&record).await?;
@@ -63,7 +73,7 @@ pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
         saved.push((name, one.map(|one| (one.revision, one.file))));
     }
     drop(progress);
-    let (name, file, what) = choose(&world, &lost, saved)?;
+    let (name, file, what) = choose(&world, (&lost, seen), saved)?;
     confirm(&what, args.yes)?;
     put(&folder, &record, &Origin::Survivor(name, file), &args.place).await?;
     print_next(&folder)
@@ -75,7 +85,7 @@ type Saved<Place, E> = (MemberName, Result<(i64, Place), E>);
 /// The survivor that knows most, the place of its snapshot, and what a person is asked.
 pub fn choose<Place>(
     world: &World,
-    lost: &[String],
+    (lost, seen): (&[String], Option<i64>),
     tried: Vec<Saved<Place, impl Display>>,
 ) -> Result<(MemberName, Place, String), CommandError> {
     let mut saved = Vec::new();
@@ -94,11 +104,12 @@ pub fn choose<Place>(
         ));
     };
     let what = format!(
-        "lost: {}. Left: {}. Cluster {} will go on with the data of {name}; {LOSS}. All data that is there now is set aside, not \
+        "lost: {}. Left: {}. Cluster {} will go on with the data of {name}; {}. All data that is there now is set aside, not \
          deleted",
         lost.join(", "),
         known.join(", "),
-        world.cluster
+        world.cluster,
+        loss(seen, world.backups.as_ref().and_then(|backups| backups.newest.as_ref()))
     );
     Ok((name, place, what))
 }

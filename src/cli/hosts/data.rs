@@ -78,7 +78,7 @@ pub async fn recover(admin: &Admin, args: &RecoverArgs) -> Result<(), CommandErr
         let revision = admin.salvage(host, &one.name).await;
         (one.name.clone(), revision.map(|revision| (revision, host.clone())))
     }));
-    let (name, host, what) = recover::choose(&world, &lost, saved.await)?;
+    let (name, host, what) = recover::choose(&world, (&lost, None), saved.await)?;
     confirm(&(what + &keep_off(&world)), args.yes)?;
     let before = replica.clone();
     admin.renew_agents(&mut replica).await;

@@ -12,7 +12,7 @@ use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
     cli::{
         backup::{
-            recover::{DURING_A_JOIN, LOSS, RecoverArgs},
+            recover::{DURING_A_JOIN, RecoverArgs, loss},
             restore::{RestoreArgs, confirm, warn_of_join},
         },
         exit::{self, CommandError, ExitCode},
@@ -33,8 +33,12 @@ pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandErr
         return Err(CommandError::refused(&problems));
     }
     warn_of_join(cluster.status.as_ref().is_some_and(|status| status.joining().is_some()));
-    let place =
+    let mut place =
         from.store.address(&format!("claim {}", from.store.claim_name.as_deref().unwrap_or_default()));
+    place.extend(from.cluster.as_ref().map(|cluster| format!(", of cluster {cluster}")));
+    place.extend(
+        from.at.as_ref().map(|at| format!(", as of {at} or the last moment before that the store has")),
+    );
     let former = if in_empty_dirs(&cluster) {
         "its data, which is in emptyDir volumes, is DELETED"
     } else {
@@ -74,10 +78,11 @@ pub(in crate::cli) async fn recover(args: &RecoverArgs) -> Result<(), CommandErr
     let survivor = survivor(&status.members, args.member.as_deref())?;
     let others = status.members.iter().filter(|one| one.name != survivor.name).map(described);
     let what = format!(
-        "{}. Cluster {name} will go on with the data of {}; {LOSS}. Do it only if the others never come back: {}. All volumes \
+        "{}. Cluster {name} will go on with the data of {}; {}. Do it only if the others never come back: {}. All volumes \
          are set aside, not deleted",
         status.condition("QuorumLost").map_or("there is no quorum", |one| one.message.trim_end_matches('.')),
         described(survivor),
+        loss(status.revision, status.backup.as_ref()),
         others.collect::<Vec<_>>().join(", "),
     );
     confirm(&what, args.yes)?;
