@@ -5,6 +5,7 @@ use std::{
     io::{Read, Write},
     net::{Shutdown, TcpListener, TcpStream},
     path::Path,
+    process::Command,
     thread,
     time::Duration,
 };
@@ -23,7 +24,8 @@ use crate::{
         etcd::binary,
         in_process::runtime,
         load::{Load, RATE},
-        up::Up,
+        old::certificates,
+        up::{Up, program},
     },
     formats::keys,
 };
@@ -129,6 +131,40 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
     assert_eq!((outcome.failed, outcome.lost, lives(&up)), (0, 0, members));
     up.environment = cloud.settings();
     assert!(restored(&up, &format!("{place}/snapshot.db"), "latest").0.len() >= 90);
+}
+
+/// As on EKS: the keys come from the node's agent, and the store is under TLS.
+#[test]
+fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
+    let (buckets, keys) = (tempfile::tempdir().unwrap(), certificates("IP:127.0.0.1"));
+    let Some(cloud) = Cloud::versitygw_under_tls(buckets.path(), keys.path()) else { return };
+    let (_, agent) = endpoint(|mut client| {
+        let mut request = [0; 8192];
+        let _ = client.read(&mut request);
+        let status =
+            if String::from_utf8_lossy(&request).contains("of-the-pod") { "200 OK" } else { "403 Forbidden" };
+        let body = r#"{"AccessKeyId":"test","SecretAccessKey":"testtest","Token":"","Expiration":"2999-01-01T00:00:00Z"}"#;
+        let _ = write!(client, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    });
+    let file = |name: &str| keys.path().join(name).display().to_string();
+    fs::write(file("token"), "of-the-pod").unwrap();
+    let list = |authority: Option<String>| {
+        let mut command = Command::new(program());
+        command.args(["backup", "list", "--from", "s3://backups"]).env_clear();
+        command.envs([
+            ("AWS_ENDPOINT", &cloud.url),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &agent),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &file("token")),
+            // Whatever goes wrong, no metadata address is asked.
+            ("AWS_METADATA_ENDPOINT", &agent),
+        ]);
+        command.envs(authority.map(|path| ("SSL_CERT_FILE", path))).output().unwrap()
+    };
+    let backup = buckets.path().join("backups/a/demo/cdf8/2026-12-19T10-00-00.000Z");
+    fs::create_dir_all(&backup).unwrap();
+    fs::write(backup.join("manifest.json"), "").unwrap();
+    says(&ends(&list(Some(file("ca.crt"))), 0), &["a/demo", "manifest.json is damaged"]);
+    says(&ends(&list(None), 1), &["listing s3://backups", "certificate"]);
 }
 
 #[test]

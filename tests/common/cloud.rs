@@ -54,8 +54,22 @@ impl Cloud {
 
     /// That of Amazon for those who sign what they ask, with the buckets of a folder.
     pub fn versitygw(host: &str, folder: &Path) -> Option<Self> {
+        Self::versitygw_with(host, folder, &[])
+    }
+
+    /// The same under TLS, with tls.crt and tls.key of a folder.
+    pub fn versitygw_under_tls(folder: &Path, keys: &Path) -> Option<Self> {
+        let [certificate, key] = [("cert", "crt"), ("key", "key")]
+            .map(|(flag, kind)| format!("--{flag}={}/tls.{kind}", keys.display()));
+        let mut cloud = Self::versitygw_with(LOOPBACK, folder, &[&certificate, &key])?;
+        cloud.url = cloud.url.replace("http", "https");
+        Some(cloud)
+    }
+
+    fn versitygw_with(host: &str, folder: &Path, more: &[&str]) -> Option<Self> {
         fs::create_dir_all(folder.join("backups")).unwrap();
-        let flags = ["--port", &format!("{host}:PORT"), "posix", folder.to_str().unwrap()];
+        let port = format!("{host}:PORT");
+        let flags = [more, &["--port", &port, "posix", folder.to_str().unwrap()]].concat();
         Self::start(
             "versitygw",
             host,
