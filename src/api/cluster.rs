@@ -7,6 +7,7 @@ use super::{
     backup::{BackupPolicy, BackupSource},
     join::{self, JoinSpec},
     maintenance::MaintenanceSpec,
+    option_rules,
     options::EtcdSpec,
     rules, scalars,
     storage::Storage,
@@ -79,7 +80,7 @@ use super::{
 #[x_kube(
     validation = rules::token_stays(),
     validation = rules::sleep_keeps_data(),
-    validation = rules::options_of_version(),
+    validation = option_rules::options_of_version(),
     validation = rules::storage_is_not_added_or_removed(),
     validation = rules::tls_goes_through_plain_text("peer"),
     validation = rules::tls_goes_through_plain_text("client")

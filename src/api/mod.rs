@@ -13,6 +13,7 @@ mod kept;
 mod maintenance;
 pub mod manifest;
 pub mod member;
+mod option_rules;
 mod options;
 mod quantity;
 mod rules;

@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::rules;
+use super::{option_rules, rules};
 use crate::plan::{
     EtcdOptions,
     options::{OPTIONS, REFUSED_FLAGS, Takes},
@@ -35,15 +35,15 @@ impl JsonSchema for EtcdSpec {
             if matches!(option.takes, Takes::Words(_) | Takes::Durations(..) | Takes::Text) {
                 add(&place, "maxLength", json!(rules::WORD_LENGTH));
             }
-            if let Some(rule) = rules::of_option(option) {
+            if let Some(rule) = option_rules::of_option(option) {
                 add(&place, RULES, json!([rule]));
             }
         }
-        let mut args = vec![rules::flag_names()];
-        args.extend(REFUSED_FLAGS.iter().map(rules::flags_allowed));
-        args.push(rules::flags_not_typed());
-        args.extend(rules::features_not_typed());
-        let env = vec![rules::variable_names(), rules::variables_not_etcd()];
+        let mut args = vec![option_rules::flag_names()];
+        args.extend(REFUSED_FLAGS.iter().map(option_rules::flags_allowed));
+        args.push(option_rules::flags_not_typed());
+        args.extend(option_rules::features_not_typed());
+        let env = vec![option_rules::variable_names(), option_rules::variables_not_etcd()];
         for (place, rules) in [("/properties/extraArgs", args), ("/properties/extraEnv", env)] {
             add(place, "nullable", json!(true));
             add(place, "maxProperties", json!(rules::MAP_SIZE));
@@ -51,12 +51,12 @@ impl JsonSchema for EtcdSpec {
             add(place, RULES, json!(rules));
         }
         let mut together = vec![
-            rules::compaction_complete(),
-            rules::compaction_by_revision(),
-            rules::compaction_by_time(),
-            rules::election_covers_heartbeats(),
+            option_rules::compaction_complete(),
+            option_rules::compaction_by_revision(),
+            option_rules::compaction_by_time(),
+            option_rules::election_covers_heartbeats(),
         ];
-        together.extend(OPTIONS.iter().filter_map(rules::set_once));
+        together.extend(OPTIONS.iter().filter_map(option_rules::set_once));
         add("", RULES, json!(together));
         schema
     }
