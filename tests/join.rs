@@ -62,6 +62,20 @@ fn clients_write_watch_and_hold_leases_all_the_time() {
         let up = join(&old, "");
         let status = up.status();
         assert!(status.is("Ready") && !status.is("Degraded") && status.ready == "5/5", "{status:#?}");
+        let told = String::from_utf8(command(&["inspect", &urls(&old)[0]], None).stdout).unwrap();
+        let sum = |column| {
+            let rows = told.lines().filter(|line| line.starts_with('m'));
+            rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap()).sum::<u32>()
+        };
+        let facts = [
+            "alarms      none",
+            "compacted   never",
+            "peers       in plain text",
+            "leases      1",
+            "\"load/\"",
+        ];
+        assert!(facts.iter().all(|fact| told.contains(fact)), "{told}");
+        assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {told}");
         undisturbed(load);
         watcher.finish();
 
@@ -178,7 +192,9 @@ fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again()
         .iter_mut()
         .flat_map(|one| [&mut one.client_url, &mut one.peer_url])
         .for_each(|url| *url = url.replace("http", "https"));
-    let (peers, flags) = (Vec::from_iter(old.members.iter().map(Etcd::peer)), tls_flags(keys.path()));
+    let of_peers = certificates("IP:127.0.0.1");
+    let (peers, flags) =
+        (Vec::from_iter(old.members.iter().map(Etcd::peer)), tls_flags(keys.path(), of_peers.path()));
     old.members
         .iter_mut()
         .for_each(|one| one.start("new", &peers, &Vec::from_iter(flags.iter().map(String::as_str))));
@@ -194,6 +210,9 @@ fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again()
         "the peer authority has to be shared",
     );
 
+    for name in ["ca.crt", "ca.key"] {
+        fs::copy(of_peers.path().join(name), keys.path().join(format!("peer-{name}"))).unwrap();
+    }
     let mut up = join(&old, &format!("tls: {{folder: {}}}", keys.path().display()));
     let authorities = |up: &Up| {
         up.status()
@@ -266,14 +285,20 @@ fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
 }
 
 /// The operator dies after every step, and with it a member after each that changes the membership.
-fn with_kills(of_old: bool) {
+fn with_kills(of_old: bool, abandoned: bool) {
     let mut old = Cluster::start(&binary(Minor::V3_7), 3, &[]);
     let (mut up, all) = (Up::prepare(&old.binary, 3), Arc::new(std::sync::Mutex::new(urls(&old))));
     let spec = format!("bootstrap: {{join: {{endpoints: {:?}}}}}", urls(&old));
     up.apply(&format!("paused: true, {spec}"), "");
     up.run();
     up.wait("it has begun", SECONDS(30), at("Joining"));
-    up.succeed(&["join", "finish"]);
+    if abandoned {
+        up.apply(&spec, "");
+        up.wait("both serve", SECONDS(90), at("BothServe"));
+        up.apply(&format!("paused: true, {spec}"), "");
+        up.wait("the pause", SECONDS(30), |status| status.is("Paused"));
+    }
+    up.succeed(&["join", if abandoned { "abandon" } else { "finish" }]);
     up.kill();
     up.apply(&spec, "");
     let known = Arc::clone(&all);
@@ -294,7 +319,7 @@ fn with_kills(of_old: bool) {
                 .unwrap()
                 .extend(new.filter(|_| step.kind() == "Promote").map(|one| one.client_url.clone()));
             // Those that start a member again would go on for ever.
-            if ["Reserve", "AddLearner", "Admit", "Promote", "RecordJoin", "Retire", "MoveLeader"]
+            if ["Reserve", "AddLearner", "Admit", "Promote", "RecordJoin", "Retire", "Remove", "MoveLeader"]
                 .contains(&step.kind())
             {
                 match of_old {
@@ -311,23 +336,25 @@ fn with_kills(of_old: bool) {
             steps.push(step.kind());
             if again && *step == Step::ReleaseClaim { Then::GoOn } else { Then::Crash }
         },
-        |world, decision| *decision == Decision::Settled && world.record.open_join().is_none(),
+        |world, decision| (abandoned || *decision == Decision::Settled) && world.record.open_join().is_none(),
     ));
-    assert_eq!(
-        (world.record.join().unwrap().phase, world.incarnations.len()),
-        (JoinPhase::Finished, 3),
-        "{steps:?}"
-    );
+    let end = if abandoned { (JoinPhase::Abandoned, 0) } else { (JoinPhase::Finished, 3) };
+    assert_eq!((world.record.join().unwrap().phase, world.incarnations.len()), end, "{steps:?}");
     let outcome = load.finish();
-    assert!(outcome.lost == 0 && outcome.acknowledged() > 100, "{outcome}");
+    assert!(outcome.lost == 0 && outcome.acknowledged() > if abandoned { 10 } else { 100 }, "{outcome}");
 }
 
 #[test]
 fn the_operator_and_an_old_member_are_killed_at_each_step() {
-    with_kills(true);
+    with_kills(true, false);
 }
 
 #[test]
 fn the_operator_and_a_new_member_are_killed_at_each_step() {
-    with_kills(false);
+    with_kills(false, false);
+}
+
+#[test]
+fn the_operator_and_an_old_member_are_killed_at_each_step_back() {
+    with_kills(true, true);
 }

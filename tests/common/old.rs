@@ -36,12 +36,13 @@ pub fn certificates(names: &str) -> TempDir {
     folder
 }
 
-/// The flags of an etcd that has those in a folder.
-pub fn tls_flags(folder: &Path) -> Vec<String> {
+/// The flags of an etcd that has those for clients in one folder, and those for peers in another.
+pub fn tls_flags(clients: &Path, peers: &Path) -> Vec<String> {
     let files = [("cert", "tls.crt"), ("key", "tls.key"), ("trusted-ca", "ca.crt")];
-    let side =
-        |side| files.map(|(flag, file)| format!("--{side}{flag}-file={}", folder.join(file).display()));
-    ["", "peer-"]
+    let side = |(side, folder): (&str, &Path)| {
+        files.map(|(flag, file)| format!("--{side}{flag}-file={}", folder.join(file).display()))
+    };
+    [("", clients), ("peer-", peers)]
         .into_iter()
         .flat_map(side)
         .chain(["--client-cert-auth".into(), "--peer-client-cert-auth".into()])

@@ -209,7 +209,7 @@ fn one_under_tls_moves_in_with_its_authority() {
     namespace
         .kubectl
         .must(&["create", "secret", "generic", "old", "--from-file", keys.path().to_str().unwrap()], "");
-    start_old(&namespace, &format!("https://NAME.{service}"), &tls_flags("/old".as_ref()));
+    start_old(&namespace, &format!("https://NAME.{service}"), &tls_flags("/old".as_ref(), "/old".as_ref()));
     let files = "--cacert=/old/ca.crt --cert=/old/tls.crt --key=/old/tls.key";
     namespace.apply("demo", &format!("size: 3\nbootstrap: {{join: {{endpoints: ['https://old-0.{service}:2379'], tls: {{secretName: old}}}}}}"));
     namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
