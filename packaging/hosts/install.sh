@@ -2,7 +2,7 @@
 # What `quorate up` and `quorate host add` run on a host, by ssh and as root. Each part may be run again.
 #
 #   inspect           prints what is there, and changes nothing
-#   put PATH SHA256   installs the program that comes on standard input
+#   put PATH SUM      installs the program that comes on standard input, of which `cksum` has to say SUM
 #   start UNIT        keeps the agents' authority that comes on standard input, and has the agent run now and after each boot
 #   withdraw          deletes that authority again, unless the host belongs to a cluster
 set -eu
@@ -17,7 +17,7 @@ outdated() { [ "$(readlink "/proc/$1/exe")" = "$program (deleted)" ]; }
 
 inspect() {
   echo "processor $(uname -m)"
-  sha256sum $program $lib/etcd/*/* 2>/dev/null | sed 's/^/program /'
+  cksum $program $lib/etcd/*/* 2>/dev/null | sed 's/^/program /'
   # Without a register it is what an `up` left that formed nothing.
   if [ -e $dir/register.json ] && [ -e $dir/agents.pem ]; then sed 's/^/authority /' $dir/agents.pem; fi
   for data in "$dir"/members/*/data; do [ ! -d "$data" ] || echo "data $data"; done
@@ -30,7 +30,7 @@ put() {
   mkdir -p "${1%/*}"
   cat >"$new"
   chmod 755 "$new"
-  [ "$(sha256sum <"$new")" = "$2  -" ] || die "$1 did not arrive whole"
+  [ "$(cksum <"$new")" = "$2" ] || die "$1 did not arrive whole"
   "$new" --help >/dev/null 2>&1 || die "$1 does not run here: use a static build, as those of the packages are"
   sync "$new"
   mv "$new" "$1"

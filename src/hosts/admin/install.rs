@@ -3,14 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     env::consts::ARCH,
-    fs,
+    fs, io,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
-use tokio::io::{AsyncReadExt, empty};
+use tokio::{io::empty, process::Command};
 
 use super::{Admin, all, ssh};
 use crate::{
@@ -38,7 +38,7 @@ const CLOCKS_REFUSED: SignedDuration = SignedDuration::from_mins(55);
 struct Found {
     processor: String,
     ahead: SignedDuration,
-    /// The SHA-256 of its programs, by path.
+    /// The [`Program::sum`] of its programs, by path.
     programs: BTreeMap<String, String>,
     /// The agents' authority, if the host belongs to a cluster.
     pem: Option<SecretKey>,
@@ -241,7 +241,7 @@ async fn inspect(host: &HostSpec) -> Result<Found> {
     let values = |word: &'static str| said.lines().filter_map(move |line| line.strip_prefix(word));
     let time = values("time ").find_map(|seconds| Timestamp::from_second(seconds.parse().ok()?).ok());
     let time = time.ok_or_else(|| HostsError::Failed(format!("{}: ssh gets no shell there", host.name)))?;
-    let programs = values("program ").filter_map(|line| line.split_once("  "));
+    let programs = values("program ").filter_map(|line| line.rsplit_once(' '));
     let pem: String = values("authority ").flat_map(|line| [line, "\n"]).collect();
     Ok(Found {
         processor: values("processor ").collect(),
@@ -255,28 +255,29 @@ async fn inspect(host: &HostSpec) -> Result<Found> {
 /// A program of this machine, and where hosts have it.
 struct Program {
     path: PathBuf,
-    sha256: String,
+    /// CRC and size, as `cksum` prints them. They tell builds apart and find a copy that was cut off; ssh vouches for the rest. A
+    /// SHA-256 of all programs costs each host seconds at every `up`.
+    sum: String,
     place: String,
 }
 
 impl Program {
     async fn read(path: &Path, place: String) -> Result<Self> {
         let failed = |error| FileError::io("reading", path, error);
-        let mut file = tokio::fs::File::open(path).await.map_err(failed)?;
-        let (mut sum, mut part) =
-            (ring::digest::Context::new(&ring::digest::SHA256), Vec::with_capacity(1 << 20));
-        while file.read_buf(&mut part).await.map_err(failed)? > 0 {
-            sum.update(&part);
-            part.clear();
+        let file = fs::File::open(path).map_err(failed)?;
+        let said = Command::new("cksum").stdin(file).output().await;
+        let said = said.map_err(|error| HostsError::Failed(format!("cksum can't be run: {error}")))?;
+        if !said.status.success() {
+            return Err(failed(io::Error::other(String::from_utf8_lossy(&said.stderr))).into());
         }
-        let sha256 = sum.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Self { path: path.to_owned(), sha256, place })
+        let sum = String::from_utf8_lossy(&said.stdout).trim().to_owned();
+        Ok(Self { path: path.to_owned(), sum, place })
     }
 
     async fn put(&self, host: &HostSpec, found: &Found, say: &dyn Fn(&str)) -> Result<()> {
-        let (Self { path, sha256, place }, name) = (self, &host.name);
+        let (Self { path, sum, place }, name) = (self, &host.name);
         match (found.programs.get(place), found.processor == ARCH) {
-            (Some(there), fits) if there == sha256 || !fits => Ok(()),
+            (Some(there), fits) if there == sum || !fits => Ok(()),
             (None, false) => Err(HostsError::Refused(format!(
                 "{name} is {}, and this machine {ARCH}: put a build for it at {place} there",
                 found.processor
@@ -286,7 +287,7 @@ impl Program {
                 let file = tokio::fs::File::open(path)
                     .await
                     .map_err(|error| FileError::io("reading", path, error))?;
-                ssh::run(host, &["put", place, sha256], tokio::io::BufReader::with_capacity(1 << 20, file))
+                ssh::run(host, &["put", place, sum], tokio::io::BufReader::with_capacity(1 << 20, file))
                     .await
                     .map(drop)
             }
