@@ -10,7 +10,7 @@ use quorate::{
 use rustix::process::Signal;
 
 use crate::common::{
-    etcd::binary,
+    etcd::{binary, wait_until},
     in_process::{Then, brisk, drive, engine, folders, runtime, settled},
     load::endpoints,
     up::Up,
@@ -200,7 +200,12 @@ fn a_cluster_that_never_forms_starts_over_under_new_names() {
 
 /// What a person does beside the operator.
 fn etcdctl(up: &Up, arguments: &str) -> String {
-    let (url, tls) = (&endpoints(&up.dir())[0], up.dir().join("tls"));
+    let mut urls = Vec::new();
+    wait_until("a member serves", CHANGE_TIMEOUT, || {
+        urls = endpoints(&up.dir());
+        !urls.is_empty()
+    });
+    let (url, tls) = (&urls[0], up.dir().join("tls"));
     let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
     let output = Command::new(up.binary.path.with_file_name("etcdctl"))
         .envs(
