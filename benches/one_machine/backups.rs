@@ -1,6 +1,7 @@
 //! What a backup and a restore cost, beside the same by hand with etcd's own programs; and what recording costs.
 //!
-//! The store is a folder in memory, which stands for another machine's disk. `QUORATE_BENCH_STORE` names another place for it.
+//! The store is a folder in memory, which stands for another machine's disk. `QUORATE_BENCH_STORE` names another place for it. For S3,
+//! versitygw serves that folder, and the bare upload is one PUT of curl.
 //! Restores are of half the data, but for that of a guard, whose memory is measured.
 
 use std::{
@@ -19,6 +20,7 @@ use super::{
     budget::Budget,
     common::{
         SECONDS,
+        cloud::{Cloud, LOOPBACK},
         etcd::{Binary, Etcd, http_status, wait_until},
         guard::{Guard, admission},
         in_process::runtime,
@@ -52,14 +54,30 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         binary.version,
         machine::busy()
     ));
-    let mut up = prepare(binary);
-    up.run();
-    up.wait_ready(3);
     let folder = tempfile::tempdir().unwrap();
     let away = tempfile::tempdir_in(place).unwrap();
-    let (store, half) = (away.path().join("store"), folder.path().join("half"));
-    let (_, small) = back_up(&up, &store, &[]);
+    let cloud = Cloud::versitygw(LOOPBACK, away.path()).expect("scripts/tool gets versitygw");
+    let mut up = prepare(binary);
+    up.environment = cloud.settings();
+    up.run();
+    up.wait_ready(3);
+    let (store, half) = (away.path().join("backups/store"), folder.path().join("half"));
+    let (in_folder, in_s3) = (
+        Store { url: text(&store), folder: &store },
+        Store { url: "s3://backups/store".into(), folder: &store },
+    );
+    let (_, small) = back_up(&up, &in_folder, &[]);
     let small_guard = guard_memory(binary, &store);
+    let copy = |file: &Path| {
+        fs::copy(file, store.join("copy.db")).unwrap();
+        File::open(store.join("copy.db")).unwrap().sync_all().unwrap();
+    };
+    let upload = |file: &Path| {
+        let mut curl = Command::new("curl");
+        curl.args(["--fail", "--silent", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test:testtest"]);
+        curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file", &text(file)]);
+        assert!(curl.arg(format!("{}/backups/store/copy.db", cloud.url)).status().unwrap().success());
+    };
     runtime().block_on(fill(&endpoints(&up.dir())[0], 0..size / 2));
     let said = up.succeed(&["backup", "--skip-verification", "--to", &text(&half)]);
     let file = Path::new(said.split_whitespace().nth(1).unwrap()).join("snapshot.db");
@@ -67,14 +85,22 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     settle(&endpoints(&up.dir())[0]);
 
     let mut rows = Vec::new();
-    for _ in 0..runs() {
-        let by_hand = save(&up, folder.path(), away.path());
-        let (took, _) = back_up(&up, &store, &["--skip-verification"]);
-        let (verified, peak) = back_up(&up, &store, &[]);
-        rows.push(vec![s(by_hand), beside(took, by_hand), beside(verified, by_hand), mib(peak), mib(small)]);
+    for (name, store, put) in [("S3", &in_s3, &upload as &dyn Fn(&Path)), ("a folder", &in_folder, &copy)] {
+        let by_hand = save(&up, folder.path(), store, put);
+        let (took, _) = back_up(&up, store, &["--skip-verification"]);
+        let (verified, peak) = back_up(&up, store, &[]);
+        rows.push(vec![
+            name.into(),
+            s(by_hand),
+            beside(took, by_hand),
+            beside(verified, by_hand),
+            mib(peak),
+            mib(small),
+        ]);
     }
     report.table(
         &[
+            "store",
             "`etcdctl snapshot save`, and a copy",
             "`quorate backup`",
             "… and verified",
@@ -86,11 +112,11 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
     let mut rows = Rows::default();
     for _ in 0..runs() {
-        rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path(), away.path())));
+        rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path(), &in_folder, &copy)));
         for (name, flags) in [("a backup", &["--skip-verification"][..]), ("a verified backup", &[])] {
-            clear(&store);
+            in_folder.clear();
             sleep(REST);
-            rows.add(name, under_load(&up, |up| _ = back_up(up, &store, flags)));
+            rows.add(name, under_load(&up, |up| _ = back_up(up, &in_folder, flags)));
         }
         sleep(REST);
         rows.without_change(&up);
@@ -117,8 +143,16 @@ fn beside(took: Duration, by_hand: Duration) -> String {
     format!("{} ({:.2}×)", s(took), took.as_secs_f64() / by_hand.as_secs_f64())
 }
 
-fn clear(store: &Path) {
-    quorate::files::remove_folder(store).unwrap();
+/// A store, and the folder in which its objects lie.
+struct Store<'s> {
+    url: String,
+    folder: &'s Path,
+}
+
+impl Store<'_> {
+    fn clear(&self) {
+        quorate::files::make_empty(self.folder).unwrap();
+    }
 }
 
 fn text(path: &Path) -> String {
@@ -155,26 +189,26 @@ pub fn settle(url: &str) {
 }
 
 /// By hand: a file beside the cluster, and then into the store.
-fn save(up: &Up, folder: &Path, store: &Path) -> Duration {
+fn save(up: &Up, folder: &Path, store: &Store<'_>, put: &dyn Fn(&Path)) -> Duration {
+    store.clear();
     let file = folder.join("by-hand.db");
     let began = Instant::now();
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
     command.args(["snapshot", "save", &text(&file), "--endpoints", &endpoints(&up.dir())[0]]);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    let copy = store.join("copy.db");
-    fs::copy(&file, &copy).unwrap();
-    File::open(&copy).unwrap().sync_all().unwrap();
+    put(&file);
     let took = began.elapsed();
-    [file, copy].into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    fs::remove_file(file).unwrap();
     took
 }
 
 /// How long a backup takes, and the most memory that the command has.
-fn back_up(up: &Up, store: &Path, flags: &[&str]) -> (Duration, u64) {
-    clear(store);
+fn back_up(up: &Up, store: &Store<'_>, flags: &[&str]) -> (Duration, u64) {
+    store.clear();
     let began = Instant::now();
-    let mut command = up.prepared(&["backup", "--to", &text(store)]);
+    let mut command = up.prepared(&["backup", "--to", &store.url]);
+    command.envs(up.environment.iter().cloned());
     let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut peak = 0;
     loop {
