@@ -274,7 +274,7 @@ fn for_every_effect<T: std::fmt::Debug + PartialEq + Sync>(
     assert_eq!(run(&mut undisturbed), *expected);
     println!("undisturbed: {:?} in {:.0?}", undisturbed.chapters, began.elapsed());
     let effects: Vec<_> = undisturbed.chapters.iter().map(Vec::len).collect();
-    let (run, effects) = (&run, &effects);
+    let (run, undisturbed) = (&run, &undisturbed);
     std::thread::scope(|scope| {
         for first in 1..=LIFE {
             scope.spawn(move || {
@@ -285,11 +285,15 @@ fn for_every_effect<T: std::fmt::Debug + PartialEq + Sync>(
                     "died after effect {first} and each {LIFE} more of {:?}",
                     story.chapters
                 );
-                for (chapter, effects) in story.chapters.iter().zip(effects) {
+                for (chapter, usual) in story.chapters.iter().zip(&undisturbed.chapters) {
+                    let has =
+                        |effects: &[String], kind| effects.iter().any(|effect| effect.starts_with(kind));
                     // The two sides of a rotation may share the roll of a member, or need one each.
-                    let rotates = chapter.iter().any(|effect| effect.starts_with("UseAuthority"));
-                    let shared = if rotates { ONE_ROLL } else { 0 };
-                    let last = (1..=effects - shared).rfind(|effect| story.dies(*effect));
+                    let shared = if has(chapter, "UseAuthority") { ONE_ROLL } else { 0 };
+                    // No downgrade is enabled and taken back for members that have taken their raft snapshots by themselves.
+                    let spared =
+                        if has(usual, "CancelDowngrade") && !has(chapter, "CancelDowngrade") { 2 } else { 0 };
+                    let last = (1..=usual.len() - shared - spared).rfind(|effect| story.dies(*effect));
                     assert!(last <= Some(chapter.len()), "no death after effect {last:?} of {chapter:?}");
                 }
             });

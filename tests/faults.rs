@@ -214,7 +214,7 @@ fn etcdctl(up: &Up, arguments: &str) -> String {
                 .into_iter()
                 .filter(|(_, file)| file.exists()),
         )
-        .args(["--endpoints", url])
+        .args(["--endpoints", url, "--dial-timeout=30s", "--command-timeout=30s"])
         .args(arguments.split(' '))
         .output()
         .unwrap();

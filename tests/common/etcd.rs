@@ -145,6 +145,8 @@ impl Etcd {
             format!("--initial-cluster-state={state}"),
             // A killed process loses nothing the kernel has; only a power cut would.
             "--unsafe-no-fsync=true".to_owned(),
+            // At etcd's own cost, a login on a busy machine outlasts its deadline.
+            "--bcrypt-cost=4".to_owned(),
         ];
         arguments.extend(extra.iter().map(|one| (*one).to_owned()));
         self.start_with(arguments);
