@@ -157,6 +157,7 @@ async fn membership(seen: &mut Seen) {
     let revision = lead.report().await.unwrap().revision;
     let mut hashes = Vec::new();
     for one in &clients {
+        one.read_database().await.unwrap();
         hashes.push(insist(seen, SECONDS(5), || one.hash_kv(revision)).await.unwrap());
     }
     assert!(hashes.iter().all(|one| *one == hashes[0] && one.0 != 0), "{hashes:?}");

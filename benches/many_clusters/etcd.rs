@@ -139,7 +139,7 @@ impl Etcd {
         }
         match path {
             "/etcdserverpb.Cluster/MemberList" => {}
-            "/etcdserverpb.Maintenance/Alarm" => return bare(),
+            "/etcdserverpb.Maintenance/Alarm" | "/etcdserverpb.Maintenance/Hash" => return bare(),
             "/etcdserverpb.Maintenance/HashKV" => {
                 return Ok(HashKv { header, hash: HASH, compact_revision: -1 }.encode_to_vec());
             }

@@ -16,13 +16,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
 use tokio::process::Child;
 
-use super::flush;
+use super::{flush, patience::patiently};
 use crate::{
     etcd::{Credentials, CredentialsError, Endpoint, Failure, MemberClient, http::Http, tls_config},
     files::{self, FileError},
     pki::{Authority, PkiError, Request},
     plan::{
-        MemberName,
+        MemberName, Report,
         evidence::{shorten, telling_line},
     },
     programs,
@@ -219,6 +219,14 @@ impl Alone {
     /// The way to it, as root.
     pub fn client(&self) -> &MemberClient {
         &self.client
+    }
+
+    /// What it says of itself.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub async fn report(&self) -> Result<Report, Failure> {
+        patiently(|| self.client.report()).await
     }
 
     /// Whether authentication is on: then etcd tells its hash to root only.

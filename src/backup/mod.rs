@@ -11,6 +11,7 @@ mod job;
 pub mod layout;
 pub mod log;
 mod origin;
+mod patience;
 pub mod pod;
 pub mod record;
 mod replay;

@@ -96,7 +96,7 @@ pub async fn replay(
     on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
     let alone = start_copy(programs, file, work, &FLAGS).await?;
-    let begin = alone.client().report().await?.revision;
+    let begin = alone.report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None, unsure: None };
     alone.disarm().await?;
     let leases = Leases::of(alone.client()).await?;

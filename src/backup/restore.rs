@@ -17,6 +17,8 @@ use crate::{
 /// How far revisions are moved on: further than a cluster comes in a week of 1,500 writes a second. Who watches, or remembers a
 /// revision, would otherwise take what comes for what it knows.
 const AHEAD: i64 = 1_000_000_000;
+/// Where the database lies in the folder of a seed or a copy.
+pub(super) const DATABASE: &str = "data/member/snap/db";
 /// How many leases are named: a cluster may have thousands.
 const LEASES_NAMED: usize = 10;
 
@@ -105,9 +107,11 @@ pub async fn restore(
     seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
     let revision = revision(programs, file).await?;
-    unpack(programs, file, seed, Some(first_revision(revision, seen) - revision)).await?;
+    // All revisions before the first count as compacted, which ends the watches of clients that know older ones.
+    let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
+    unpack(programs, file, seed, &[&bump, "--mark-compacted=true"]).await?;
     let alone = Alone::start(programs, seed.name, seed.folder, &[]).await?;
-    let Report { cluster_id, id, revision, .. } = alone.client().report().await?;
+    let Report { cluster_id, id, revision, .. } = alone.report().await?;
     let mut notes = vec![("revision", format!("{revision}; clients that watch are told to read anew"))];
     notes.extend(leases(alone.client().lease_ids().await?).map(|text| ("leases", text)));
     let alarms = alone.disarm().await?.into_iter();
@@ -134,7 +138,7 @@ fn leases(mut ids: Vec<i64>) -> Option<String> {
     })
 }
 
-/// Starts an etcd on a copy of a snapshot, whose revisions stay what they are.
+/// Starts an etcd on a copy of a snapshot, whose revisions stay what they are. Its SHA-256 was checked while it was fetched.
 pub(super) async fn start_copy(
     programs: &Programs,
     file: &Path,
@@ -142,13 +146,8 @@ pub(super) async fn start_copy(
     flags: &[&str],
 ) -> Result<Alone, ToolError> {
     let name = MemberName("copy".into());
-    unpack(
-        programs,
-        file,
-        &Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder },
-        None,
-    )
-    .await?;
+    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder };
+    unpack(programs, file, &seed, &["--skip-hash-check"]).await?;
     Alone::start(programs, &name, folder, flags).await
 }
 
@@ -162,14 +161,8 @@ async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
         .ok_or_else(|| ToolError::Refused(programs.etcdutl.clone(), format!("it names no revision: {said}")))
 }
 
-/// Unpacks a snapshot into the data of a seed. With `bump` revisions are moved on by that many, and all before them count as
-/// compacted, which ends the watches of clients that know older ones.
-async fn unpack(
-    programs: &Programs,
-    file: &Path,
-    seed: &Seed<'_>,
-    bump: Option<i64>,
-) -> Result<(), ToolError> {
+/// Unpacks a snapshot into the data of a seed, with these flags more.
+async fn unpack(programs: &Programs, file: &Path, seed: &Seed<'_>, more: &[&str]) -> Result<(), ToolError> {
     let mut arguments = ["snapshot", "restore", &file.display().to_string()].map(str::to_owned).to_vec();
     let flags = [
         ("data-dir", seed.folder.join("data").display().to_string()),
@@ -179,10 +172,8 @@ async fn unpack(
         ("initial-cluster-token", seed.token.to_owned()),
     ];
     arguments.extend(flags.into_iter().map(|(name, value)| format!("--{name}={value}")));
-    if let Some(bump) = bump {
-        arguments.extend([format!("--bump-revision={bump}"), "--mark-compacted=true".to_owned()]);
-    }
-    programs.etcdutl(&arguments, Some(&seed.folder.join("data/member/snap/db"))).await.map(drop)
+    arguments.extend(more.iter().map(|&flag| flag.to_owned()));
+    programs.etcdutl(&arguments, Some(&seed.folder.join(DATABASE))).await.map(drop)
 }
 
 #[cfg(test)]

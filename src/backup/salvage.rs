@@ -84,7 +84,7 @@ pub async fn salvage(
         Alone::start(programs, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"]).await?;
     let file = work.join("salvaged.db");
     // At once: a lease that runs out makes a revision that the member did not have.
-    let report = alone.client().report().await.map_err(ToolError::from)?;
+    let report = alone.report().await.map_err(ToolError::from)?;
     alone.client().save_snapshot(&file).await?;
     alone.end().await?;
     files::remove_folder(&copy)?;

@@ -1,10 +1,12 @@
 //! Taking a backup: from a member straight into a store, with a few parts in memory.
 
+use futures::TryFutureExt;
 use jiff::Timestamp;
 
 use super::{
     OnProgress,
     layout::{FORMAT, HashKv, Manifest, Owner, Place},
+    patience::patiently,
     store::{Store, StoreError},
 };
 use crate::{
@@ -50,18 +52,18 @@ pub(super) async fn take(
     on_progress: OnProgress<'_>,
 ) -> Result<(Place, Manifest), BackupError> {
     // Read linearizably, so that the member has by now all that was acknowledged before.
-    member.members().await?;
-    let before = member.report().await?.revision;
+    patiently(|| member.members()).await?;
+    let before = patiently(|| member.report()).await?.revision;
     // First, so that the snapshot has the revision of the hash.
     let mut hash_kv = None;
     if hashed {
         on_progress("hashing", 0, 0);
-        hash_kv = member.current_hash_kv().await.ok();
+        hash_kv = patiently(|| member.read_database()).and_then(|()| member.current_hash_kv()).await.ok();
     }
     let hash_kv = hash_kv.map(|(revision, (hash, compacted))| HashKv { revision, hash, compacted });
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
-    let report = member.report().await?;
+    let report = patiently(|| member.report()).await?;
     let place = Place::new(store.prefix(), owner, report.cluster_id, time);
     let manifest = Manifest {
         format: FORMAT,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use jiff::Timestamp;
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, error, info};
@@ -28,7 +29,7 @@ async fn run(question: Question, asked: Vec<(MemberName, MemberClient)>) -> Dive
     let mut took = Duration::ZERO;
     for (name, client) in asked {
         let began = Instant::now();
-        match client.hash_kv(question.revision).await {
+        match client.read_database().and_then(|()| client.hash_kv(question.revision)).await {
             Ok((hash, compact_revision)) => hashes.push(Hash { name, hash, compact_revision }),
             Err(Failure { class: Class::Forbidden, .. }) => {
                 return question.answered(Timestamp::now(), took, Outcome::Forbidden);

@@ -19,6 +19,8 @@ pub enum Call {
     Members,
     /// `GET /members` at the peer URL.
     Hearsay,
+    /// Maintenance.Hash.
+    Hash,
     /// Maintenance.HashKV.
     HashKv,
     /// `GET /version` at the client URL.
@@ -65,7 +67,7 @@ pub enum Call {
 
 impl Call {
     /// All calls, reads first.
-    pub const ALL: [Call; 28] = [
+    pub const ALL: [Call; 29] = [
         Call::Status,
         Call::Ready,
         Call::Alarms,
@@ -73,6 +75,7 @@ impl Call {
         Call::LeaseTime,
         Call::Members,
         Call::Hearsay,
+        Call::Hash,
         Call::HashKv,
         Call::Version,
         Call::RaftSnapshots,
@@ -123,7 +126,8 @@ impl Call {
             Call::LeaseTime => read("lease_time", "read the time of a lease", 5_000),
             Call::Members => read("members", "read the member list", 2_000),
             Call::Hearsay => read("hearsay", "read the peers' member list", 1_500),
-            // It reads the whole database.
+            // These two read the whole database.
+            Call::Hash => read("hash", "read the database", 30_000),
             Call::HashKv => read("hash_kv", "hash the keys", 30_000),
             Call::Version => read("version", "read the cluster version", 1_500),
             Call::RaftSnapshots => read("raft_snapshots", "read the number of raft snapshots", 1_500),

@@ -232,6 +232,15 @@ impl MemberClient {
         self.change(Call::MoveLeader, async move |mut etcd| etcd.maintenance.move_leader(to.0).await).await
     }
 
+    /// Has the member read its database into memory, while it goes on applying writes. It applies none during [`Self::hash_kv`],
+    /// which takes thirty times as long from a disk. Maintenance.Hash reads the same pages in a transaction that locks nothing.
+    ///
+    /// # Errors
+    /// When the call fails. After its deadline the member reads on.
+    pub async fn read_database(&self) -> Result<()> {
+        self.grpc(Call::Hash, async move |mut etcd| etcd.maintenance.hash().await).await.map(drop)
+    }
+
     /// The hash of all keys up to a revision, and the revision below which this member has compacted.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use super::name::{MemberId, MemberName};
 pub struct Divergence {
     /// When it was made.
     pub at: Timestamp,
-    /// How long it took the slowest voter, which applied no write meanwhile.
+    /// How long the slowest voter took to read and hash its database.
     pub took: Duration,
     /// The IDs of the voters that were compared.
     pub voters: BTreeSet<MemberId>,

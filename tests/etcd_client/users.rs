@@ -79,6 +79,7 @@ pub async fn alarms_and_users(seen: &mut Seen) {
     let open = one.report().await.unwrap();
     kv.auth_enable().await.unwrap();
     fails_as(one.members().await, Class::Forbidden, seen);
+    fails_as(one.read_database().await, Class::Forbidden, seen);
     fails_as(one.hash_kv(0).await, Class::Forbidden, seen);
     assert_eq!(one.hearsay().await.unwrap().len(), 1);
     // Put together from what it tells everybody.
