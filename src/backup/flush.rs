@@ -1,7 +1,7 @@
-//! Large files go to the disk in small steps.
+//! Large files go to the disk, and leave it, in small steps.
 //!
 //! The kernel keeps gigabytes unwritten and then writes them at once. Each `fsync` of a member on the same disk waits behind that, for
-//! seconds, and with it the cluster's writes.
+//! seconds, and with it the cluster's writes. So it does while the disk is told to discard the blocks of a deleted file.
 
 use std::{convert::Infallible, io, path::Path, time::Duration};
 
@@ -10,12 +10,27 @@ use tokio::fs::{self, File};
 
 /// How many bytes may be unwritten.
 pub(super) const STEP: u64 = 4 * 1024 * 1024;
-/// How long another program writes before its file is looked at.
+/// How many are freed at once.
+const FREED: u64 = 4 * STEP;
+/// How long another program writes before its file is looked at, and how long the disk has to discard.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Waits until what a file has by now is on the disk.
 pub(super) async fn flush(file: &Path) -> io::Result<()> {
     File::open(file).await?.sync_data().await
+}
+
+/// Cuts a file down until deleting the rest of it holds nobody up.
+pub(super) async fn shrink(file: &Path) -> io::Result<()> {
+    let file = File::options().write(true).open(file).await?;
+    let mut size = file.metadata().await?.len();
+    while size > FREED {
+        size -= FREED;
+        file.set_len(size).await?;
+        file.sync_data().await?;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Flushes a file that a child process writes, as long as this is awaited. The child is stopped meanwhile: it would write faster than

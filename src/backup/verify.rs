@@ -5,9 +5,9 @@ use std::path::Path;
 use jiff::Timestamp;
 
 use super::{
-    OnProgress, Programs, ToolError,
+    OnProgress, Programs, ToolError, flush,
     layout::{Manifest, Place},
-    restore::start_copy,
+    restore::{DATABASE, start_copy},
     store::{Store, StoreError},
 };
 use crate::{
@@ -75,10 +75,10 @@ pub(super) async fn verify(
     on_progress: OnProgress<'_>,
 ) -> Result<Manifest, VerifyError> {
     let folder = scratch.join("verified");
+    let file = folder.join("snapshot.db");
     files::make_empty(&folder)?;
     let compared = async {
         check_room(&folder, manifest.size)?;
-        let file = folder.join("snapshot.db");
         store.fetch(place, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
         compare(manifest, programs, &file, &folder).await
@@ -91,6 +91,10 @@ pub(super) async fn verify(
         }
         // A full disk or a store that is away says nothing against the backup.
         Err(_) => {}
+    }
+    for large in [file, folder.join(DATABASE)] {
+        // It may never have been made, and what is left of it goes with the folder.
+        let _ = flush::shrink(&large).await;
     }
     files::remove_folder(&folder)?;
     compared
@@ -106,7 +110,7 @@ async fn compare(
     let expected = manifest.hash_kv.ok_or(VerifyError::Unknown)?;
     let alone = start_copy(programs, file, folder, &[]).await?;
     // At once: a lease that runs out makes a revision that the snapshot does not have.
-    let revision = alone.client().report().await?.revision;
+    let revision = alone.report().await?.revision;
     let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
     if compacted != expected.compacted {
         return Err(VerifyError::Compacted(compacted));
