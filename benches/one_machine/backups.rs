@@ -24,17 +24,17 @@ use super::{
         etcd::{Binary, Etcd, http_status, wait_until},
         guard::{Guard, admission},
         in_process::runtime,
-        load::{Load, endpoints},
+        load::{Load, Outcome, endpoints},
         up::Up,
     },
     machine,
     report::{
         Report, ms,
         process::{cpu, living_peak_kib, mib, peak_kib},
-        s,
+        quantile, s, several,
     },
     runs,
-    tally::{REST, Rows, under_load},
+    tally::{REST, under_load},
 };
 
 /// How much a cluster holds, in keys of one MiB. `QUORATE_BENCH_MIB` says otherwise.
@@ -110,24 +110,49 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         &rows,
     );
 
-    let mut rows = Rows::default();
-    for _ in 0..runs() {
-        rows.add("by hand", under_load(&up, |up| _ = save(up, folder.path(), &in_folder, &copy)));
-        for (name, flags) in [("a backup", &["--skip-verification"][..]), ("a verified backup", &[])] {
-            in_folder.clear();
-            sleep(REST);
-            rows.add(name, under_load(&up, |up| _ = back_up(up, &in_folder, flags)));
-        }
-        sleep(REST);
-        rows.without_change(&up);
-    }
-    rows.tell(report, &format!("etcd {}", binary.version));
+    let rows = [
+        gaps("by hand", &up, || _ = save(&up, folder.path(), &in_folder, &copy)),
+        gaps("a backup", &up, || _ = back_up(&up, &in_folder, &["--skip-verification"])),
+        gaps("a verified backup", &up, || _ = back_up(&up, &in_folder, &[])),
+    ];
+    let head = [
+        "into a folder, under load",
+        "took",
+        "gap p99",
+        "longest gap",
+        "failed: first try / after one retry",
+        "lost",
+    ];
+    report.table(&head, &rows);
     drop(up);
 
     let row = vec![mib(guard_memory(binary, &store)), mib(small_guard)];
     report.table(&["VmHWM of a guard that restores", "… with no data"], &[row]);
     restore(report, binary, &half, &file);
     record(report, binary);
+}
+
+/// The gaps during some work, beside those of as long a time without it: the longer one looks, the longer is the longest gap. Both
+/// are the medians of all runs.
+fn gaps(name: &str, up: &Up, work: impl Fn()) -> Vec<String> {
+    let (mut times, mut with, mut without) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..runs() {
+        let (took, outcome, _) = under_load(up, |_| work());
+        sleep(REST);
+        let (_, quiet, _) = under_load(up, |_| sleep(took));
+        eprintln!("{name}: {outcome}\nwithout: {quiet}");
+        times.push(took);
+        with.push(outcome);
+        without.push(quiet);
+    }
+    let at = |part| {
+        let [own, quiet] = [&with, &without]
+            .map(|all| quantile(&all.iter().map(|one| quantile(&one.gaps(), part)).collect::<Vec<_>>(), 0.5));
+        format!("{}, without {} ({:.1}×)", ms(own), ms(quiet), own.div_duration_f64(quiet))
+    };
+    let sum = |of: fn(&Outcome) -> usize| with.iter().map(of).sum::<usize>();
+    let failed = format!("{} / {}", sum(|one| one.first_failed), sum(|one| one.failed));
+    vec![name.into(), several(&times), at(0.99), at(1.0), failed, sum(|one| one.lost).to_string()]
 }
 
 fn prepare(binary: &Binary) -> Up {
