@@ -9,7 +9,7 @@
     reason = "a helper of a test fails as a test does"
 )]
 
-#[path = "common/cases.rs"]
+#[path = "common/cases/mod.rs"]
 mod cases;
 #[path = "common/definition.rs"]
 mod definition;

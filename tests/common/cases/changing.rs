@@ -1,0 +1,117 @@
+//! A spec that takes the place of another.
+
+use super::{
+    Case, TOO_OLD,
+    Verdict::{Accepted, Refused},
+    case, claim,
+};
+
+pub fn changing(cases: &mut Vec<Case>) {
+    let mut change = |before: &str, after: &str, verdict| {
+        cases.push(case(
+            "demo",
+            Some(&format!("{{size: 3, {before}}}")),
+            &format!("{{size: 5, {after}}}"),
+            verdict,
+        ));
+    };
+    let version = |version: &str| format!("version: {version}");
+    for (from, to) in [
+        ("3.5.35", "3.5.36"),
+        ("3.5.35", "3.6.16"),
+        ("3.6.16", "3.7.3"),
+        ("3.6.16", "3.6.15"),
+        ("3.7.3", "3.7.3"),
+    ] {
+        change(&version(from), &version(to), Accepted);
+    }
+    change(&version("3.5.35"), &version("3.7.3"), Refused("go through 3.6 first"));
+    change(&version("3.7.3"), &version("3.5.35"), Refused("go through 3.6 first"));
+    for (from, to) in [("3.5.31", "3.6.16"), ("3.5.11", "3.6.16"), ("3.6.16", "3.5.19")] {
+        change(&version(from), &version(to), Refused("3.5.32"));
+    }
+    change(&version("3.5.35"), &version("3.5.10"), Refused(TOO_OLD));
+    for (from, to) in [("3.6.10", "3.7.3"), ("3.6.0", "3.7.3"), ("3.7.3", "3.6.9")] {
+        change(&version(from), &version(to), Refused("3.6.11"));
+    }
+    for (from, to) in [("3.5.32", "3.6.0"), ("3.6.11", "3.7.0"), ("3.6.16", "3.5.35"), ("3.7.3", "3.6.100")] {
+        change(&version(from), &version(to), Accepted);
+    }
+
+    let token = |token: &str| format!("bootstrap: {{token: {token}}}");
+    change(&token("a"), &token("a"), Accepted);
+    change("bootstrap: {}", "", Accepted);
+    change("", "bootstrap: null", Accepted);
+    for (before, after) in [
+        (token("a"), token("b")),
+        (String::new(), token("a")),
+        (token("a"), String::new()),
+        (token("a"), "bootstrap: {}".into()),
+    ] {
+        change(&before, &after, Refused("cannot be changed, added or removed after creation"));
+    }
+
+    let storage = |storage: &str| format!("storage: {storage}");
+    for (from, to) in [("1Gi", "1Gi"), ("1Gi", "2Gi"), ("1Gi", "1073741824"), ("1G", "1Gi"), ("1", "2")] {
+        change(&storage(&claim(from)), &storage(&claim(to)), Accepted);
+    }
+    for (from, to) in [("1Gi", "1G"), ("10Gi", "9.9Gi"), ("1073741825", "1Gi"), ("2", "1")] {
+        change(&storage(&claim(from)), &storage(&claim(to)), Refused("a volume can grow and never shrinks"));
+    }
+    change(&storage("{emptyDir: {sizeLimit: 2Gi}}"), &storage("{emptyDir: {sizeLimit: 1Gi}}"), Accepted);
+    change(
+        &storage("{emptyDir: {}}"),
+        &storage(&claim("1Gi")),
+        Refused("cannot be exchanged after creation"),
+    );
+    change(
+        &storage(&claim("1Gi")),
+        &storage("{emptyDir: {}}"),
+        Refused("cannot be exchanged after creation"),
+    );
+    change("", &storage("{emptyDir: {}}"), Refused("cannot be "));
+    change(&storage(&claim("1Gi")), "", Refused("after creation, since members have their data there"));
+    change(&storage(&claim("1Gi")), "paused: true, storage: null", Refused("after creation"));
+    change("paused: true", "etcd: {snapshotCount: 5}", Accepted);
+
+    let secret = "mode: Secret, secretName: mine";
+    let issuer = "mode: CertManager, issuerRef: {name: ours}";
+    for side in ["peer", "client"] {
+        let tls = |fields: &str| format!("tls: {{{side}: {{{fields}}}}}");
+        for (from, to) in [
+            (tls("mode: Managed"), tls("mode: Disabled")),
+            (tls("mode: Disabled"), tls(secret)),
+            (tls(issuer), tls("mode: Disabled")),
+            (tls(secret), tls("mode: Secret, secretName: other")),
+            (tls("mode: Managed"), String::new()),
+            (String::new(), tls("mode: Disabled")),
+            (tls("mode: Disabled"), String::new()),
+        ] {
+            change(&from, &to, Accepted);
+        }
+        for (from, to) in [
+            (tls("mode: Managed"), tls(secret)),
+            (tls(secret), tls(issuer)),
+            (tls(issuer), tls("mode: Managed")),
+            (String::new(), tls(secret)),
+            (tls(secret), String::new()),
+            (tls(issuer), "tls: {}".to_owned()),
+        ] {
+            change(&from, &to, Refused("at once, since members that trust different authorities"));
+        }
+    }
+
+    for (before, after) in [
+        ("bootstrap: {adopt: true}", "bootstrap: {adopt: false}"),
+        ("bootstrap: {adopt: true}", ""),
+        ("", "bootstrap: {adopt: true}"),
+        ("image: a", "image: b"),
+        ("image: a, imagePullPolicy: Never", ""),
+        ("deletionPolicy: Retain", "deletionPolicy: Delete"),
+        ("deletionPolicy: Delete", ""),
+        ("podTemplate: {spec: {a: 1}}", "podTemplate: {spec: {a: [x]}}"),
+        ("services: {client: {spec: {type: LoadBalancer}}}", "services: null"),
+    ] {
+        change(before, after, Accepted);
+    }
+}

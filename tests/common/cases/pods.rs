@@ -1,0 +1,220 @@
+//! Storage, TLS and the Pod template.
+
+use super::{
+    Case,
+    Verdict::{Accepted, Malformed, Refused},
+    case, claim, claim_with,
+};
+
+pub fn storage(cases: &mut Vec<Case>) {
+    let mut storage = |storage: &str, verdict| {
+        cases.push(case("demo", None, &format!("{{size: 3, storage: {storage}}}"), verdict));
+    };
+    for size in ["10Gi", "1.5G", "\"1e9\"", "1073741824", "500M"] {
+        storage(&claim(size), Accepted);
+    }
+    for size in ["\"0\"", "0", "-1Gi", "ten", "10gi", "\"\"", "10GiB", "1.2.3"] {
+        storage(&claim(size), Refused("is not a size: write a positive quantity such as 10Gi"));
+    }
+    storage(&claim("[1]"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
+    storage(&claim("1.5"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
+    storage(
+        "{volumeClaimTemplate: {spec: {resources: {requests: {}}}}}",
+        Malformed("requests.storage: it is missing"),
+    );
+    storage("{volumeClaimTemplate: {spec: {resources: {}}}}", Malformed("requests: it is missing"));
+    storage("{volumeClaimTemplate: {spec: {}}}", Malformed("resources: it is missing"));
+    storage("{volumeClaimTemplate: {}}", Malformed("volumeClaimTemplate.spec: it is missing"));
+    storage(
+        "{volumeClaimTemplate: {spec: {resources: {limits: {}, requests: {storage: 1Gi}}}}}",
+        Malformed("limits is not a field"),
+    );
+    for fields in [
+        "storageClassName: fast, ",
+        "storageClassName: \"\", ",
+        "storageClassName: a.b-c.d, ",
+        "accessModes: [ReadWriteOnce], ",
+        "accessModes: [ReadWriteOncePod], ",
+        "accessModes: [ReadWriteMany, ReadWriteOnce], ",
+        "accessModes: [], ",
+        "accessModes: null, ",
+    ] {
+        storage(&claim_with(fields, "1Gi"), Accepted);
+    }
+    for class in ["Fast", "-a", "a-", "a..b", "a b", "."] {
+        let fields = format!("storageClassName: {class:?}, ");
+        storage(&claim_with(&fields, "1Gi"), Refused("is not the name of a storage class"));
+    }
+    storage(
+        &claim_with("accessModes: [ReadOnlyMany], ", "1Gi"),
+        Refused("a member has to write to its volume: use"),
+    );
+    storage(
+        &claim_with("accessModes: [ReadWriteOnce, ReadWriteOnce, ReadWriteOnce, ReadWriteOnce], ", "1Gi"),
+        Malformed("at most 3 access modes"),
+    );
+    for dir in
+        ["{}", "{medium: Memory}", "{medium: \"\"}", "{sizeLimit: 1Gi}", "{medium: Memory, sizeLimit: 5}"]
+    {
+        storage(&format!("{{emptyDir: {dir}}}"), Accepted);
+    }
+    storage("{emptyDir: {medium: Disk}}", Refused("use Memory, or leave it out for the node's disk"));
+    storage("{emptyDir: {sizeLimit: \"0\"}}", Refused("is not a size"));
+    storage("{emptyDir: true}", Malformed("spec.storage.emptyDir"));
+    for neither in ["{}", "{emptyDir: null}"] {
+        storage(neither, Refused("exactly one of volumeClaimTemplate and emptyDir"));
+    }
+    for policy in ["Expand", "Replace", "null"] {
+        storage(&claim("1Gi").replacen('{', &format!("{{resizePolicy: {policy}, "), 1), Accepted);
+        storage(&format!("{{emptyDir: {{}}, resizePolicy: {policy}}}"), Accepted);
+    }
+    for policy in ["replace", "\"\"", "Recreate"] {
+        storage(&format!("{{emptyDir: {{}}, resizePolicy: {policy}}}"), Refused("use Expand or Replace"));
+    }
+    storage("{emptyDir: {}, resizePolicy: WhicheverIsFaster}", Malformed("use Expand or Replace"));
+    storage("{resizePolicy: Replace}", Refused("exactly one of volumeClaimTemplate and emptyDir"));
+    let both = claim("1Gi").replacen('{', "{emptyDir: {}, ", 1);
+    storage(&both, Refused("exactly one of volumeClaimTemplate and emptyDir"));
+}
+
+/// The fields that only mean something on Kubernetes.
+pub fn tls(cases: &mut Vec<Case>) {
+    let mut create = |fields: &str, verdict| {
+        cases.push(case("demo", None, &format!("{{size: 3, tls: {fields}}}"), verdict));
+    };
+    for side in ["peer", "client"] {
+        for mode in ["Managed", "Disabled", "null"] {
+            create(&format!("{{{side}: {{mode: {mode}}}}}"), Accepted);
+        }
+        create(&format!("{{{side}: {{}}}}"), Accepted);
+        let modes = "use Managed, Secret, CertManager or Disabled";
+        for mode in ["managed", "\"\"", "Self"] {
+            create(&format!("{{{side}: {{mode: {mode}}}}}"), Refused(modes));
+        }
+        create(&format!("{{{side}: {{mode: ManagedByTheOperator}}}}"), Malformed(modes));
+        let (no_secret, no_issuer) = ("the mode Secret needs it", "the mode CertManager needs it");
+        for (fields, verdict) in [
+            ("mode: Secret, secretName: mine", Accepted),
+            ("mode: Secret", Refused(no_secret)),
+            ("secretName: mine", Refused(no_secret)),
+            ("mode: Managed, secretName: mine", Refused(no_secret)),
+            ("mode: Secret, secretName: \"\"", Refused("a name has 1 to 253 characters")),
+            ("mode: CertManager, issuerRef: {name: ours}", Accepted),
+            ("mode: CertManager, issuerRef: {name: ours, kind: ClusterIssuer, group: example.org}", Accepted),
+            ("mode: CertManager", Refused(no_issuer)),
+            ("issuerRef: {name: ours}", Refused(no_issuer)),
+            ("mode: Secret, secretName: mine, issuerRef: {name: ours}", Refused(no_issuer)),
+            ("mode: CertManager, issuerRef: {name: \"\"}", Refused("a name has 1 to 253 characters")),
+            ("mode: CertManager, issuerRef: {kind: Issuer}", Malformed("name")),
+        ] {
+            create(&format!("{{{side}: {{{fields}}}}}"), verdict);
+        }
+        create(&format!("{{{side}: Managed}}"), Malformed("spec.tls"));
+    }
+    for accepted in ["mode: Managed, plaintext: true", "plaintext: true", "mode: Disabled, plaintext: false"]
+    {
+        create(&format!("{{client: {{{accepted}}}}}"), Accepted);
+    }
+    create("{client: {mode: Disabled, plaintext: null}}", Accepted);
+    create("{client: {mode: Disabled, plaintext: true}}", Refused("there is none with the mode Disabled"));
+    create("{client: {plaintext: \"true\"}}", Malformed("is not true or false"));
+    create("{client: {mode: Secret, secretName: a, clientSecretName: b}}", Accepted);
+    create("{client: {mode: Managed, clientSecretName: b}}", Refused("belongs to the mode Secret"));
+    create(
+        "{peer: {mode: Secret, secretName: a, clientSecretName: b}}",
+        Malformed("clientSecretName is not a field"),
+    );
+    create("{peer: {plaintext: true}}", Malformed("spec.tls.peer.plaintext is not a field"));
+}
+
+pub fn pods(cases: &mut Vec<Case>) {
+    let mut create = |fields: &str, verdict| {
+        cases.push(case("demo", None, &format!("{{size: 3, {fields}}}"), verdict));
+    };
+    create("asleep: true, auth: {mode: Enabled}, maintenance: {defragment: Never}", Accepted);
+    create("asleep: true, storage: {emptyDir: {}}", Refused("all data would be lost"));
+    create("auth: {mode: Enabled}, tls: {client: {mode: Disabled}}", Accepted);
+    create("auth: {mode: Enabled}, tls: {client: {plaintext: true}}", Accepted);
+    create("auth: {mode: enabled}", Refused("use Enabled or Disabled"));
+    create("maintenance: {makeSpace: Daily}", Refused("use Automatic or Never"));
+    create("tls: {client: {extraNames: ['*.example.org', 10.0.0.1, 'fd00::1']}}", Accepted);
+    create("tls: {client: {extraNames: ['example.org:2379']}}", Refused("without a scheme or a port"));
+    for image in
+        ["etcd", "quay.io/coreos/etcd:v3.6.16", "a.b:5000/c/d@sha256:0123456789abcdef", "[::1]:5000/etcd"]
+    {
+        create(&format!("image: {image:?}"), Accepted);
+    }
+    create(&format!("image: {}", "i".repeat(512)), Accepted);
+    for image in ["", " ", "etcd ", "e tcd", "etcd\\n", "\\tetcd", "é"] {
+        create(&format!("image: \"{image}\""), Refused("is not an image: write one without spaces"));
+    }
+    create(&format!("image: {}", "i".repeat(513)), Malformed("of at most 512 characters"));
+    create("image: [etcd]", Malformed("spec.image"));
+    for policy in ["Always", "IfNotPresent", "Never", "null"] {
+        create(&format!("imagePullPolicy: {policy}"), Accepted);
+    }
+    for policy in ["always", "\"\"", "Sometimes"] {
+        create(&format!("imagePullPolicy: {policy}"), Refused("use Always, IfNotPresent or Never"));
+    }
+    create("imagePullPolicy: WheneverItIsNeeded", Malformed("use Always, IfNotPresent or Never"));
+    for policy in ["Retain", "Delete", "null"] {
+        create(&format!("deletionPolicy: {policy}"), Accepted);
+    }
+    for policy in ["delete", "\"\"", "Recycle"] {
+        create(&format!("deletionPolicy: {policy}"), Refused("use Retain or Delete"));
+    }
+    create("bootstrap: {adopt: true}", Accepted);
+    create(
+        "bootstrap: {join: {endpoints: ['https://a.b:2379', 'https://[fd00::1]:2379'], tls: {secretName: a}}}",
+        Accepted,
+    );
+    for endpoints in ["", "'a:2379'", "'http://a'", "'http://root:secret@a:2379'", "'http://a:2379/path'"] {
+        create(&format!("bootstrap: {{join: {{endpoints: [{endpoints}]}}}}"), Refused("client URLs like"));
+    }
+    create(
+        "bootstrap: {join: {endpoints: ['http://a:1'], login: {}}}",
+        Refused("either secretName or folder"),
+    );
+    create("bootstrap: {join: {endpoints: ['http://a:1']}, adopt: true}", Refused("remove adopt and from"));
+    create("bootstrap: {adopt: null, token: a}", Accepted);
+    create("bootstrap: {adopt: \"true\"}", Malformed("is not true or false"));
+
+    for field in ["podTemplate", "services.client"] {
+        let mut template = |template: &str, verdict| {
+            let fields = match field {
+                "podTemplate" => format!("podTemplate: {template}"),
+                _ => format!("services: {{client: {template}}}"),
+            };
+            create(&fields, verdict);
+        };
+        for accepted in [
+            "null",
+            "{}",
+            "{metadata: null, spec: null}",
+            "{spec: {nodeSelector: {a: b}, affinity: null, inAVersionToCome: [1, {a: null}]}}",
+            "{spec: {containers: [{name: etcd, resources: {limits: {memory: 1Gi, cpu: 2}}}]}}",
+            "{metadata: {labels: {a: b, c: null}, annotations: {a.b/c: \"\"}}}",
+            "{metadata: {labels: null, annotations: {}}}",
+        ] {
+            template(accepted, Accepted);
+        }
+        for (refused, words) in [
+            ("{containers: []}", "containers: it is not a field here: use metadata and spec"),
+            ("{kind: Pod, spec: {}}", "kind: it is not a field here: use metadata and spec"),
+            ("{metadata: {name: x}}", "metadata.name: it is not a field here: use labels and annotations"),
+            ("{metadata: [a]}", "metadata: an object with fields is expected"),
+            ("{metadata: {labels: x}}", "metadata.labels: an object with fields is expected"),
+            (
+                "{metadata: {labels: {a: 1}}}",
+                "metadata.labels.a: a text is expected: write it in quotes, \"1\"",
+            ),
+            ("{metadata: {annotations: {a: true}}}", "metadata.annotations.a: a text is expected"),
+            ("{spec: []}", "spec: an object with fields is expected"),
+            ("text", "an object with fields is expected"),
+        ] {
+            template(refused, Malformed(words));
+        }
+    }
+    create("services: {}", Accepted);
+    create("services: {peers: {}}", Malformed("spec.services.peers is not a field"));
+}
