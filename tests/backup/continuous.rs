@@ -35,7 +35,7 @@ fn recorded(minor: Minor, store: &Path) -> Up {
 }
 
 /// The segments below a folder.
-fn log(store: &Path) -> Vec<SegmentName> {
+pub fn log(store: &Path) -> Vec<SegmentName> {
     let entries = fs::read_dir(store).into_iter().flatten().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| match path.is_dir() {
         true => log(&path),

@@ -2,6 +2,7 @@
 
 mod continuous;
 mod crashes;
+mod held_up;
 mod member;
 mod recover;
 mod restore;

@@ -1,23 +1,17 @@
-//! A backup that fails its verification is said, deletes nothing, and is never restored. A slow member fails none.
+//! A backup that fails its verification is said, deletes nothing, and is never restored.
 
-use std::{fs, os::unix::fs::PermissionsExt, thread};
+use std::{fs, os::unix::fs::PermissionsExt};
 
 use quorate::{
     backup::{Job, Programs, layout::Owner, store::Store},
-    etcd::{Call, Endpoint, MemberClient, http::Http},
+    etcd::{Endpoint, MemberClient, http::Http},
     plan::version::Minor,
 };
-use rustix::process::Signal;
 
 use super::{manifests, put, restore, restored, retention::aged};
 use crate::{
     bad_input::{ends, says},
-    common::{
-        SECONDS,
-        etcd::{Etcd, binary, http_status, wait_until},
-        in_process::runtime,
-        up::Up,
-    },
+    common::{etcd::binary, in_process::runtime, up::Up},
 };
 
 #[test]
@@ -64,27 +58,4 @@ fn a_backup_with_other_data_than_the_cluster_counts_for_nothing() {
         &ends(&restore(&up, url, &["--at", "2021-01-01T00:00:00Z"]), 3),
         &["will be replaced by", &old.folder],
     );
-}
-
-#[test]
-fn a_member_that_stands_still_for_a_while_is_waited_for() {
-    let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
-    let mut etcd = Etcd::prepare(&binary, "a", folder.path());
-    etcd.start("new", &[etcd.peer()], &[]);
-    wait_until("it serves", SECONDS(30), || {
-        http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200)
-    });
-    let store = &Store::open(folder.path().join("store").to_str().unwrap(), &[]).unwrap();
-    let programs = Some(Programs::beside(&binary.path).unwrap());
-    let job = Job { store, owner: Owner::named("demo"), programs, scratch: folder.path(), keep: None };
-    let member = MemberClient::new(Endpoint::at(&etcd.client_url), Http::new(), None);
-    etcd.freeze();
-    let outcome = thread::scope(|scope| {
-        scope.spawn(|| {
-            thread::sleep(Call::Members.deadline() + SECONDS(1));
-            etcd.signal(Signal::CONT);
-        });
-        runtime().block_on(job.run(&member, &|_, _, _| {}))
-    });
-    assert!(outcome.unwrap().proven().unwrap().manifest.verified.is_some());
 }

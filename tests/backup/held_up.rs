@@ -1,0 +1,105 @@
+//! What takes unusually long, or is unusually large. One member shows it.
+
+use std::{fs, path::Path, sync::Mutex, thread};
+
+use etcd_client::Client;
+use quorate::{
+    backup::{
+        Job, Programs,
+        layout::Owner,
+        log::Segment,
+        record::{Recorder, Told},
+        store::Store,
+    },
+    etcd::{Call, Change, Endpoint, MemberClient, http::Http},
+    plan::version::Minor,
+};
+use rustix::process::Signal;
+use tokio::sync::Notify;
+
+use super::continuous::log;
+use crate::common::{
+    SECONDS,
+    etcd::{Etcd, binary, http_status, wait_until},
+    in_process::runtime,
+};
+
+fn member(folder: &Path, flags: &[&str]) -> (Etcd, MemberClient) {
+    let mut etcd = Etcd::prepare(&binary(Minor::V3_6), "a", folder);
+    etcd.start("new", &[etcd.peer()], flags);
+    wait_until("it serves", SECONDS(30), || {
+        http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200)
+    });
+    let client = MemberClient::new(Endpoint::at(&etcd.client_url), Http::new(), None);
+    (etcd, client)
+}
+
+fn store(folder: &Path) -> Store {
+    Store::open(folder.join("store").to_str().unwrap(), &[]).unwrap()
+}
+
+fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<Programs>) -> Job<'j> {
+    Job { store, owner: Owner::named("demo"), programs, scratch, keep: None }
+}
+
+#[test]
+fn a_backup_waits_for_a_member_that_stands_still() {
+    let folder = tempfile::tempdir().unwrap();
+    let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
+    let job = job(&store, folder.path(), Some(Programs::beside(&binary(Minor::V3_6).path).unwrap()));
+    etcd.freeze();
+    let outcome = thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::sleep(Call::Members.deadline() + SECONDS(1));
+            etcd.signal(Signal::CONT);
+        });
+        runtime().block_on(job.run(&member, &|_, _, _| {}))
+    });
+    assert!(outcome.unwrap().proven().unwrap().manifest.verified.is_some());
+}
+
+#[test]
+fn a_change_that_a_held_up_recorder_reads_is_marked_as_late() {
+    let folder = tempfile::tempdir().unwrap();
+    let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
+    let put = || {
+        let put = async { Client::connect([&etcd.client_url], None).await?.put("key", "", None).await };
+        runtime().block_on(put).unwrap().header().unwrap().revision()
+    };
+    let (written, recorded) = (Mutex::new(None), Notify::new());
+    // Once the recorder is up to date it is held up here, as it is by a slow store.
+    let tell = |told| {
+        let revision = *written.lock().unwrap().get_or_insert_with(|| {
+            let revision = thread::scope(|scope| scope.spawn(put).join().unwrap());
+            thread::sleep(SECONDS(3));
+            revision
+        });
+        if told == Told::Recorded(revision) {
+            recorded.notify_one();
+        }
+    };
+    runtime().block_on(async {
+        job(&store, folder.path(), None).run(&member, &|_, _, _| {}).await.unwrap();
+        let mut recorder = Recorder::new(&store, Owner::named("demo"));
+        tokio::select! {
+            Err(error) = recorder.record(&member, &tell) => panic!("{error}"),
+            waited = tokio::time::timeout(SECONDS(60), recorded.notified()) => waited.unwrap(),
+        }
+    });
+    let file = Path::new("/").join(log(&folder.path().join("store"))[0].key());
+    let Segment { revisions, .. } = Segment::read(&fs::read(file).unwrap()).unwrap();
+    assert_eq!(revisions.iter().map(|one| one.late).collect::<Vec<_>>(), [true]);
+}
+
+/// etcd answers each delete with a header, and gRPC takes 4 MiB by default.
+#[test]
+fn a_revision_of_half_a_million_deletes_is_done_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_etcd, member) = member(folder.path(), &["--max-txn-ops=1000000", "--max-request-bytes=100000000"]);
+    let change = |number: u32, value| Change { key: number.to_be_bytes().into(), value, lease: 0 };
+    runtime().block_on(async {
+        let before = member.replay(vec![change(0, Some(Vec::new()))]).await.unwrap();
+        let deletes = (0..550_000).map(|number| change(number, None)).collect();
+        assert_eq!(member.replay(deletes).await.unwrap(), before + 1);
+    });
+}
