@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
 use tokio::process::Child;
 
-use super::{flush, patience::patiently};
+use super::{flush, retry::retry_on_timeout};
 use crate::{
     etcd::{Credentials, CredentialsError, Endpoint, Failure, MemberClient, http::Http, tls_config},
     files::{self, FileError},
@@ -226,7 +226,7 @@ impl Alone {
     /// # Errors
     /// When it does not answer.
     pub async fn report(&self) -> Result<Report, Failure> {
-        patiently(|| self.client.report()).await
+        retry_on_timeout(|| self.client.report()).await
     }
 
     /// Whether authentication is on: then etcd tells its hash to root only.

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use super::{
     OnProgress,
     layout::{FORMAT, HashKv, Manifest, Owner, Place},
-    patience::patiently,
+    retry::retry_on_timeout,
     store::{Store, StoreError},
 };
 use crate::{
@@ -52,18 +52,19 @@ pub(super) async fn take(
     on_progress: OnProgress<'_>,
 ) -> Result<(Place, Manifest), BackupError> {
     // Read linearizably, so that the member has by now all that was acknowledged before.
-    patiently(|| member.members()).await?;
-    let before = patiently(|| member.report()).await?.revision;
+    retry_on_timeout(|| member.members()).await?;
+    let before = retry_on_timeout(|| member.report()).await?.revision;
     // First, so that the snapshot has the revision of the hash.
     let mut hash_kv = None;
     if hashed {
         on_progress("hashing", 0, 0);
-        hash_kv = patiently(|| member.read_database()).and_then(|()| member.current_hash_kv()).await.ok();
+        hash_kv =
+            retry_on_timeout(|| member.read_database()).and_then(|()| member.current_hash_kv()).await.ok();
     }
     let hash_kv = hash_kv.map(|(revision, (hash, compacted))| HashKv { revision, hash, compacted });
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
-    let report = patiently(|| member.report()).await?;
+    let report = retry_on_timeout(|| member.report()).await?;
     let place = Place::new(store.prefix(), owner, report.cluster_id, time);
     let manifest = Manifest {
         format: FORMAT,

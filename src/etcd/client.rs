@@ -233,7 +233,7 @@ impl MemberClient {
     }
 
     /// Has the member read its database into memory, while it goes on applying writes. It applies none during [`Self::hash_kv`],
-    /// which takes thirty times as long from a disk. Maintenance.Hash reads the same pages in a transaction that locks nothing.
+    /// which takes far longer from a disk. Maintenance.Hash reads the same pages in a transaction that locks nothing.
     ///
     /// # Errors
     /// When the call fails. After its deadline the member reads on.

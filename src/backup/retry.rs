@@ -11,7 +11,7 @@ use crate::etcd::Failure;
 const TRIES: usize = 20;
 
 /// Makes a call that only reads, and again while it runs into its deadline. A member that refuses or is gone is not waited for.
-pub(super) async fn patiently<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
+pub(super) async fn retry_on_timeout<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
@@ -33,7 +33,7 @@ async fn only_a_late_answer_is_asked_for_again_and_not_for_ever() {
     let deadline = Call::Status.deadline();
     for (takes, tries) in [(deadline, TRIES), (deadline / 2, 1)] {
         let asked = std::cell::Cell::new(0);
-        let failed = patiently(async || {
+        let failed = retry_on_timeout(async || {
             asked.set(asked.get() + 1);
             tokio::time::sleep(takes).await;
             Err::<(), _>(Failure::new(Call::Status, "a", Answer::NoAnswer, String::new()))
