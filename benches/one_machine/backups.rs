@@ -62,10 +62,16 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     up.run();
     up.wait_ready(3);
     let (store, half) = (away.path().join("backups/store"), folder.path().join("half"));
-    let (in_folder, in_s3) = (
-        Store { url: text(&store), folder: &store },
-        Store { url: "s3://backups/store".into(), folder: &store },
-    );
+    let saved = folder.path().join("by-hand.db");
+    let (in_folder, in_s3) = (text(&store), "s3://backups/store".to_owned());
+    let clear = || {
+        quorate::files::make_empty(&store).unwrap();
+        quorate::files::remove(&saved).unwrap();
+        // The machine stalls while it takes back gigabytes, which is no part of a backup.
+        rustix::fs::sync();
+        sleep(REST);
+    };
+    clear();
     let (_, small) = back_up(&up, &in_folder, &[]);
     let small_guard = guard_memory(binary, &store);
     let copy = |file: &Path| {
@@ -86,8 +92,11 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
     let mut rows = Vec::new();
     for (name, store, put) in [("S3", &in_s3, &upload as &dyn Fn(&Path)), ("a folder", &in_folder, &copy)] {
-        let by_hand = save(&up, folder.path(), store, put);
+        clear();
+        let by_hand = save(&up, &saved, put);
+        clear();
         let (took, _) = back_up(&up, store, &["--skip-verification"]);
+        clear();
         let (verified, peak) = back_up(&up, store, &[]);
         rows.push(vec![
             name.into(),
@@ -111,9 +120,9 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     );
 
     let rows = [
-        gaps("by hand", &up, || _ = save(&up, folder.path(), &in_folder, &copy)),
-        gaps("a backup", &up, || _ = back_up(&up, &in_folder, &["--skip-verification"])),
-        gaps("a verified backup", &up, || _ = back_up(&up, &in_folder, &[])),
+        gaps("by hand", &up, clear, || _ = save(&up, &saved, &copy)),
+        gaps("a backup", &up, clear, || _ = back_up(&up, &in_folder, &["--skip-verification"])),
+        gaps("a verified backup", &up, clear, || _ = back_up(&up, &in_folder, &[])),
     ];
     let head = [
         "into a folder, under load",
@@ -134,9 +143,10 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
 /// The gaps during some work, beside those of as long a time without it: the longer one looks, the longer is the longest gap. Both
 /// are the medians of all runs.
-fn gaps(name: &str, up: &Up, work: impl Fn()) -> Vec<String> {
+fn gaps(name: &str, up: &Up, clear: impl Fn(), work: impl Fn()) -> Vec<String> {
     let (mut times, mut with, mut without) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs() {
+        clear();
         let (took, outcome, _) = under_load(up, |_| work());
         sleep(REST);
         let (_, quiet, _) = under_load(up, |_| sleep(took));
@@ -166,18 +176,6 @@ fn prepare(binary: &Binary) -> Up {
 
 fn beside(took: Duration, by_hand: Duration) -> String {
     format!("{} ({:.2}×)", s(took), took.as_secs_f64() / by_hand.as_secs_f64())
-}
-
-/// A store, and the folder in which its objects lie.
-struct Store<'s> {
-    url: String,
-    folder: &'s Path,
-}
-
-impl Store<'_> {
-    fn clear(&self) {
-        quorate::files::make_empty(self.folder).unwrap();
-    }
 }
 
 fn text(path: &Path) -> String {
@@ -214,25 +212,20 @@ pub fn settle(url: &str) {
 }
 
 /// By hand: a file beside the cluster, and then into the store.
-fn save(up: &Up, folder: &Path, store: &Store<'_>, put: &dyn Fn(&Path)) -> Duration {
-    store.clear();
-    let file = folder.join("by-hand.db");
+fn save(up: &Up, file: &Path, put: &dyn Fn(&Path)) -> Duration {
     let began = Instant::now();
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
-    command.args(["snapshot", "save", &text(&file), "--endpoints", &endpoints(&up.dir())[0]]);
+    command.args(["snapshot", "save", &text(file), "--endpoints", &endpoints(&up.dir())[0]]);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    put(&file);
-    let took = began.elapsed();
-    fs::remove_file(file).unwrap();
-    took
+    put(file);
+    began.elapsed()
 }
 
 /// How long a backup takes, and the most memory that the command has.
-fn back_up(up: &Up, store: &Store<'_>, flags: &[&str]) -> (Duration, u64) {
-    store.clear();
+fn back_up(up: &Up, store: &str, flags: &[&str]) -> (Duration, u64) {
     let began = Instant::now();
-    let mut command = up.prepared(&["backup", "--to", &store.url]);
+    let mut command = up.prepared(&["backup", "--to", store]);
     command.envs(up.environment.iter().cloned());
     let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut peak = 0;
