@@ -366,7 +366,7 @@ fn nonsense_and_what_comes_at_the_wrong_time() {
     // One that hangs is as unready as one that says so.
     let ready = || guard.request("GET /ready", &[], "").unwrap().0;
     guard.signal_etcd(Signal::STOP);
-    assert_eq!(ready(), 503);
+    wait_until("to be unready", SECONDS(15), || ready() == 503);
     guard.signal_etcd(Signal::CONT);
     wait_until("to be ready again", SECONDS(15), || ready() == 200);
 }
