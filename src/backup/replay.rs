@@ -142,7 +142,7 @@ async fn add(
         for id in one.changes.iter().map(|change| change.lease).filter(|id| *id != 0) {
             leases.ensure(id, times.get(&id).copied().unwrap_or(EXPIRED)).await?;
         }
-        let revision = leases.etcd.replay(one.changes).await?;
+        let revision = leases.etcd.replay(one.revision, one.changes).await?;
         if revision != one.revision {
             return Err(ReplayError::Shifted(one.revision, revision));
         }

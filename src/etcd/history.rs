@@ -1,14 +1,17 @@
 //! What happens to the keys of a cluster, one revision after the other: told as it happens, and done again elsewhere.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, time::Duration};
 
 use etcd_client::{
     DeleteOptions, EventType, LeaseGrantOptions, PutOptions, Txn, TxnOp, WatchOptions, WatchResponse,
     WatchStream,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Call, Failure, MemberClient, client::Result, connection::Connection};
+use super::{Call, Class, Failure, MemberClient, client::Result, connection::Connection};
+
+/// How often a member is asked whether it has applied a large revision.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What became of a key. Logs of changes hold it in this form, so its numbers stay what they are.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -109,12 +112,28 @@ impl MemberClient {
     ///
     /// # Errors
     /// By class.
-    pub async fn replay(&self, changes: Vec<Change>) -> Result<i64> {
+    pub async fn replay(&self, revision: i64, changes: Vec<Change>) -> Result<i64> {
+        let deadline = Instant::now() + Call::Replay.deadline();
         let all = transaction(changes);
         // The answer has a dozen bytes for each key, and one revision may delete millions.
         let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
-        let answer = self.grpc(Call::Replay, call).await?;
-        Ok(self.identity(Call::Replay, answer.header())?.2)
+        match self.grpc(Call::Replay, call).await {
+            // etcd stops waiting for a request after seven seconds, and goes on applying it.
+            Err(failure) if failure.class == Class::Ambiguous => {
+                timeout_at(deadline, self.reached(revision)).await.map_err(|_| failure)
+            }
+            answer => Ok(self.identity(Call::Replay, answer?.header())?.2),
+        }
+    }
+
+    /// Waits until the member has a revision, and gives the one that it has then.
+    async fn reached(&self, revision: i64) -> i64 {
+        loop {
+            match self.report_of_ready().await {
+                Ok(report) if report.revision >= revision => return report.revision,
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
     }
 }
 

@@ -91,15 +91,37 @@ fn a_change_that_a_held_up_recorder_reads_is_marked_as_late() {
     assert_eq!(revisions.iter().map(|one| one.late).collect::<Vec<_>>(), [true]);
 }
 
-/// etcd answers each delete with a header, and gRPC takes 4 MiB by default.
+/// etcd answers each delete with a header, and gRPC takes 4 MiB by default. On a slow machine they take longer than etcd waits
+/// for a request.
 #[test]
 fn a_revision_of_half_a_million_deletes_is_done_again() {
     let folder = tempfile::tempdir().unwrap();
-    let (_etcd, member) = member(folder.path(), &["--max-txn-ops=1000000", "--max-request-bytes=100000000"]);
+    let (etcd, member) = member(folder.path(), &["--max-txn-ops=1000000", "--max-request-bytes=100000000"]);
     let change = |number: u32, value| Change { key: number.to_be_bytes().into(), value, lease: 0 };
-    runtime().block_on(async {
-        let before = member.replay(vec![change(0, Some(Vec::new()))]).await.unwrap();
-        let deletes = (0..550_000).map(|number| change(number, None)).collect();
-        assert_eq!(member.replay(deletes).await.unwrap(), before + 1);
+    let deletes = || (0..550_000).map(|number| change(number, None)).collect();
+    let runtime = runtime();
+    let replay = |revision, changes| {
+        assert_eq!(runtime.block_on(member.replay(revision, changes)).unwrap(), revision);
+    };
+    replay(2, vec![change(0, Some(Vec::new()))]);
+    replay(3, deletes());
+
+    replay(4, vec![change(0, Some(Vec::new()))]);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            wait_until("etcd works on it", SECONDS(60), || has_proposal(&etcd));
+            etcd.freeze();
+            thread::sleep(SECONDS(8));
+            etcd.thaw();
+        });
+        replay(5, deletes());
     });
+}
+
+fn has_proposal(etcd: &Etcd) -> bool {
+    let url = format!("{}/metrics", etcd.metrics_url);
+    let metrics = runtime().block_on(Http::new().get(&url, SECONDS(5)));
+    metrics.is_ok_and(|metrics| {
+        String::from_utf8_lossy(&metrics.body).contains("\netcd_server_proposals_pending 1")
+    })
 }
