@@ -365,8 +365,8 @@ fn nonsense_and_what_comes_at_the_wrong_time() {
     assert!(code == 409 && answer.starts_with("member a runs already"), "{code} {answer}");
     // One that hangs is as unready as one that says so.
     let ready = || guard.request("GET /ready", &[], "").unwrap().0;
-    guard.signal_etcd(Signal::STOP);
-    wait_until("to be unready", SECONDS(15), || ready() == 503);
+    crate::common::etcd::freeze(guard.etcd().unwrap());
+    assert_eq!(ready(), 503);
     guard.signal_etcd(Signal::CONT);
     wait_until("to be ready again", SECONDS(15), || ready() == 200);
 }

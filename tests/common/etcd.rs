@@ -94,6 +94,17 @@ pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
     std::str::from_utf8(&head[9..]).ok()?.parse().ok()
 }
 
+/// Stops a process, and waits until it stands still: the signal is delivered a moment later, to one thread after the other.
+pub fn freeze(pid: i32) {
+    kill_process(Pid::from_raw(pid).expect("a process"), Signal::STOP).expect("the signal is sent");
+    wait_until("all threads stop", Duration::from_secs(5), || {
+        let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).expect("its threads").flatten();
+        tasks.map(|task| std::fs::read_to_string(task.path().join("stat"))).all(|stat| {
+            stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
+        })
+    });
+}
+
 /// One etcd process, or what is left of one that was killed.
 pub struct Etcd {
     pub name: String,
@@ -221,15 +232,7 @@ impl Etcd {
 
     /// Stops it as if the machine had frozen.
     pub fn freeze(&self) {
-        self.signal(Signal::STOP);
-        // The signal is delivered a moment later, to one thread after the other.
-        let tasks = format!("/proc/{}/task", self.pid().expect("a process"));
-        wait_until("all threads stop", Duration::from_secs(5), || {
-            let tasks = std::fs::read_dir(&tasks).expect("its threads").flatten();
-            tasks.map(|task| std::fs::read_to_string(task.path().join("stat"))).all(|stat| {
-                stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
-            })
-        });
+        freeze(self.pid().expect("a process") as i32);
     }
 
     /// Ends [`Etcd::freeze`].
