@@ -1,40 +1,42 @@
-//! Quorate runs etcd clusters: scale, replace and repair members without losing a write.
+//! Quorate runs etcd clusters: it scales, replaces and repairs members without losing a write.
 //!
-//! * [`api`] — the resources as people write them: types, rules, the manifest.
-//! * [`plan`] — deciding, pure: a look at the cluster goes in, a decision comes out.
-//! * [`engine`] — one pass over any platform: observe, decide, act, report.
-//! * [`etcd`] — one client a member, with deadlines and errors by class.
-//! * [`member`] — the exact flags of an etcd process.
-//! * [`backup`] — taking, proving and restoring backups.
-//! * [`join`] — looking at an etcd that others run, and beginning to join it.
-//! * [`pki`] — making and reading certificates.
-//! * [`process`] — the platform for one machine: child processes and their folders.
-//! * [`hosts`] — the platform for several hosts: an agent on each, and their register in the cluster itself.
-//! * [`kubernetes`] — the platform for Kubernetes: controllers, watches and the objects of a cluster.
-//! * [`cli`] — the commands and what they show.
-//! * [`registrator`] — the second program: published ports of containers, kept in etcd.
-//! * [`telemetry`] — log lines, metrics, health.
-//! * [`yaml`] — reading and writing YAML, in one place.
-//! * [`shutdown`], [`programs`] — being told to stop; how the programs of etcd are run.
+//! This package holds the two binaries and the command line ([`cli`]). It re-exports the other crates of the workspace:
 //!
-//! Data flows one way: `cli` starts passes; `engine` observes through a platform and `etcd`, hands a world to `plan`,
-//! carries the steps out through the same two, and publishes the status. `plan` knows nobody.
+//! | Module | Purpose |
+//! | --- | --- |
+//! | [`plan`] | The pure planner: an observation goes in, a decision comes out |
+//! | [`engine`] | The reconciler, which runs the planner on any platform |
+//! | [`process`], [`hosts`], [`kubernetes`] | The three platforms |
+//! | [`api`] | The custom resources and their validation |
+//! | [`etcd`], [`pki`], [`member`] | The etcd client, certificates, and one member's process |
+//! | [`backup`], [`join`] | Backups, restores and migration |
+//! | [`registrator`] | The second binary, which registers containers in etcd |
+//! | [`telemetry`] | Logs, metrics and health endpoints |
+//! | [`files`], [`programs`], [`shutdown`], [`yaml`] | Utilities |
+//!
+//! ```
+//! use quorate::api::{manifest, validate};
+//!
+//! let manifest = manifest::read(
+//!     "{apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster, metadata: {name: demo}, spec: {size: 3}}",
+//! )?;
+//! let desired = validate::check(&manifest.name, &manifest.spec).map_err(|_| "invalid spec")?;
+//! assert_eq!(quorate::plan::quorum(desired.size.get()), 2);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
-pub mod api;
-pub mod backup;
 pub mod cli;
-pub mod engine;
-pub mod etcd;
-pub mod files;
-pub mod hosts;
-pub mod join;
-pub mod kubernetes;
-pub mod member;
-pub mod pki;
-pub mod plan;
-pub mod process;
-pub mod programs;
-pub mod registrator;
-pub mod shutdown;
-pub mod telemetry;
-pub mod yaml;
+
+pub use quorate_api as api;
+pub use quorate_backup as backup;
+pub use quorate_engine as engine;
+pub use quorate_etcd as etcd;
+pub use quorate_hosts::{hosts, process};
+pub use quorate_join as join;
+pub use quorate_kubernetes as kubernetes;
+pub use quorate_member as member;
+pub use quorate_pki as pki;
+pub use quorate_plan as plan;
+pub use quorate_registrator as registrator;
+pub use quorate_telemetry as telemetry;
+pub use quorate_util::{files, programs, shutdown, yaml};

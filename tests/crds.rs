@@ -18,7 +18,7 @@ fn the_checked_in_definitions_are_those_of_the_types() {
         let path = format!("{}/crds/quorate.dev_{plural}.yaml", env!("CARGO_MANIFEST_DIR"));
         let checked_in = std::fs::read_to_string(&path).unwrap();
         let rendered = api::crds::render_one(plural).unwrap().unwrap();
-        assert!(checked_in == rendered, "{path} is not that of src/api: run make crds");
+        assert!(checked_in == rendered, "{path} is not that of crates/quorate-api: run make crds");
         all.push(rendered);
     }
     assert_eq!(api::crds::render().unwrap(), all.join("---\n"));

@@ -1,4 +1,4 @@
-//! Which folder of the sources may use which: arrows go one way, so that a newcomer can read from any place downwards.
+//! Dependencies between the modules of each crate go one way. Cargo enforces the same between crates.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,50 +6,12 @@ use std::{
     path::Path,
 };
 
-use crate::purity::{sources, words};
+use crate::{
+    common::tree,
+    purity::{sources, words},
+};
 
-/// Every folder and file below `src`, and what it uses. Who needs another arrow moves what both use below them, or says here why not.
-const TOP: &[(&str, &[&str])] = &[
-    (
-        "cli",
-        &[
-            "api",
-            "backup",
-            "engine",
-            "etcd",
-            "files",
-            "hosts",
-            "join",
-            "kubernetes",
-            "member",
-            "pki",
-            "plan",
-            "process",
-            "programs",
-            "shutdown",
-            "telemetry",
-            "yaml",
-        ],
-    ),
-    ("kubernetes", &["api", "backup", "engine", "etcd", "join", "member", "pki", "plan", "telemetry"]),
-    (
-        "hosts",
-        &["api", "backup", "engine", "etcd", "files", "pki", "plan", "process", "programs", "telemetry"],
-    ),
-    ("process", &["api", "backup", "engine", "etcd", "files", "member", "pki", "plan", "programs"]),
-    ("join", &["api", "etcd", "files", "pki", "plan"]),
-    ("registrator", &["etcd", "pki", "telemetry"]),
-    ("engine", &["etcd", "pki", "plan", "telemetry"]),
-    ("member", &["backup", "etcd", "files", "pki", "plan", "programs", "shutdown"]),
-    ("backup", &["etcd", "files", "pki", "plan", "programs"]),
-    ("telemetry", &["etcd", "plan"]),
-    ("etcd", &["pki", "plan"]),
-    ("pki", &["plan"]),
-    ("api", &["plan", "yaml"]),
-    ("files", &["yaml"]),
-];
-
-/// The same below `src/kubernetes`.
+/// The modules of `quorate-kubernetes`, from the top down, and the modules that each may use.
 const KUBERNETES: &[(&str, &[&str])] = &[
     (
         "controllers",
@@ -104,16 +66,15 @@ fn expand(words: &[String], mut path: Vec<String>, found: &mut Vec<Vec<String>>)
 }
 
 /// What the parts of a folder use of each other, without their tests.
-fn arrows(folder: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+fn arrows(root: &Path, folder: &str) -> BTreeMap<String, BTreeSet<String>> {
     let base: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let mut files = Vec::new();
     sources(&root.join(folder), &mut files);
     let mut found = BTreeMap::<_, BTreeSet<_>>::new();
     for file in files {
-        let place = file.strip_prefix(&root).unwrap().with_extension("");
+        let place = file.strip_prefix(root).unwrap().with_extension("");
         let mut module: Vec<_> = place.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
-        if module.iter().any(|part| part == "tests" || part == "bin") {
+        if module.iter().any(|part| ["tests", "bin", "deprecated"].contains(&part.as_str())) {
             continue;
         }
         module.retain(|part| part != "mod" && part != "lib");
@@ -130,60 +91,52 @@ fn arrows(folder: &str) -> BTreeMap<String, BTreeSet<String>> {
     found
 }
 
-fn check(folder: &str, allowed: &[(&str, &[&str])]) {
-    let written = allowed
+#[test]
+fn the_modules_of_kubernetes_use_only_those_below_them() {
+    let allowed = KUBERNETES
         .iter()
         .map(|(from, to)| (from.to_string(), to.iter().map(ToString::to_string).collect::<BTreeSet<_>>()));
-    let written: BTreeMap<_, _> = written.collect();
-    let found = arrows(folder);
-    for (from, to) in &found {
-        let new: Vec<_> = to.difference(written.get(from).unwrap_or(&BTreeSet::new())).cloned().collect();
-        assert!(new.is_empty(), "src/{folder}: {from} may not use {new:?}; see the table in this file");
-    }
-    assert_eq!(found, written, "src/{folder}: the table has arrows that nobody needs any more");
-    for (index, (from, to)) in allowed.iter().enumerate() {
-        for above in allowed.iter().take(index) {
-            assert!(!to.contains(&above.0), "{from} stands below {} and uses it: a circle", above.0);
-        }
-    }
-}
-
-#[test]
-fn folders_use_those_below_them() {
-    check("", TOP);
-}
-
-#[test]
-fn the_rooms_of_kubernetes_use_those_below_them() {
-    check("kubernetes", KUBERNETES);
+    let found = arrows(&tree::path("crates/quorate-kubernetes/src"), "");
+    assert_eq!(found, allowed.collect(), "the imports differ from the table in this file");
 }
 
 #[test]
 fn no_rule_asks_another() {
     assert_eq!(
-        arrows("plan/rules"),
+        arrows(&tree::path("crates/quorate-plan/src"), "rules"),
         BTreeMap::new(),
-        "what several rules need belongs into src/plan/changes"
+        "what several rules need belongs in the module `changes`"
     );
 }
 
 #[test]
-fn the_parts_of_no_folder_use_each_other_in_a_circle() {
-    let (root, mut files) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
-    sources(&root, &mut files);
-    let folders: BTreeSet<_> =
-        files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
-    let mut circles = BTreeMap::new();
-    for folder in folders {
-        let mut left = arrows(folder);
-        // Whatever uses nothing that is left is in no circle.
-        while let Some(free) = left.iter().find(|(_, to)| !to.iter().any(|one| left.contains_key(one))) {
-            let free = free.0.clone();
-            left.remove(&free);
+fn no_modules_depend_on_each_other_in_a_cycle() {
+    let crates = fs::read_dir(tree::path("crates")).unwrap().map(|entry| entry.unwrap().path().join("src"));
+    let mut cycles = BTreeMap::new();
+    for root in crates.chain([tree::path("src")]) {
+        let mut files = Vec::new();
+        sources(&root, &mut files);
+        let folders: BTreeSet<_> =
+            files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
+        for folder in folders {
+            let mut left = arrows(&root, folder);
+            // A module that uses none of the remaining modules is in no cycle.
+            while let Some(free) = left.iter().find(|(_, to)| !to.iter().any(|one| left.contains_key(one))) {
+                let free = free.0.clone();
+                left.remove(&free);
+            }
+            cycles.extend((!left.is_empty()).then_some((root.join(folder), left)));
         }
-        circles.extend((!left.is_empty()).then_some((folder, left)));
     }
-    assert!(circles.is_empty(), "there are circles among {circles:?}");
+    assert!(cycles.is_empty(), "there are cycles among {cycles:?}");
+}
+
+#[test]
+fn the_registrator_builds_without_kube() {
+    let arguments = ["tree", "--locked", "--package=quorate-registrator", "--edges=normal", "--prefix=none"];
+    let packages = tree::said(&tree::run(Path::new(env!("CARGO")), &arguments)).unwrap();
+    let depends_on = |name: &str| packages.lines().any(|line| line.starts_with(name));
+    assert!(depends_on("etcd-client ") && !depends_on("kube") && !depends_on("k8s-openapi "), "{packages}");
 }
 
 #[test]

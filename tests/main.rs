@@ -1,5 +1,4 @@
-//! Tests of what the library and both programs do, with real etcd where that matters. `scripts/test` runs each module as a
-//! program of its own.
+//! Tests of the library and both binaries, against real etcd where that matters.
 
 #![allow(
     clippy::unwrap_used,
@@ -30,6 +29,7 @@ mod join;
 mod leader_election;
 mod maintenance;
 mod observability;
+mod public_paths;
 mod purity;
 mod registrator;
 mod render;

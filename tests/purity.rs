@@ -5,31 +5,31 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Folders and files that are pure; those that do not exist yet are skipped.
+/// The directories and files that are pure.
 const PURE: &[&str] = &[
-    "src/backup/layout.rs",
-    "src/backup/log/segments.rs",
-    "src/backup/schedule.rs",
-    "src/plan",
-    "src/member/flags.rs",
-    "src/member/guard/judge.rs",
-    "src/kubernetes/render",
-    "src/registrator/address.rs",
-    "src/registrator/cli",
-    "src/registrator/container.rs",
-    "src/registrator/diff.rs",
-    "src/registrator/etcd/ownership.rs",
-    "src/registrator/known.rs",
-    "src/registrator/layout",
-    "src/registrator/metadata.rs",
-    "src/registrator/service.rs",
-    "src/registrator/tags.rs",
-    "src/registrator/template",
-    "src/registrator/unread.rs",
+    "crates/quorate-backup/src/layout.rs",
+    "crates/quorate-backup/src/log/segments.rs",
+    "crates/quorate-backup/src/schedule.rs",
+    "crates/quorate-plan/src",
+    "crates/quorate-member/src/flags.rs",
+    "crates/quorate-member/src/guard/judge.rs",
+    "crates/quorate-kubernetes/src/render",
+    "crates/quorate-registrator/src/address.rs",
+    "crates/quorate-registrator/src/cli",
+    "crates/quorate-registrator/src/container.rs",
+    "crates/quorate-registrator/src/diff.rs",
+    "crates/quorate-registrator/src/etcd/ownership.rs",
+    "crates/quorate-registrator/src/known.rs",
+    "crates/quorate-registrator/src/layout",
+    "crates/quorate-registrator/src/metadata.rs",
+    "crates/quorate-registrator/src/service.rs",
+    "crates/quorate-registrator/src/tags.rs",
+    "crates/quorate-registrator/src/template",
+    "crates/quorate-registrator/src/unread.rs",
 ];
 
 /// Kubernetes' builders name Kubernetes' types; nothing else pure does.
-const MAY_NAME_KUBERNETES: &str = "src/kubernetes/render";
+const MAY_NAME_KUBERNETES: &str = "crates/quorate-kubernetes/src/render";
 
 /// Of `std`, the modules that reach out of the program, or tell the time.
 const STD: &[&str] = &["fs", "net", "process", "env", "io", "thread", "os"];
@@ -150,6 +150,7 @@ fn what_decides_touches_nothing() {
     for pure in PURE {
         let mut files = Vec::new();
         sources(&root.join(pure), &mut files);
+        assert!(!files.is_empty(), "{pure} does not exist");
         for file in files {
             let source = fs::read_to_string(&file).unwrap();
             read += 1;

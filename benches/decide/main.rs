@@ -14,7 +14,7 @@
 #[path = "../report/mod.rs"]
 mod report;
 mod states;
-#[path = "../../src/plan/tests/worlds.rs"]
+#[path = "../../crates/quorate-plan/src/tests/worlds.rs"]
 mod worlds;
 
 use std::{
@@ -22,16 +22,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-// The worlds of the plan's own tests look for it in their crate.
-use quorate::plan::{self, Decision, World, decide};
-use report::{Report, quantile};
+// `worlds` belongs to the planner's tests, and expects the planner's items at the root of its crate.
+use quorate::plan::*;
+use report::quantile;
 
 /// How long one sample takes, so that the clock's own time does not count.
 const SAMPLE: Duration = Duration::from_millis(20);
 const SAMPLES: usize = 25;
 
 fn main() {
-    let mut report = Report::open();
+    let mut report = report::Report::open();
     let mut rows = Vec::new();
     for (state, make) in states::ALL {
         for size in [3, 5, 9] {

@@ -108,13 +108,12 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::{
-        cli::{Cli, Command, MemberCommand},
-        member::guard::protocol::MINIMAL,
-    };
+    use crate::cli::{Cli, Command, MemberCommand};
+
+    const ASSIGNMENT: &str = r#"{"name":"demo-a","uid":"u-1","version":"3.6.16","peerUrl":"http://a.demo:2380","clientUrl":"http://a.demo:2379","peers":"demo"}"#;
 
     fn setup(further: &[&str]) -> Setup {
-        let flags = ["quorate", "member", "run", "--assignment", MINIMAL];
+        let flags = ["quorate", "member", "run", "--assignment", ASSIGNMENT];
         let cli = Cli::try_parse_from(flags.iter().chain(further)).unwrap();
         let Command::Member(MemberCommand::Run(args)) = cli.command else { panic!("{cli:?}") };
         args.setup()

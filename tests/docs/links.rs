@@ -97,7 +97,8 @@ fn every_page_is_reached_from_the_index() {
 
 #[test]
 fn files_that_are_named_exist() {
-    let folders = ["tests/", "src/", "scripts/", "benches/", "crds/", "deploy/", "charts/", "examples/"];
+    let folders =
+        ["tests/", "src/", "crates/", "scripts/", "benches/", "crds/", "deploy/", "charts/", "examples/"];
     let (mut count, mut wrong) = (0, Vec::new());
     for page in all_pages() {
         for (line, text) in page.prose() {

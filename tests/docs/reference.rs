@@ -58,7 +58,7 @@ fn the_pages_of_the_resources_are_those_of_the_types() {
             serde_json::to_value(version.schema.as_ref().unwrap().open_api_v3_schema.as_ref()).unwrap();
         let kind = &names.kind;
         let mut page = format!(
-            "# {kind}\n\n<!-- Written by `make docs` from src/api and src/plan/status; edit those. -->\n\n{intro}\n\n"
+            "# {kind}\n\n<!-- Written by `make docs` from crates/quorate-api and crates/quorate-plan/src/status; edit those. -->\n\n{intro}\n\n"
         );
         let short = names.short_names.clone().unwrap_or_default();
         let also: String = short.iter().map(|one| format!(" or `{one}`")).collect();
@@ -130,7 +130,7 @@ fn kind(field: &Value) -> String {
 #[test]
 fn the_page_of_the_commands_is_that_of_the_command_lines() {
     let mut page =
-        "# Commands\n\n<!-- Written by `make docs` from src/cli and src/registrator/cli; edit those. -->\n\n\
+        "# Commands\n\n<!-- Written by `make docs` from src/cli and crates/quorate-registrator/src/cli; edit those. -->\n\n\
                     The same as `quorate help COMMAND` and `quorate-registrator -h` say. Exit codes are in \
                     [one machine](../one-machine.md#exit-codes); what the flags of the registrator mean, in \
                     [the registrator](../registrator.md#flags).\n"
@@ -223,7 +223,7 @@ fn the_page_of_the_architecture_has_the_rules() {
 
 #[test]
 fn the_page_of_the_metrics_is_that_of_the_registries() {
-    let mut page = "# Metrics\n\n<!-- Written by `make docs` from src/telemetry and src/registrator/metrics.rs; edit those. -->\n\n\
+    let mut page = "# Metrics\n\n<!-- Written by `make docs` from crates/quorate-telemetry and crates/quorate-registrator/src/metrics.rs; edit those. -->\n\n\
                     Members serve etcd's own metrics beside these: on port 2381 of their Pods, and on one machine on the third of \
                     their ports. [Monitoring](../monitoring.md) says how to collect and use them.\n"
         .to_owned();
@@ -252,10 +252,10 @@ fn every_metric_of_the_source_is_on_its_page() {
     let page = file("docs/reference/metrics.md");
     let mut count = 0;
     let sources = [
-        ("quorate", "src/telemetry/metrics.rs"),
-        ("quorate", "src/telemetry/operator.rs"),
-        ("quorate", "src/telemetry/clusters.rs"),
-        ("registrator", "src/registrator/metrics.rs"),
+        ("quorate", "crates/quorate-telemetry/src/metrics.rs"),
+        ("quorate", "crates/quorate-telemetry/src/operator.rs"),
+        ("quorate", "crates/quorate-telemetry/src/clusters.rs"),
+        ("registrator", "crates/quorate-registrator/src/metrics.rs"),
     ];
     for (prefix, source) in sources {
         let text = file(source);

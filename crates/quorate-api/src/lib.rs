@@ -1,0 +1,57 @@
+//! The custom resources that users write on every platform, their validation, and the manifest reader.
+//!
+//! Each validation rule exists twice: as CEL in the CRD, which the API server evaluates, and in [`validate`], which needs no
+//! server. One table of test cases checks both. This crate does no I/O.
+//!
+//! ```
+//! use quorate_api::{manifest, validate};
+//!
+//! let manifest = manifest::read(
+//!     "{apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster, metadata: {name: demo}, spec: {size: 4}}",
+//! )?;
+//! // A cluster needs an odd number of members.
+//! assert!(validate::check(&manifest.name, &manifest.spec).is_err());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod backup;
+pub mod cluster;
+pub mod crds;
+mod join;
+mod kept;
+mod maintenance;
+pub mod manifest;
+pub mod member;
+mod option_rules;
+mod options;
+mod quantity;
+mod rules;
+mod storage;
+mod template;
+mod tls;
+mod user;
+mod user_rules;
+pub mod validate;
+
+pub use backup::{
+    BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus,
+};
+pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
+pub use join::{JoinSecret, JoinSpec, is_client_url};
+pub use kept::Kept;
+pub use maintenance::MaintenanceSpec;
+pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};
+pub use options::EtcdSpec;
+pub use quantity::{Amount, Quantity};
+pub use storage::{
+    ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage,
+};
+pub use tls::{ClientTls, ExternalCertificates, IssuerRef, PeerTls, Tls};
+pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, permissions};
+
+use quorate_plan::options::scalars;
+
+/// The API group and version of the resource, as it stands in `apiVersion`.
+pub const API_VERSION: &str = "quorate.dev/v1alpha1";
+/// The kind of the resource.
+pub const KIND: &str = "EtcdCluster";

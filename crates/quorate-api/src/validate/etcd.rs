@@ -1,0 +1,147 @@
+//! The rules of `spec.etcd`.
+
+use std::collections::BTreeMap;
+
+use quorate_plan::{
+    EtcdOptions, EtcdVersion,
+    options::{
+        DEFAULT_ELECTION, DEFAULT_HEARTBEAT, OPTIONS, Value, refused_flag, refused_value, refused_variable,
+    },
+};
+
+use super::{Problems, rules};
+use crate::EtcdSpec;
+
+/// The options for the members; they are only of use when no problem was added.
+pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdOptions {
+    for option in OPTIONS {
+        if let Some(value) = (option.value)(etcd).filter(|value| !option.takes.allows(*value)) {
+            let value = match value {
+                Value::Text(text) => format!("{text:?}"),
+                value => value.to_string(),
+            };
+            problems.add(
+                format!("spec.etcd.{}", option.field),
+                format!("{value} is not allowed: use {}", option.hint),
+            );
+        }
+        let names = option.extra_names().filter(|_| (option.value)(etcd).is_some());
+        if names.is_some_and(|names| names.iter().any(|name| etcd.extra_args.contains_key(name))) {
+            problems.add(
+                "spec.etcd.extraArgs",
+                format!("{} is also set by its flag in extraArgs: remove that", option.field),
+            );
+        }
+    }
+    check_timing(etcd, problems);
+    check_compaction(etcd, problems);
+    let refused_argument =
+        |flag: &str, value: &str| refused_flag(flag).or_else(|| refused_value(flag, value));
+    check_map("spec.etcd.extraArgs", &etcd.extra_args, refused_argument, problems);
+    check_map("spec.etcd.extraEnv", &etcd.extra_env, |name, _| refused_variable(name), problems);
+    // True is what an absent field means: saying so restarts nobody.
+    EtcdOptions {
+        initial_corruption_check: etcd.initial_corruption_check.filter(|check| !check),
+        ..etcd.clone()
+    }
+}
+
+/// No member gets an option that its version of etcd does not have.
+pub(super) fn check_version(EtcdSpec(etcd): &EtcdSpec, version: EtcdVersion, problems: &mut Problems) {
+    for option in OPTIONS.iter().filter(|option| (option.value)(etcd).is_some()) {
+        if let (None, Some(since)) = (option.flag_of(version.minor()), option.since()) {
+            let field = option.field;
+            problems.add(
+                format!("spec.etcd.{field}"),
+                format!("{field} needs etcd {since}, and the version is {version}; remove it, or use a later version"),
+            );
+        }
+    }
+}
+
+/// What `embed.Config.Validate` of etcd demands of the two times together.
+fn check_timing(etcd: &EtcdOptions, problems: &mut Problems) {
+    let heartbeat = etcd.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT);
+    let election = etcd.election_timeout.unwrap_or(DEFAULT_ELECTION);
+    if heartbeat > election / 5 {
+        let said = |given: Option<i64>| if given.is_some() { "" } else { ", etcd's default" };
+        problems.add(
+            "spec.etcd.electionTimeout",
+            format!(
+                "electionTimeout ({election}{}) has to be at least five times heartbeatInterval ({heartbeat}{}), or etcd \
+                 does not start; raise the one or lower the other",
+                said(etcd.election_timeout),
+                said(etcd.heartbeat_interval),
+            ),
+        );
+    }
+}
+
+fn check_compaction(etcd: &EtcdOptions, problems: &mut Problems) {
+    let (mode, retention) = match (&etcd.auto_compaction_mode, &etcd.auto_compaction_retention) {
+        (None, None) => return,
+        (Some(mode), Some(retention)) => (mode, retention),
+        (mode, _) => {
+            let (there, absent) = if mode.is_some() { ("Mode", "Retention") } else { ("Retention", "Mode") };
+            problems.add(
+                "spec.etcd",
+                format!(
+                    "autoCompactionMode and autoCompactionRetention go together: add autoCompaction{absent} or remove \
+                     autoCompaction{there}"
+                ),
+            );
+            return;
+        }
+    };
+    let (fits, wanted) = match mode.as_str() {
+        "revision" => (is_count(retention), "a number of revisions such as 1000"),
+        "periodic" => (
+            is_duration(retention),
+            "a duration of whole hours, minutes and seconds such as 1h or 5m30s, or a number of hours",
+        ),
+        _ => return,
+    };
+    if !fits || retention.len() > rules::WORD_LENGTH {
+        problems.add(
+            "spec.etcd.autoCompactionRetention",
+            format!(
+                "{retention:?} does not fit: with autoCompactionMode {mode}, autoCompactionRetention is {wanted}"
+            ),
+        );
+    }
+}
+
+fn is_count(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Hours as a number, or parts of at most six digits with h, m or s, so that etcd can't overflow on it.
+fn is_duration(text: &str) -> bool {
+    let short = |digits: &str| digits.len() <= 6 && is_count(digits);
+    match text.strip_suffix(['h', 'm', 's']) {
+        Some(parts) => parts.split(['h', 'm', 's']).all(short),
+        None => short(text),
+    }
+}
+
+fn check_map(
+    field: &str,
+    map: &BTreeMap<String, String>,
+    refused: impl Fn(&str, &str) -> Option<String>,
+    problems: &mut Problems,
+) {
+    if map.len() > rules::MAP_SIZE {
+        problems.add(field, format!("{} entries are too many: use at most {}", map.len(), rules::MAP_SIZE));
+    }
+    for (key, value) in map {
+        if let Some(why) = refused(key, value) {
+            problems.add(field, why);
+        }
+        if value.chars().count() > rules::MAP_VALUE_LENGTH {
+            problems.add(
+                format!("{field}.{key}"),
+                format!("the value is too long: use at most {} characters", rules::MAP_VALUE_LENGTH),
+            );
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Takes, verifies and restores backups, and records the change log for point-in-time recovery.
+//!
+//! This crate uses an object store, the members of a cluster, and the `etcd` and `etcdutl` binaries in a scratch directory. It
+//! knows no platform: the caller supplies the cluster's identity and the addresses of its members.
+//!
+//! ```
+//! use quorate_backup::schedule;
+//!
+//! let last = "2026-01-01T12:00:00Z".parse()?;
+//! assert_eq!(schedule::next("30 2 * * *", last), Some("2026-01-02T02:30:00Z".parse()?));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod alone;
+mod connector;
+mod find;
+mod flush;
+mod job;
+pub mod layout;
+pub mod log;
+mod origin;
+pub mod pod;
+pub mod record;
+mod replay;
+mod restore;
+mod retention;
+mod retry;
+mod salvage;
+pub mod schedule;
+pub mod store;
+mod take;
+mod verify;
+
+pub use self::{
+    alone::{Alone, Programs, ToolError},
+    find::{FindError, Source},
+    job::{Job, Outcome},
+    origin::{Fetched, Origin, RestoreError},
+    restore::{Restored, Seed, SourceError, check, restore},
+    salvage::{SalvageError, Salvaged, salvage},
+    take::{BackupError, source},
+};
+
+/// Called again and again with what is being done, and how much of how much is done; 0 of 0 where that can't be told.
+pub type OnProgress<'p> = &'p (dyn Fn(&'static str, u64, u64) + Sync);
+
+/// What [`OnProgress`] is told, in words that change with each tenth.
+pub fn progress_text(what: &str, done: u64, total: u64) -> String {
+    match done.saturating_mul(10).checked_div(total) {
+        Some(tenths) => format!("{what} ({} %)", tenths * 10),
+        None => what.to_owned(),
+    }
+}

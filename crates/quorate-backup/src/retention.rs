@@ -1,0 +1,112 @@
+//! Deleting what nobody needs any more, once a newer backup is verified.
+//!
+//! Only the folder of that backup's own cluster ID is looked at, and in it only what has the name of a backup or a segment.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{
+    layout::Place,
+    log::SegmentName,
+    store::{Store, StoreError},
+};
+
+/// After this time, data without a manifest is no upload that still goes on.
+const UPLOAD_TIMEOUT: SignedDuration = SignedDuration::from_hours(24);
+
+/// Deletes the backups from before `oldest`, the log that only they needed, and what crashes left. Answers how many backups went.
+///
+/// # Errors
+/// When the store can't be listed, or refuses.
+pub(super) async fn apply(
+    store: &Store,
+    verified: &Place,
+    oldest: Option<Timestamp>,
+) -> Result<usize, StoreError> {
+    let life = verified.life();
+    let keys = store.keys(life).await?;
+    let Contents { mut expired, unfinished, mut log } = Contents::of(&keys, verified, oldest);
+    // A moment just after `oldest` is reached from the last verified backup before it.
+    let mut begin = 0;
+    while !log.is_empty()
+        && let Some(place) = expired.pop()
+    {
+        match store.manifest(&place).await {
+            Ok(manifest) if manifest.verified.is_some() => {
+                begin = manifest.revision;
+                break;
+            }
+            Ok(_) | Err(StoreError::Damaged { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    log.retain(|segment| segment.last <= begin);
+    // Manifests first: half a backup must not look like one.
+    store.delete(life, &expired.iter().map(Place::manifest).collect::<Vec<_>>()).await?;
+    let data = expired.iter().chain(&unfinished).map(Place::snapshot).chain(log.iter().map(SegmentName::key));
+    store.delete(life, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
+    store.delete_parts(life, given_up(verified))?;
+    Ok(expired.len())
+}
+
+fn given_up(verified: &Place) -> Timestamp {
+    verified.time.checked_sub(UPLOAD_TIMEOUT).unwrap_or(Timestamp::MIN)
+}
+
+/// What may go of all that lies beside a verified backup.
+struct Contents {
+    /// The backups that are older than wanted and than that one, the oldest first.
+    expired: Vec<Place>,
+    /// Data that will never get a manifest.
+    unfinished: Vec<Place>,
+    /// All segments.
+    log: Vec<SegmentName>,
+}
+
+impl Contents {
+    fn of(keys: &BTreeSet<String>, verified: &Place, oldest: Option<Timestamp>) -> Self {
+        let life = verified.life();
+        let folders: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
+        let places = folders.into_iter().filter_map(Place::of_folder).filter(|one| one.life() == life);
+        let (mut expired, mut unfinished): (Vec<_>, Vec<_>) =
+            places.partition(|one| keys.contains(&one.manifest()));
+        expired.retain(|one| oldest.is_some_and(|oldest| one.time < oldest.min(verified.time)));
+        unfinished.retain(|one| one.time < given_up(verified));
+        let log = keys.iter().filter_map(|key| SegmentName::of(key)).filter(|one| one.life == life).collect();
+        Self { expired, unfinished, log }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_plan::ClusterId;
+
+    use super::*;
+    use crate::layout::Owner;
+
+    #[test]
+    fn only_what_is_old_and_of_the_same_cluster_may_go() {
+        let day = |day: u8| format!("2026-12-{day:02}T06:00:00Z").parse().unwrap();
+        let place =
+            |prefix, owner, id, time| Place::new(prefix, Owner::named(owner), ClusterId(id), day(time));
+        let own = |time| place("a", "prod/demo", 1, time);
+        let others = [
+            place("a", "prod/demo2", 1, 1),
+            place("a", "test/demo", 1, 1),
+            place("a", "prod/demo", 7, 1),
+            place("a/prod/demo/1/copy", "prod/demo", 1, 1),
+        ];
+        let mut keys: BTreeSet<_> =
+            [1, 15, 20, 21].map(own).iter().chain(&others).map(Place::manifest).collect();
+        keys.extend([own(2).snapshot(), own(19).snapshot(), "a/prod/demo/1/notes/manifest.json".into()]);
+        let contents = |oldest: Option<u8>| Contents::of(&keys, &own(20), oldest.map(day));
+        assert_eq!(contents(Some(10)).expired, [own(1)]);
+        assert_eq!(
+            contents(Some(30)).expired,
+            [own(1), own(15)],
+            "the verified one stays, and what is newer"
+        );
+        assert_eq!((contents(None).expired, contents(None).unfinished), (vec![], vec![own(2)]));
+    }
+}

@@ -1,0 +1,122 @@
+//! Users and roles. etcd answers also the questions among these calls through raft, so each is a write to every member's log.
+
+use etcd_client::{PermissionType, RoleRevokePermissionOptions, UserAddOptions};
+use futures::{StreamExt, TryStreamExt, stream};
+use hyper::http::uri::PathAndQuery;
+use quorate_pki::Password;
+use quorate_plan::auth::{AuthChange, AuthStore, May, OWN, Permission};
+
+use super::{Call, MemberClient, client::Result};
+
+/// How many questions are under way at a time: they share a sync of the log.
+const AT_ONCE: usize = 16;
+
+/// etcd's `AuthStatusResponse`, which etcd-client 0.21 lacks.
+#[derive(prost::Message)]
+struct AuthStatus {
+    #[prost(bool, tag = "2")]
+    enabled: bool,
+    #[prost(uint64, tag = "3")]
+    revision: u64,
+}
+
+impl MemberClient {
+    /// Whether authentication is on, and the revision of the auth store.
+    ///
+    /// # Errors
+    /// By class.
+    pub async fn auth_status(&self) -> Result<(bool, u64)> {
+        self.grpc(Call::ReadAuth, async move |etcd| {
+            let mut grpc = tonic::client::Grpc::new(*etcd.bare);
+            grpc.ready().await.map_err(tonic::Status::from_error)?;
+            let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
+            let answer =
+                grpc.unary(tonic::Request::new(()), path, tonic_prost::ProstCodec::default()).await?;
+            let AuthStatus { enabled, revision } = answer.into_inner();
+            Ok((enabled, revision))
+        })
+        .await
+    }
+
+    /// Reads all users, and Quorate's roles.
+    ///
+    /// # Errors
+    /// By class, also when one of them is deleted meanwhile.
+    pub async fn read_auth(&self, store: &mut AuthStore) -> Result<()> {
+        let users = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await).await?;
+        let users = stream::iter(users.users().to_vec()).map(|user| self.user(user));
+        store.users = users.buffer_unordered(AT_ONCE).try_collect().await?;
+        let mut roles = self
+            .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_list().await)
+            .await?
+            .roles()
+            .to_vec();
+        roles.retain(|role| role.starts_with(OWN));
+        store.roles =
+            stream::iter(roles).map(|role| self.role(role)).buffer_unordered(AT_ONCE).try_collect().await?;
+        Ok(())
+    }
+
+    async fn user(&self, name: String) -> Result<(String, Vec<String>)> {
+        let asked = name.clone();
+        let answer = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_get(asked).await).await?;
+        Ok((name, answer.roles().to_vec()))
+    }
+
+    async fn role(&self, name: String) -> Result<(String, Vec<Permission>)> {
+        let asked = name.clone();
+        let answer = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(asked).await).await?;
+        let permissions = answer.permissions().into_iter().map(|one| {
+            let may = [May::Read, May::Write].into_iter().find(|may| kind(*may) as i32 == one.get_type());
+            Permission {
+                from: one.key().into(),
+                to: one.range_end().into(),
+                may: may.unwrap_or(May::ReadWrite),
+            }
+        });
+        Ok((name, permissions.collect()))
+    }
+
+    /// Makes one change. Passwords follow from that of the administrator.
+    ///
+    /// # Errors
+    /// By class, also when it was made already.
+    pub async fn change_auth(&self, change: AuthChange, admin: Option<Password>) -> Result<()> {
+        self.grpc(Call::ChangeAuth, async move |etcd| {
+            let mut auth = etcd.auth;
+            match change {
+                AuthChange::RoleAdd(role) => auth.role_add(role).await.map(drop),
+                AuthChange::RoleGrant(role, Permission { from, to, may }) => {
+                    let permission = etcd_client::Permission::new(kind(may), from).with_range_end(to);
+                    auth.role_grant_permission(role, permission).await.map(drop)
+                }
+                AuthChange::RoleRevoke(role, Permission { from, to, .. }) => {
+                    let range = RoleRevokePermissionOptions::new().with_range_end(to);
+                    auth.role_revoke_permission(role, from, Some(range)).await.map(drop)
+                }
+                AuthChange::RoleDelete(role) => auth.role_delete(role).await.map(drop),
+                AuthChange::UserAdd(user) => {
+                    auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd())).await.map(drop)
+                }
+                AuthChange::UserAddWithPassword(user) => {
+                    let admin = admin
+                        .ok_or_else(|| etcd_client::Error::InvalidArgs("there is no password".into()))?;
+                    auth.user_add(user.as_str(), admin.of_user(&user).reveal(), None).await.map(drop)
+                }
+                AuthChange::UserGrant(user, role) => auth.user_grant_role(user, role).await.map(drop),
+                AuthChange::UserDelete(user) => auth.user_delete(user).await.map(drop),
+                AuthChange::Switch(true) => auth.auth_enable().await.map(drop),
+                AuthChange::Switch(false) => auth.auth_disable().await.map(drop),
+            }
+        })
+        .await
+    }
+}
+
+fn kind(may: May) -> PermissionType {
+    match may {
+        May::Read => PermissionType::Read,
+        May::Write => PermissionType::Write,
+        May::ReadWrite => PermissionType::Readwrite,
+    }
+}

@@ -1,0 +1,77 @@
+//! What is asked of a cluster that others run, before it is joined.
+
+use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
+use quorate_plan::{MemberId, join::CLAIM};
+
+use super::{Call, MemberClient, client::Result, connection::Connection};
+
+/// How many keys are looked at for their prefixes.
+const PREFIXES: usize = 20;
+
+impl MemberClient {
+    /// Where each member tells clients to reach it.
+    ///
+    /// # Errors
+    /// Without a quorum.
+    pub async fn client_urls(&self) -> Result<Vec<(MemberId, String)>> {
+        let answer = self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
+        let members = answer.members().iter();
+        Ok(members
+            .flat_map(|one| one.client_urls().iter().map(|url| (MemberId(one.id()), url.clone())))
+            .collect())
+    }
+
+    /// The first parts of the first keys that differ in them. No value is read.
+    ///
+    /// # Errors
+    /// By class.
+    pub async fn prefixes(&self) -> Result<Vec<String>> {
+        let (mut from, mut found) = (vec![0], Vec::new());
+        for _ in 0..PREFIXES {
+            let options =
+                GetOptions::new().with_from_key().with_serializable().with_keys_only().with_limit(1);
+            let page =
+                self.grpc(Call::Scan, async move |mut etcd| etcd.kv.get(from, Some(options)).await).await?;
+            let Some(key) = page.kvs().first().map(|one| one.key()) else { break };
+            let part = key.iter().skip(1).position(|byte| *byte == b'/').and_then(|at| key.get(..=at));
+            found.extend(part.map(|part| format!("{}/", String::from_utf8_lossy(part))));
+            // After the slash comes the digit 0.
+            from = part.map_or([key, &[0]], |part| [part, b"0"]).concat();
+        }
+        Ok(found)
+    }
+
+    /// Logs in, and answers whether the token is a JSON Web Token; `None` where that does not work.
+    pub async fn signs_tokens(&self) -> Option<bool> {
+        let credentials = self.inner.http.credentials();
+        Connection::logged_in(&self.inner.endpoint.client_url, credentials).await.ok()?;
+        Some(credentials.login.as_ref()?.token()?.to_str().ok()?.split('.').count() == 3)
+    }
+
+    /// Writes the claim unless there is one, and answers whose it is.
+    ///
+    /// # Errors
+    /// By class.
+    pub async fn claim(&self, own: &str) -> Result<String> {
+        let absent = Compare::version(CLAIM, CompareOp::Equal, 0);
+        let txn = Txn::new()
+            .when([absent])
+            .and_then([TxnOp::put(CLAIM, own, None)])
+            .or_else([TxnOp::get(CLAIM, None)]);
+        let answer = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
+        Ok(match answer.op_responses().first() {
+            Some(TxnOpResponse::Get(found)) => {
+                found.kvs().iter().map(|one| String::from_utf8_lossy(one.value())).collect()
+            }
+            _ => own.to_owned(),
+        })
+    }
+
+    /// Deletes the claim.
+    ///
+    /// # Errors
+    /// By class.
+    pub async fn release_claim(&self) -> Result<()> {
+        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM, None).await).await
+    }
+}

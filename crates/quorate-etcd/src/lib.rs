@@ -1,0 +1,45 @@
+//! A client for one etcd member, with a deadline on every call and a [`Class`] for every failure.
+//!
+//! [`MemberClient`] makes no decisions. It repeats a call only if etcd refused the call for lack of a login, because a change
+//! whose response was lost may already have been applied.
+//!
+//! ```
+//! use quorate_etcd::{Answer, Call, Class, classify};
+//!
+//! // A removal that was never sent can safely be tried again.
+//! assert!(matches!(classify(Call::Remove, Answer::NotSent).class, Class::RetryAfter(_)));
+//! ```
+
+mod auth;
+mod call;
+mod causes;
+pub mod class;
+mod client;
+mod connection;
+mod credentials;
+mod failure;
+mod history;
+pub mod http;
+mod identity;
+mod join;
+mod keys;
+mod login;
+mod maintenance;
+mod metrics;
+mod peer;
+mod public;
+pub mod snapshot;
+
+pub use call::Call;
+pub use causes::chain;
+pub use class::{Answer, Class, classify};
+pub use client::{Endpoint, MemberClient, Observer};
+pub use connection::{connector, secured};
+pub use credentials::{Credentials, CredentialsError, config as tls_config};
+pub use credentials::{builder as tls_builder, speaking_h2};
+pub use failure::Failure;
+pub use history::{Change, History, HistoryError, News};
+pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentity};
+pub use keys::Key;
+pub use login::Login;
+pub use peer::PeerMember;

@@ -1,0 +1,69 @@
+//! What a member says at `/metrics`, to everybody and also while it answers no other call.
+
+use std::borrow::Cow;
+
+use quorate_plan::{ClusterId, MemberId, Report};
+
+/// The text, a line for each value: `name{label="value"} number`.
+pub(super) struct Metrics<'a>(Cow<'a, str>);
+
+impl<'a> Metrics<'a> {
+    pub(super) fn read(body: &'a [u8]) -> Self {
+        Self(String::from_utf8_lossy(body))
+    }
+
+    /// The value of a metric, by its name and all its labels.
+    pub(super) fn value(&self, name: &str) -> Option<f64> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    /// The sum of the values of a metric that have this among their labels.
+    pub(super) fn sum(&self, name: &str, label: &str) -> f64 {
+        let lines =
+            self.0.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once(' '));
+        lines
+            .filter(|(labels, _)| labels.contains(label))
+            .filter_map(|(_, value)| value.parse::<f64>().ok())
+            .sum()
+    }
+
+    /// The first label of a metric that is there for its sake.
+    fn label(&self, name: &str) -> Option<&str> {
+        let labels = self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('{'));
+        labels?.split('"').nth(1)
+    }
+
+    /// What it says of the member. Its cluster is told elsewhere, and so is whether it is ready.
+    pub(super) fn report(&self) -> Option<Report> {
+        let number = |name| self.value(name).unwrap_or_default();
+        let holds = |name| number(name) == 1.0;
+        let id = MemberId(u64::from_str_radix(self.label("etcd_server_id")?, 16).ok()?);
+        let leader = if holds("etcd_server_is_leader") { id } else { MemberId(0) };
+        Some(Report {
+            id,
+            cluster_id: ClusterId(0),
+            leader: holds("etcd_server_has_leader").then_some(leader),
+            term: 0,
+            learner: holds("etcd_server_is_learner"),
+            raft_index: number("etcd_server_proposals_committed_total") as u64,
+            applied_index: number("etcd_server_proposals_applied_total") as u64,
+            db_size: number("etcd_mvcc_db_total_size_in_bytes") as i64,
+            db_size_in_use: number("etcd_mvcc_db_total_size_in_use_in_bytes") as i64,
+            version: self.label("etcd_server_version")?.to_owned(),
+            storage: None,
+            downgrade: None,
+            cluster_version: None,
+            raft_snapshots: None,
+            revision: number("etcd_debugging_mvcc_current_revision") as i64,
+            alarms: Vec::new(),
+            ready: false,
+        })
+    }
+}
+
+#[test]
+fn a_value_is_found_by_its_whole_name() {
+    let text = b"# TYPE etcd_a gauge\netcd_a_total 7\netcd_a{id=\"9\"} 1\netcd_a 2.1266432e+07\n";
+    assert_eq!(Metrics::read(text).value("etcd_a"), Some(21_266_432.0));
+    assert_eq!(Metrics::read(text).value("etcd"), None);
+}

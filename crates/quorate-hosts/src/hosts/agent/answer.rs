@@ -1,0 +1,120 @@
+//! What an agent does when it is asked.
+
+use jiff::Timestamp;
+use quorate_plan::Sides;
+use quorate_util::files;
+use serde_json::{Value, to_value};
+use tokio::time::Instant;
+
+use super::{Agent, ports};
+use crate::{
+    hosts::{
+        error::{HostsError, Result},
+        protocol::{HostReport, Known, Order, Request},
+        register::Replica,
+    },
+    process::{binaries::Binaries, requests},
+};
+
+impl Agent {
+    pub(super) async fn answer(&self, request: Request) -> Result<Value> {
+        let leading = self.leading.borrow().clone().filter(|platform| platform.leads());
+        Ok(match request {
+            Request::Report => to_value(self.report()),
+            Request::Known => to_value(Known {
+                replica: leading
+                    .as_ref()
+                    .map(|platform| platform.replica())
+                    .or(self.replica())
+                    .as_deref()
+                    .cloned(),
+                status: leading.and_then(|platform| platform.status.borrow().clone()),
+                unelected: self.unelected.borrow().clone(),
+            }),
+            Request::Order(agent, replica, order) => {
+                // The report tells the caller whom it has reached instead.
+                if agent == self.id() {
+                    self.obey(*replica, order).await?;
+                }
+                to_value(self.report())
+            }
+            Request::Wish(wish) => to_value(leading.ok_or(HostsError::NotLeading)?.wish(wish).await?),
+            Request::Flags(name) => to_value(self.members.flags(self.own(&name)?)?),
+            Request::Listen(on) => to_value(self.listeners.listen(on)),
+            Request::Dial(sockets) => to_value(ports::unreachable(sockets).await),
+            Request::Down(down) => to_value(self.down(down).await?),
+            Request::Wipe => to_value(self.wipe().await?),
+            Request::Salvage(name) => to_value(self.salvage(&name).await?),
+            Request::Seed(order) => to_value(self.seed(&order).await?),
+        }?)
+    }
+
+    async fn obey(&self, replica: Replica, order: Order) -> Result<()> {
+        if let Some(known) = self.replica() {
+            let cluster = &known.register.cluster;
+            if cluster.uid != replica.register.cluster.uid {
+                return Err(HostsError::Refused(format!(
+                    "a host belongs to another cluster, {}",
+                    cluster.name
+                )));
+            }
+            if replica.register.stamp.is_fenced_by(known.register.stamp) {
+                return Err(HostsError::NotLeading);
+            }
+        }
+        // Before there is an election, the first host need not wait for one that it hears.
+        self.heard.set((replica.register.stamp.term > 0).then(Instant::now));
+        self.learn(replica);
+        match order {
+            Order::Follow => Ok(()),
+            Order::Keep => self.save(),
+            Order::Start(name) => {
+                self.to_start.replace(Some(name));
+                self.tend().await
+            }
+            Order::Restart(name) => self.restart(&name, None).await,
+            Order::Recreate(name, recipe) => self.restart(&name, Some(&recipe)).await,
+            Order::Snapshot(name, to) => Ok(self.members.snapshot(self.own(&name)?, to)?),
+        }
+    }
+
+    fn report(&self) -> HostReport {
+        let now = Timestamp::now();
+        // `up` installs them while the agent runs.
+        let binaries = Binaries::installed(&self.programs);
+        let versions = binaries.versions().collect();
+        *self.members.binaries.lock() = binaries;
+        let certificates = self.members.observe_certificates().unwrap_or_default();
+        HostReport {
+            agent: self.id(),
+            now,
+            trouble: self.trouble.borrow().clone(),
+            versions,
+            member: self.member_report(now),
+            leaves: Sides { peer: certificates.peer.leaves, client: certificates.client.leaves },
+            snapshots: self.members.snapshots.seen(),
+        }
+    }
+
+    async fn down(&self, down: bool) -> Result<()> {
+        if !down {
+            self.wake.notify_one();
+            return Ok(files::remove(&self.folder.down_request())?);
+        }
+        requests::ask(&self.folder.down_request(), Timestamp::now())?;
+        self.stop_member().await
+    }
+
+    async fn wipe(&self) -> Result<()> {
+        self.down(true).await?;
+        let _working = self.working.lock().await;
+        let member =
+            self.file.borrow().member.as_ref().map(|name| self.folder.member(name).root().to_owned());
+        for path in
+            member.into_iter().chain([self.folder.removed(), self.folder.seeds(), self.folder.snapshots()])
+        {
+            files::remove_folder(&path)?;
+        }
+        self.leave_cluster()
+    }
+}

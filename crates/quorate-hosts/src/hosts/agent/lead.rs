@@ -1,0 +1,162 @@
+//! Standing for election, and running the engine.
+
+use std::{convert::Infallible, future::poll_fn, rc::Rc, sync::Arc, task::Poll, time::Duration};
+
+use quorate_engine::{ConnectionLimit, Engine};
+use quorate_etcd::OperatorCredentials;
+use quorate_plan::Policy;
+use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
+use tokio::{sync::watch, time::sleep};
+use tracing::{error, info, warn};
+
+use super::{Agent, Beside};
+use crate::hosts::{
+    client::Agents,
+    election::Election,
+    error::Result,
+    observe,
+    platform::HostsPlatform,
+    protocol::Request,
+    register::{Register, Replica},
+};
+
+/// How often an agent that hears no engine asks for the leader key.
+const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(500);
+/// For how long no engine was heard before an agent stands in: no lease tells that the last stand-in is only busy.
+const STAND_IN_AFTER: Duration = Duration::from_secs(15);
+/// How long to rest after a look that failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Agent {
+    pub(super) async fn stand(&self, agents: &Rc<Agents>, beside: &impl Beside) -> Infallible {
+        let credentials = OperatorCredentials::default();
+        loop {
+            let mut failure = None;
+            if !self.hears_engine() {
+                // No engine tells a host that it was taken out.
+                let (elected, ()) =
+                    tokio::join!(Box::pin(self.campaign(agents, &credentials)), self.catch_up(agents));
+                let led = match elected {
+                    Ok(Some(platform)) => Box::pin(self.lead(platform, beside)).await,
+                    other => other.map(drop),
+                };
+                failure = led.err().map(|error| error.to_string());
+            }
+            if let (None, Some(why)) = (self.unelected.replace(failure.clone()), failure) {
+                warn!("this agent hears no engine, and can't run one: {why}");
+            }
+            sleep(CAMPAIGN_INTERVAL).await;
+        }
+    }
+
+    /// Whether this agent may run the engine of a register: not on a host that leaves, and only the first until there is an etcd.
+    fn may_lead(&self, register: &Register, elected: bool) -> bool {
+        let candidates = register.hosts.iter().take(if elected { usize::MAX } else { 1 });
+        elected == register.cluster.record.cluster_id.is_some()
+            && candidates.filter(|host| !host.leaving).any(|host| host.agent == self.id())
+            && !self.folder.down_request().exists()
+    }
+
+    async fn campaign(
+        &self,
+        agents: &Rc<Agents>,
+        credentials: &OperatorCredentials,
+    ) -> Result<Option<HostsPlatform>> {
+        let Some(replica) = self.replica() else { return Ok(None) };
+        let (register, own) = (&replica.register, self.id());
+        let cluster = register.cluster.record.cluster_id;
+        let Some(host) = register.host_of(&own).filter(|_| self.may_lead(register, cluster.is_some())) else {
+            return Ok(None);
+        };
+        // Commands have to reach it where the register says.
+        agents.hear(host, &Request::Report).await?;
+        let mut elected = None;
+        if let Some(election) = cluster.map(Election::new) {
+            election.follow(register, &own, observe::credentials(&replica, credentials)?);
+            let lease = match (election.campaign(&host.spec.name).await, register.member_on(host)) {
+                (Err(why), Some(member))
+                    if self.heard.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
+                {
+                    let own = register.ports(host.spec.address).endpoint(&member.recipe.transport);
+                    Some(election.stand_in(&own).await.ok_or(why)?)
+                }
+                (lease, _) => lease?,
+            };
+            let Some(lease) = lease else { return Ok(None) };
+            elected = Some((election, lease));
+        }
+        Ok(Some(HostsPlatform::new(own, Rc::clone(agents), Replica::clone(&replica), elected)))
+    }
+
+    /// Ending in the middle of a pass is like a crash between two steps: the next engine goes on.
+    async fn lead(&self, platform: HostsPlatform, beside: &impl Beside) -> Result<()> {
+        let platform = Rc::new(platform);
+        let work = async {
+            platform.take_over().await?;
+            info!("this agent runs the engine");
+            self.leading.replace(Some(Rc::clone(&platform)));
+            let (serves, generation) = watch::channel(None);
+            tokio::join!(self.passes(&platform, serves), Box::pin(beside(generation, &platform.recording)));
+            Ok(())
+        };
+        let held = async {
+            match &platform.elected {
+                Some((election, lease)) => election.hold(lease).await,
+                None => std::future::pending().await,
+            }
+        };
+        let led = tokio::select! {
+            // Whenever anything wakes this up, the clock is asked before the engine goes on.
+            biased;
+            () = poll_fn(|_| if platform.leads() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
+            () = held => Ok(()),
+            led = work => led,
+        };
+        self.resign().await;
+        led
+    }
+
+    /// Gives the engine up, if this agent ran it. Only once no pass runs any more.
+    pub async fn resign(&self) {
+        let Some(platform) = self.leading.take() else { return };
+        info!("this agent runs the engine no more");
+        *self.metrics.lock() = Arc::default();
+        self.heard.take();
+        if let Some((election, lease)) = &platform.elected {
+            election.resign(lease).await;
+        }
+    }
+
+    async fn passes(&self, platform: &HostsPlatform, serves: watch::Sender<Option<i64>>) {
+        let metrics = Metrics::default().of_cluster("", &platform.replica().register.cluster.name);
+        *self.metrics.lock() = Arc::clone(&metrics);
+        let connections = ConnectionLimit::new(1);
+        connections.settled(true);
+        let mut engine = Engine::new(platform, Policy::default(), metrics, None).sharing(connections);
+        let mut complaint = Complaint::default();
+        while self.may_lead(&platform.replica().register, platform.elected.is_some()) {
+            let rest = match Box::pin(engine.pass()).await {
+                Ok(pass) => {
+                    complaint.settle();
+                    if pass.status.is("Available") && *serves.borrow() != pass.status.observed_generation {
+                        serves.send_replace(pass.status.observed_generation);
+                    }
+                    pass.rest
+                }
+                Err(error) => {
+                    if complaint.is_new(&error.to_string()) {
+                        error!("{error}");
+                    }
+                    // It is only kept in memory, which can't fail.
+                    let _ = engine.publish(engine.pass_failed(&error.to_string())).await;
+                    RETRY_INTERVAL
+                }
+            };
+            engine.rest(rest).await;
+        }
+        // No pass has brought it the register by which it may not lead.
+        if self.replica().is_some() {
+            self.learn(Replica::clone(&platform.replica()));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Asking agents: once, within a deadline, over connections that are kept.
+
+use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Bytes;
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::{TokioExecutor, TokioTimer},
+};
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::manifest::hosts::HostSpec;
+use quorate_etcd::{chain, secured};
+use quorate_pki::SecretKey;
+use serde::de::DeserializeOwned;
+
+use super::{
+    authority::{AgentAuthority, NAME},
+    error::{HostsError, Result},
+    protocol::{BODY_LIMIT, HostReport, Known, Order, PARTS, PORT, REQUESTS, Request},
+    register::{HostEntry, Register, Replica},
+};
+
+/// How long a connection is kept that nothing is asked on: less than an agent keeps it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a host said, and how far its clock is ahead of this one; or why it said nothing.
+pub type Heard = Result<(HostReport, SignedDuration)>;
+
+/// The way to the agents of one cluster.
+#[derive(Debug)]
+pub(super) struct Agents {
+    pub authority: AgentAuthority,
+    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+impl Agents {
+    pub fn new(pem: &SecretKey) -> Result<Self> {
+        let authority = AgentAuthority::load(pem)?;
+        let connector = secured(Arc::new(authority.client()?), NAME.try_into().ok().as_ref());
+        let mut http = Client::builder(TokioExecutor::new());
+        http.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
+        Ok(Self { authority, http: http.build(connector) })
+    }
+
+    pub async fn ask<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
+        serde_json::from_slice(
+            &self.post(host, REQUESTS, serde_json::to_vec(request)?, request.deadline()).await?,
+        )?
+    }
+
+    /// Sends the part of a snapshot that begins at an offset.
+    pub async fn send(&self, host: &HostSpec, offset: u64, part: Vec<u8>) -> Result<()> {
+        serde_json::from_slice(&self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await?)?
+    }
+
+    pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> Heard {
+        self.hear(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order)).await
+    }
+
+    /// Gives all hosts the same order at once.
+    pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<Heard> {
+        join_all(replica.register.hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
+    }
+
+    /// Asks all hosts how they are, and tells them nothing.
+    pub async fn reports(&self, register: &Register) -> Vec<Heard> {
+        join_all(register.hosts.iter().map(|host| self.hear(host, &Request::Report))).await
+    }
+
+    /// The newest of a replica and those that its hosts have.
+    pub async fn newest(&self, replica: Replica) -> Replica {
+        let asked = replica.register.hosts.iter().map(|host| self.ask::<Known>(&host.spec, &Request::Known));
+        let answers = join_all(asked).await;
+        answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
+    }
+
+    /// Asks for what is answered by a report.
+    pub async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
+        let report: HostReport = self.ask(&host.spec, request).await?;
+        if report.agent != host.agent {
+            let HostSpec { name, address, .. } = &host.spec;
+            return Err(HostsError::Failed(format!(
+                "another agent answers in the place of {name}; if that host was wiped: `quorate host add {name}={address}`"
+            )));
+        }
+        // Less than a second may be the time that the answer took.
+        let ahead = report.now.duration_since(Timestamp::now());
+        let ahead = if ahead.as_secs() == 0 { SignedDuration::ZERO } else { ahead };
+        Ok((report, ahead))
+    }
+
+    async fn post(&self, host: &HostSpec, path: &str, body: Vec<u8>, deadline: Duration) -> Result<Bytes> {
+        let socket = SocketAddr::new(host.address, PORT);
+        let asked = async {
+            let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body))?;
+            let answer = self.http.request(request).await?.into_body();
+            Ok::<_, Box<dyn Error + Send + Sync>>(
+                Limited::new(answer, BODY_LIMIT).collect().await?.to_bytes(),
+            )
+        };
+        let why = match tokio::time::timeout(deadline, Box::pin(asked)).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => chain(&*error),
+            Err(_) => format!("nothing came within {deadline:?}"),
+        };
+        Err(HostsError::Failed(format!("the agent of {} does not answer at {socket}: {why}", host.name)))
+    }
+}

@@ -1,0 +1,385 @@
+//! The verbs, for the agent that runs the engine. Most only change the register, so they work while a host is off: its agent
+//! follows when it is back.
+
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    sync::Arc,
+};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use quorate_engine::{Observed, Platform};
+use quorate_etcd::OperatorCredentials;
+use quorate_pki::{Authorities, Entries};
+use quorate_plan::{
+    Admission, ClusterId, Incarnation, MemberName, Recipe, Side, Step, Transport, World,
+    auth::AuthStore,
+    backups::Recording,
+    hosts::{self, Host},
+    join::Join,
+    quorum,
+    status::ClusterStatus,
+    transport::AuthorityId,
+    version::Minor,
+};
+use tokio::sync::Notify;
+
+use super::{
+    client::Agents,
+    election::{Election, Lease},
+    error::{HostsError, Result},
+    observe,
+    protocol::Order,
+    register::{AgentId, MemberEntry, Register, Replica, Stamp},
+    wish::Wish,
+};
+use crate::process::tls::UserFiles;
+
+/// After so many looks an engine ends whose host has lost its address: no command would reach it to tell the new one.
+const UNREACHED_LOOKS: u32 = 3;
+
+/// A cluster over hosts, for as long as one agent leads.
+#[derive(Debug)]
+pub(super) struct HostsPlatform {
+    own: AgentId,
+    agents: Rc<Agents>,
+    /// `None` until the cluster formed.
+    pub elected: Option<(Election, Lease)>,
+    /// Not the agent's own, which a later engine overwrites: with that, this one's orders would pass the fence.
+    replica: RefCell<Rc<Replica>>,
+    /// One change of the register at a time.
+    writing: tokio::sync::Mutex<()>,
+    credentials: OperatorCredentials,
+    /// The last look.
+    seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
+    user_files: RefCell<Option<UserFiles>>,
+    fenced: Cell<bool>,
+    /// In how many looks in a row this agent did not answer at the address of its own host.
+    unreached: Cell<u32>,
+    wished: Notify,
+    pub status: RefCell<Option<ClusterStatus>>,
+    pub recording: Mutex<Option<Recording>>,
+}
+
+impl HostsPlatform {
+    pub fn new(
+        own: AgentId,
+        agents: Rc<Agents>,
+        replica: Replica,
+        elected: Option<(Election, Lease)>,
+    ) -> Self {
+        Self {
+            own,
+            agents,
+            elected,
+            replica: RefCell::new(Rc::new(replica)),
+            writing: tokio::sync::Mutex::default(),
+            credentials: OperatorCredentials::default(),
+            seen: RefCell::default(),
+            user_files: RefCell::default(),
+            fenced: Cell::default(),
+            unreached: Cell::default(),
+            wished: Notify::new(),
+            status: RefCell::default(),
+            recording: Mutex::default(),
+        }
+    }
+
+    pub fn replica(&self) -> Rc<Replica> {
+        Rc::clone(&self.replica.borrow())
+    }
+
+    /// Whether it may act now.
+    pub fn leads(&self) -> bool {
+        !self.fenced.get()
+            && self.unreached.get() < UNREACHED_LOOKS
+            && self.elected.as_ref().is_none_or(|(_, lease)| lease.holds())
+    }
+
+    /// Goes on from the newest register that etcd or any host has: a client may have deleted the key, and a backup brings an old
+    /// one. From the next order on, hosts refuse the engine before.
+    pub async fn take_over(&self) -> Result<()> {
+        let mut replica = Replica::clone(&self.replica());
+        let life = replica.register.stamp.life;
+        if let Some((election, _)) = &self.elected
+            && let Some(stored) =
+                election.read().await?.and_then(|value| self.agents.authority.verify(&value))
+        {
+            replica = replica.merged(stored.into());
+        }
+        let mut replica = self.agents.newest(replica).await;
+        let (term, raft_term) =
+            self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
+        let stamp = Stamp { life, term, raft_term, ..replica.register.stamp };
+        if stamp.is_fenced_by(replica.register.stamp) {
+            return Err(HostsError::NotLeading);
+        }
+        replica.register.stamp = stamp;
+        self.replica.replace(Rc::new(replica));
+        self.change(|_| Ok(())).await
+    }
+
+    pub async fn wish(&self, wish: Wish) -> Result<Register> {
+        self.change(|replica| wish.apply(&mut replica.register, Timestamp::now())).await?;
+        self.wished.notify_one();
+        Ok(self.replica().register.clone())
+    }
+
+    /// Changes the register. That counts once etcd has it; where there is no etcd yet, or it is full, once most hosts have.
+    async fn change(&self, edit: impl FnOnce(&mut Replica) -> Result<()>) -> Result<()> {
+        let _writing = self.writing.lock().await;
+        let mut next = Replica::clone(&self.replica());
+        edit(&mut next)?;
+        Box::pin(self.commit(next)).await
+    }
+
+    async fn commit(&self, mut next: Replica) -> Result<()> {
+        let before = self.replica();
+        if next.keys != before.keys {
+            // First, so that no register lists an authority whose key went with one host.
+            self.spread(&Replica { register: before.register.clone(), ..next.clone() }).await?;
+        }
+        // A write that failed may have reached somebody. The register as it was comes after it then.
+        let mut unchanged = Replica::clone(&before);
+        next.register.stamp.number += 1;
+        unchanged.register.stamp.number += 2;
+        let written = self.write(&next).await;
+        self.replica.replace(Rc::new(if written.is_ok() { next } else { unchanged }));
+        written
+    }
+
+    async fn write(&self, replica: &Replica) -> Result<()> {
+        if let Some((election, lease)) = &self.elected {
+            if election.write(lease, &self.agents.authority.sign(&replica.register)?).await? {
+                return Ok(());
+            }
+            election.confirm(lease).await?;
+        }
+        self.spread(replica).await
+    }
+
+    /// Gets a replica onto the disks of most hosts that have a member.
+    async fn spread(&self, replica: &Replica) -> Result<()> {
+        let register = &replica.register;
+        let answers = register.hosts.iter().zip(self.agents.order_all(replica, Order::Keep).await);
+        let counting =
+            answers.filter(|(host, _)| self.elected.is_none() || register.member_on(host).is_some());
+        let (kept, mut failed): (Vec<_>, Vec<_>) =
+            counting.map(|(_, answer)| answer.map(drop)).partition(Result::is_ok);
+        if kept.len() >= quorum(kept.len() + failed.len()) { Ok(()) } else { failed.pop().unwrap_or(Ok(())) }
+    }
+
+    async fn change_member(&self, name: &MemberName, edit: impl FnOnce(&mut MemberEntry)) -> Result<()> {
+        self.change(|replica| replica.register.member_mut(name).map(edit)).await
+    }
+
+    async fn change_authorities(&self, side: Side, entries: Entries) -> Result<()> {
+        self.change(|replica| {
+            replica.change_authorities(side, entries);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Gives the agent of a member an order.
+    async fn order(&self, name: &MemberName, order: Order) -> Result<()> {
+        let replica = self.replica();
+        let placed = replica.register.placed().find(|(one, _)| one.name == *name);
+        let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("{name} has no host")))?;
+        self.agents.order(host, &replica, order).await.map(drop)
+    }
+}
+
+impl Platform for &HostsPlatform {
+    type Error = HostsError;
+
+    /// Puts the register back into etcd where a client deleted or changed it. Without a quorum the look says what is wrong.
+    async fn ensure(&self) -> Result<Vec<String>> {
+        let Some((election, lease)) = &self.elected else { return Ok(Vec::new()) };
+        if let Some(files) =
+            self.user_files.take().filter(|files| *files != self.replica().register.user_files)
+        {
+            self.change(|replica| {
+                replica.register.user_files = files;
+                Ok(())
+            })
+            .await?;
+        }
+        let _writing = self.writing.lock().await;
+        let replica = self.replica();
+        election.follow(&replica.register, &self.own, observe::credentials(&replica, &self.credentials)?);
+        let signed = self.agents.authority.sign(&replica.register)?;
+        if election.read().await.is_ok_and(|stored| stored.as_ref() != Some(&signed)) {
+            let written = election.write(lease, &signed).await;
+            self.fenced.set(written == Err(HostsError::NotLeading));
+        }
+        Ok(Vec::new())
+    }
+
+    /// The question to each host brings it the register: a host that is off is waited for once in a pass, not twice.
+    async fn observe(&self) -> Result<Observed> {
+        let replica = self.replica();
+        let heard = self.agents.order_all(&replica, Order::Follow).await;
+        if heard.iter().any(|answer| matches!(answer, Err(HostsError::NotLeading))) {
+            self.fenced.set(true);
+            return Err(HostsError::NotLeading);
+        }
+        let reached = replica
+            .register
+            .hosts
+            .iter()
+            .zip(&heard)
+            .any(|(host, heard)| host.agent == self.own && heard.is_ok());
+        self.unreached.set(if reached { 0 } else { self.unreached.get() + 1 });
+        let credentials = observe::credentials(&replica, &self.credentials)?;
+        let mut observed = observe::observed(&replica, &heard, credentials, Timestamp::now())?;
+        observed.backups.get_or_insert_default().recording.clone_from(&self.recording.lock());
+        self.seen.replace((observed.hosts.clone(), observed.incarnations.clone()));
+        Ok(observed)
+    }
+
+    /// With what they were started from: an engine may have ended between an order and its record.
+    async fn record_starts(&self, members: &[MemberName]) -> Result<()> {
+        self.change(|replica| {
+            for seen in self.seen.borrow().1.iter().filter(|seen| members.contains(&seen.name)) {
+                let member = replica.register.member_mut(&seen.name)?;
+                (member.started, member.recipe) = (true, seen.recipe());
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn reserve(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        recipe: &Recipe,
+        _: Option<&Admission>,
+    ) -> Result<()> {
+        self.change(|Replica { register, .. }| {
+            // The first members are all reserved on one look.
+            let mut hosts = self.seen.borrow().0.clone();
+            for host in &mut hosts {
+                host.occupied = register.member_on(register.host(&host.name)?).is_some();
+            }
+            let host = register.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
+            let member = MemberEntry::new(name.clone(), host.agent, recipe.clone(), Timestamp::now());
+            register.reserve(member, serial, host.spec.address);
+            Ok(())
+        })
+        .await
+    }
+
+    /// No look shows volumes of a former cluster.
+    async fn adopt(&self, name: &MemberName, _: bool, _: &Transport) -> Result<()> {
+        Err(HostsError::NotFound(format!("there is no volume {name}")))
+    }
+
+    async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<()> {
+        self.change_member(name, |member| {
+            // A learner's time counts from here, however long its ports were taken.
+            if member.admission.replace(admission.clone()).is_none() {
+                member.created = Timestamp::now();
+            }
+        })
+        .await
+    }
+
+    async fn start(&self, name: &MemberName, _: bool) -> Result<()> {
+        self.order(name, Order::Start(name.clone())).await
+    }
+
+    async fn stop(&self, name: &MemberName) -> Result<()> {
+        self.order(name, Order::Restart(name.clone())).await?;
+        self.change_member(name, |member| member.restart = false).await
+    }
+
+    async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<()> {
+        // Until it serves with that. First, since a roll knows by it which member it changed.
+        self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now)).await?;
+        self.order(name, Order::Recreate(name.clone(), Box::new(recipe.clone()))).await?;
+        self.change_member(name, |member| (member.recipe, member.restart) = (recipe.clone(), false)).await
+    }
+
+    async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<()> {
+        self.order(name, Order::Snapshot(name.clone(), to)).await
+    }
+
+    async fn add_authority(&self, side: Side) -> Result<()> {
+        self.change(|replica| replica.add_authority(side, Timestamp::now())).await
+    }
+
+    async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
+        self.change_authorities(side, Authorities::appointing(id)).await
+    }
+
+    async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
+        self.change_authorities(side, Authorities::without(id)).await
+    }
+
+    async fn drain(&self, name: &MemberName, draining: bool) -> Result<()> {
+        let now = Timestamp::now();
+        self.change_member(name, |member| {
+            member.draining = draining.then_some(now);
+            member.returned = if draining { member.returned } else { Some(now) };
+        })
+        .await
+    }
+
+    /// An agent sets aside whatever the register does not list for it.
+    async fn discard(&self, name: &MemberName) -> Result<()> {
+        self.change(|Replica { register, .. }| {
+            register.members.retain(|one| one.name != *name);
+            register.drop_left_hosts();
+            Ok(())
+        })
+        .await
+    }
+
+    async fn record_formed(&self, cluster_id: ClusterId) -> Result<()> {
+        self.change(|Replica { register, .. }| {
+            register.cluster.record.cluster_id = Some(cluster_id);
+            register.members.iter_mut().for_each(|one| one.started = true);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn record_join(&self, join: &Join) -> Result<()> {
+        self.change(|Replica { register, .. }| {
+            register.cluster.record.join = Some(Box::new(join.clone()));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn confirm(&self, _: &Step) -> Result<()> {
+        let Some((election, lease)) = &self.elected else { return Ok(()) };
+        if lease.stands_in() {
+            Box::pin(self.spread(&self.replica())).await?;
+        }
+        election.confirm(lease).await
+    }
+
+    /// Clients reach every member by the address of its host; the status tells them which to use.
+    async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<()> {
+        Ok(())
+    }
+
+    /// Agents write them, once the next pass has put this into the register.
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+        self.user_files.replace(Some(UserFiles::of(store, world)));
+    }
+
+    /// Commands ask for it: in etcd it would be a write in every pass.
+    async fn publish(&self, status: &ClusterStatus) -> Result<()> {
+        self.status.replace(Some(status.clone()));
+        Ok(())
+    }
+
+    async fn changed(&self) {
+        self.wished.notified().await;
+    }
+}

@@ -1,0 +1,139 @@
+//! What needs no host: which register counts, wishes, and what the plan is told.
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::{EtcdClusterSpec, Kept, manifest::Manifest};
+use quorate_pki::Authorities;
+use quorate_plan::{Admission, ClusterId, Data, MemberName, Process, Recipe, Side, version::DEFAULT_VERSION};
+
+use super::{
+    HostsError, Wish,
+    authority::AgentAuthority,
+    observe::observed,
+    protocol::{HostReport, MemberReport},
+    register::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp},
+};
+use crate::process::state::RecordFile;
+
+fn host(spec: &str, agent: &str) -> HostEntry {
+    HostEntry { spec: spec.parse().unwrap(), agent: AgentId(agent.into()), leaving: false }
+}
+
+/// Three hosts, whose agents and members are called as they are.
+fn register() -> Register {
+    let manifest =
+        Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
+    let hosts = vec![host("a=10.0.0.1", "a"), host("b=10.0.0.2", "b"), host("c=fd00::3", "c")];
+    let mut register = Register::new(RecordFile::new(&manifest, Kept::of_new_cluster()), hosts.clone());
+    register.cluster.record.cluster_id = Some(ClusterId(1));
+    for HostEntry { spec, agent, .. } in hosts {
+        let recipe = Recipe {
+            version: DEFAULT_VERSION.parse().unwrap(),
+            options: Default::default(),
+            transport: Default::default(),
+        };
+        let member = MemberEntry::new(MemberName(spec.name), agent, recipe, Timestamp::UNIX_EPOCH);
+        register.members.push(MemberEntry {
+            started: true,
+            admission: Some(Admission::over_data()),
+            ..member
+        });
+    }
+    register
+}
+
+#[test]
+fn a_later_life_or_engine_outranks_any_number_of_writes() {
+    let first = register();
+    let at = |life, term, number| {
+        Replica::from(Register { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
+    };
+    for (old, new, fenced) in [
+        (at(0, 5, 9), at(0, 6, 1), true),
+        (at(0, 5, 9), at(1, 0, 0), true),
+        (at(0, 5, 1), at(0, 5, 2), false),
+    ] {
+        assert_eq!(old.register.stamp.is_fenced_by(new.register.stamp), fenced);
+        assert_eq!(old.clone().merged(new.clone()), new);
+        assert_eq!(new.clone().merged(old), new);
+    }
+    let stranger = Replica::from(register());
+    assert_eq!(stranger.clone().merged(at(9, 9, 9)), stranger);
+}
+
+#[test]
+fn a_key_comes_before_its_authority_and_goes_with_it() {
+    let before = Replica::from(register());
+    let mut added = before.clone();
+    added.add_authority(Side::Peer, Timestamp::now()).unwrap();
+    added.register.stamp.number = 1;
+    // The engine ended after it had spread the key and written etcd.
+    let spread = Replica { register: before.register.clone(), ..added.clone() };
+    assert_eq!(before.merged(spread).merged(added.register.clone().into()), added);
+    assert!(!format!("{added:?}").contains("PRIVATE KEY"));
+
+    let mut dropped = added.clone();
+    dropped.change_authorities(
+        Side::Peer,
+        Authorities::without(added.authorities(Side::Peer).issuer().unwrap().id()),
+    );
+    dropped.register.stamp.number = 2;
+    assert!(dropped.merged(added).keys.peer.is_empty(), "a host that was off does not bring it back");
+}
+
+#[test]
+fn only_what_an_agent_signed_is_a_register() {
+    let [own, other] = [(); 2].map(|()| AgentAuthority::load(&AgentAuthority::generate().unwrap()).unwrap());
+    let register = register();
+    let signed = String::from_utf8(own.sign(&register).unwrap()).unwrap();
+    assert_eq!(own.verify(signed.as_bytes()), Some(register));
+    assert_eq!(other.verify(signed.as_bytes()), None);
+    for changed in [&signed.replace("10.0.0.1", "10.0.0.9"), &signed[..signed.len() - 64], ""] {
+        assert_eq!(own.verify(changed.as_bytes()), None);
+    }
+}
+
+#[test]
+fn a_host_is_known_by_its_agent() {
+    let members = |spec, agent| {
+        let mut register = register();
+        let applied = Wish::Apply(None, vec![host(spec, agent)]).apply(&mut register, Timestamp::now());
+        applied.map(|()| register.members.len()).map_err(|error| error.to_string())
+    };
+    assert_eq!(members("b=10.0.0.9", "b"), Ok(3), "another address");
+    assert_eq!(members("b=10.0.0.2", "new"), Ok(2), "it was wiped");
+    for (spec, agent, cause) in [
+        ("b=10.0.0.9", "new", "b is another host"),
+        ("d=10.0.0.9", "b", "is b already"),
+        ("d=10.0.0.2", "new", "no two hosts"),
+    ] {
+        assert!(members(spec, agent).unwrap_err().contains(cause), "{spec}");
+    }
+}
+
+#[test]
+fn silence_is_no_evidence_and_moments_are_of_one_clock() {
+    let (now, ahead) = (Timestamp::now(), SignedDuration::from_mins(40));
+    let data = Data { started: true, present: true };
+    let report = HostReport {
+        agent: AgentId("a".into()),
+        now: now + ahead,
+        trouble: None,
+        versions: Vec::new(),
+        member: Some(MemberReport {
+            name: MemberName("a".into()),
+            made: None,
+            process: Process::Running { since: now + ahead },
+            data,
+        }),
+        leaves: Default::default(),
+        snapshots: Vec::new(),
+    };
+    let silent = || Err(HostsError::Failed("silent".into()));
+    let seen =
+        observed(&register().into(), &[Ok((report, ahead)), silent(), silent()], Default::default(), now)
+            .unwrap();
+    assert_eq!(seen.incarnations[0].process, Process::Running { since: now });
+    assert!(seen.incarnations.iter().all(|one| one.running() && one.data == data && one.misplaced.is_none()));
+    assert_eq!(seen.incarnations[2].peer_url, "http://[fd00::3]:2380");
+    assert!(seen.desired.unfit[0].starts_with("a has no etcd"));
+}

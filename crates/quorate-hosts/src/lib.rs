@@ -1,0 +1,17 @@
+//! The two platforms that run etcd members as child processes.
+//!
+//! [`process`] is local mode, in which `quorate up` runs every member on one machine. [`hosts`] runs an agent on each of several
+//! hosts, and each agent uses [`process`] for its own member.
+//!
+//! ```
+//! use std::path::Path;
+//!
+//! use quorate_hosts::process::folder::Folder;
+//!
+//! // All state of a local cluster is in one directory.
+//! let cluster = Folder::new("/srv/demo");
+//! assert_eq!(cluster.manifest(), Path::new("/srv/demo/cluster.yaml"));
+//! ```
+
+pub mod hosts;
+pub mod process;

@@ -1,0 +1,140 @@
+//! The members of a folder and their processes: all of a cluster on one machine, or the one of a host.
+
+use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Instant};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use quorate_etcd::OperatorCredentials;
+use quorate_member::Snapshots;
+use quorate_plan::{MemberName, Policy, Recipe, status::ClusterStatus, version::Minor};
+use quorate_util::files;
+use tokio::sync::Notify;
+
+use super::{
+    ProcessError,
+    binaries::Binaries,
+    folder::{Folder, MemberFolder},
+    life::Life,
+    observe::{self, running},
+    state::MemberFile,
+    tls::UserFiles,
+};
+
+/// The members of a folder.
+#[derive(Debug)]
+pub struct Members {
+    pub(super) folder: Folder,
+    pub(crate) binaries: Mutex<Binaries>,
+    /// A plain mutex, never held across an await: what it guards is a few fields a member.
+    pub(super) lives: Mutex<BTreeMap<MemberName, Life>>,
+    /// Told when a process ends.
+    pub(crate) ended: Arc<Notify>,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(super) certificates: OperatorCredentials,
+    pub(super) extra_names: Mutex<Vec<String>>,
+    /// What the folders of users were written for last, under which authorities, and when.
+    pub(super) handed_out: Mutex<Option<(UserFiles, String, Instant)>>,
+    pub(super) policy: Policy,
+}
+
+impl Members {
+    /// Those of a folder, and what they are started with.
+    pub fn new(folder: Folder, binaries: Binaries) -> Self {
+        Self {
+            snapshots: Arc::new(Snapshots::new(folder.snapshots())),
+            folder,
+            binaries: Mutex::new(binaries),
+            lives: Mutex::default(),
+            ended: Arc::default(),
+            certificates: OperatorCredentials::default(),
+            extra_names: Mutex::default(),
+            handed_out: Mutex::default(),
+            policy: Policy::default(),
+        }
+    }
+
+    pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberFolder, MemberFile), ProcessError> {
+        let folder = self.folder.member(name);
+        let file =
+            files::read_yaml(&folder.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
+        Ok((folder, file))
+    }
+
+    /// Changes what is recorded of a member.
+    pub(crate) fn edit_member(
+        &self,
+        name: &MemberName,
+        edit: impl FnOnce(&mut MemberFile),
+    ) -> Result<(), ProcessError> {
+        let (folder, mut file) = self.member(name)?;
+        edit(&mut file);
+        Ok(files::write_yaml(&folder.file(), &file)?)
+    }
+
+    /// Starts a member's process, or keeps why it can't.
+    pub(crate) fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
+        let result = self.launch(name, check);
+        if let Err(error) = &result {
+            let why = match error {
+                ProcessError::NotStarted { why, .. } => why.clone(),
+                other => other.to_string(),
+            };
+            self.lives.lock().entry(name.clone()).or_default().blocked = Some((why, Timestamp::now()));
+        }
+        result
+    }
+
+    /// The process ends first: a crash in between leaves a member that is down and still has to be changed.
+    pub(crate) async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
+        self.end_process(name).await?;
+        self.edit_member(name, |file| {
+            file.version = recipe.version;
+            file.options = recipe.options.clone();
+            file.transport = recipe.transport.clone();
+            // Until it serves with that.
+            file.draining = file.draining.or_else(|| Some(Timestamp::now()));
+        })?;
+        self.lives.lock().entry(name.clone()).or_default().begin_anew();
+        Ok(())
+    }
+
+    /// Begins the snapshot before a change of the minor version.
+    pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
+        let (_, file) = self.member(name)?;
+        let url = observe::client_url(&file);
+        self.snapshots.begin(url, self.credentials()?, to);
+        Ok(())
+    }
+
+    /// The program that runs for a member now.
+    pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
+        let process = running(name, &self.folder.member(name))?;
+        fs::read_link(format!("/proc/{}/exe", process.pid)).ok()
+    }
+
+    /// Stops all members and keeps their data: followers first, the leader last, so that leadership moves at most once.
+    ///
+    /// # Errors
+    /// When a process can't be stopped.
+    pub async fn stop_all(&self) -> Result<(), ProcessError> {
+        for name in observe::member_names(&self.folder)? {
+            self.lives.lock().entry(name).or_default();
+        }
+        self.stop_known().await
+    }
+
+    /// The same for those alone that this `up` looked after, whatever became of their folders.
+    ///
+    /// # Errors
+    /// When a process can't be stopped.
+    pub async fn stop_known(&self) -> Result<(), ProcessError> {
+        let leader =
+            files::read_yaml::<ClusterStatus>(&self.folder.status()).ok().flatten().and_then(|s| s.leader);
+        let mut names: Vec<_> = self.lives.lock().keys().cloned().collect();
+        names.sort_by_key(|name| Some(&name.0) == leader.as_ref());
+        for name in names {
+            self.end_process(&name).await?;
+        }
+        Ok(())
+    }
+}

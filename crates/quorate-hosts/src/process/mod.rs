@@ -1,0 +1,295 @@
+//! The platform for one machine: etcd child processes and their folders.
+//!
+//! It may touch the cluster's folder and the processes of its members, and nothing else. Its members outlive it: they
+//! are found again by pid and start time, or by the name in their command line, and the folder they were started in.
+
+mod addresses;
+pub mod applied;
+pub mod backups;
+pub mod binaries;
+mod certificates;
+mod child;
+mod error;
+pub mod folder;
+mod launch;
+mod life;
+pub mod lock;
+pub mod manifest;
+mod members;
+mod observe;
+pub(crate) mod ports;
+pub mod requests;
+pub mod restore;
+pub mod setup;
+pub mod state;
+pub mod tls;
+pub mod work;
+
+use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+
+use self::{
+    backups::BackupsFile, binaries::Binaries, folder::Folder, observe::Fingerprint, state::RecordFile,
+    tls::TlsError,
+};
+pub use self::{error::ProcessError, members::Members};
+use quorate_engine::{Observed, Platform};
+use quorate_pki::Authorities;
+use quorate_plan::{
+    Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport, World,
+    auth::AuthStore,
+    backups::{Backups, Recording},
+    join::Join,
+    status::ClusterStatus,
+    transport::{AuthorityId, Listen},
+    version::Minor,
+};
+use quorate_util::files::{FileError, read_yaml, write_yaml};
+
+// A module path of release 38b947e.
+#[doc(hidden)]
+#[deprecated(note = "use `files`")]
+pub mod files {
+    pub use quorate_util::files::{FileError, read, read_yaml, remove, write, write_yaml};
+}
+
+/// How often the folder is looked at for edits: often enough to act within a second.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// One cluster on this machine.
+#[derive(Debug)]
+pub struct ProcessPlatform {
+    folder: Folder,
+    /// Its members.
+    pub members: Members,
+    first_port: u16,
+    seen: Mutex<Fingerprint>,
+    /// How changes are recorded, as whoever records them says.
+    pub recording: Arc<Mutex<Option<Recording>>>,
+}
+
+impl ProcessPlatform {
+    /// Takes a folder that [`setup`] prepared. New members get ports from `first_port` on.
+    pub fn new(folder: Folder, binaries: Binaries, first_port: u16) -> Self {
+        let members = Members::new(folder.clone(), binaries);
+        Self { folder, members, first_port, seen: Mutex::default(), recording: Arc::default() }
+    }
+
+    /// Keeps certificates for as long as another policy says.
+    pub fn with_policy(self, policy: Policy) -> Self {
+        Self { members: Members { policy, ..self.members }, ..self }
+    }
+
+    /// The folder of the cluster.
+    pub fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
+    fn record_file(&self) -> Result<RecordFile, ProcessError> {
+        let path = self.folder.record();
+        read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
+    }
+
+    /// Changes what is recorded of the cluster.
+    fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), ProcessError> {
+        let mut file = self.record_file()?;
+        edit(&mut file.record);
+        Ok(write_yaml(&self.folder.record(), &file)?)
+    }
+
+    /// One look that writes nothing, for commands that run beside `up` too.
+    ///
+    /// # Errors
+    /// When a file can't be read or is damaged.
+    pub fn glance(&self) -> Result<Observed, ProcessError> {
+        let record = self.record_file()?;
+        let accepted = manifest::accept(&self.folder, &record)?;
+        self.observe_with(accepted.renewed.unwrap_or(record), accepted.problems)
+    }
+
+    fn observe_with(&self, record: RecordFile, problems: Vec<String>) -> Result<Observed, ProcessError> {
+        let desired = manifest::desired(&self.folder, &record, &self.members.binaries.lock(), problems)?;
+        let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
+        let certificates = self.members.observe_certificates()?;
+        let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
+        Ok(Observed {
+            cluster: record.name,
+            uid: record.uid,
+            generation: Some(record.generation),
+            desired,
+            record: record.record,
+            incarnations,
+            certificates,
+            credentials: self.members.credentials()?,
+            snapshots: self.members.snapshots.seen(),
+            orphaned_volumes: Vec::new(),
+            successor: None,
+            backups: Some(Backups { newest, failure, recording: self.recording.lock().clone() }),
+            hosts: Vec::new(),
+            restored: record.restored.map(|restored| restored.message),
+            domain: None,
+            endpoints,
+            ready_by_kubelet: BTreeSet::new(),
+            first_starts: Vec::new(),
+        })
+    }
+}
+
+impl Platform for ProcessPlatform {
+    type Error = ProcessError;
+
+    async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
+        // Taken first: an edit that comes meanwhile shows as a difference and is looked at again.
+        *self.seen.lock() = self.members.fingerprint();
+        let record = self.record_file()?;
+        let renewed = manifest::accept(&self.folder, &record)?.renewed;
+        let newest = renewed.as_ref().unwrap_or(&record);
+        self.members.name_as(&newest.spec);
+        if (newest.spec.auth.is_some() || !newest.users.is_empty())
+            && manifest::desired(&self.folder, newest, &Binaries::default(), Vec::new())?.needs_password()
+        {
+            tls::ensure_password(&self.folder)?;
+        }
+        self.members.keep_certificates();
+        self.members.end_unheard().await?;
+        if let Some(renewed) = renewed {
+            write_yaml(&self.folder.record(), &renewed)?;
+        }
+        Ok(Vec::new())
+    }
+
+    /// An edit that `ensure` has not recorded yet is left to the next pass: it has no generation of its own before that.
+    async fn observe(&self) -> Result<Observed, ProcessError> {
+        let record = self.record_file()?;
+        let problems = manifest::accept(&self.folder, &record)?.problems;
+        self.observe_with(record, problems)
+    }
+
+    /// The guard's own file beside the data says so already.
+    async fn record_starts(&self, _: &[MemberName]) -> Result<(), ProcessError> {
+        Ok(())
+    }
+
+    async fn reserve(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        recipe: &Recipe,
+        _told_at_once: Option<&Admission>,
+    ) -> Result<(), ProcessError> {
+        let ports = self.members.choose_ports(self.first_port, serial, recipe)?;
+        // The record first: a crash after it costs a name, a crash before the folder would otherwise give it out twice.
+        self.edit_record(|record| {
+            record.serial = record.serial.max(serial);
+            record.newest = ports.urls(Side::Peer, Listen::Both);
+        })?;
+        self.members.make_place(name, ports, recipe)
+    }
+
+    /// The members of a folder are those of its cluster: nothing is ever left behind.
+    async fn adopt(&self, name: &MemberName, _: bool, _: &Transport) -> Result<(), ProcessError> {
+        Err(ProcessError::NoSuchMember(name.clone()))
+    }
+
+    async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), ProcessError> {
+        self.members.edit_member(name, |file| file.admission = Some(admission.clone()))
+    }
+
+    async fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
+        self.members.start(name, check)
+    }
+
+    async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {
+        self.members.end_process(name).await
+    }
+
+    async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
+        self.members.recreate(name, recipe).await
+    }
+
+    async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
+        self.members.snapshot(name, to)
+    }
+
+    async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), ProcessError> {
+        let now = Timestamp::now();
+        self.members.edit_member(name, |file| {
+            file.draining = draining.then_some(now);
+            file.returned = if draining { file.returned } else { Some(now) };
+        })
+    }
+
+    async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
+        self.members.end_process(name).await?;
+        let folder = self.folder.member(name);
+        let grave = self.folder.members().join(format!(".{name}.gone"));
+        match fs::rename(folder.root(), &grave) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(FileError::io("deleting", folder.root(), error).into());
+            }
+            _ => {}
+        }
+        self.members.lives.lock().remove(name);
+        setup::clear_debris(&self.folder)?;
+        Ok(())
+    }
+
+    async fn add_authority(&self, side: Side) -> Result<(), ProcessError> {
+        let record = self.record_file()?;
+        let common_name = format!("{} {side} authority", record.name);
+        let known = tls::read_authorities(&self.folder, side)?;
+        let entries = known.with_another(&common_name, Timestamp::now(), self.members.policy.authority_life);
+        Ok(tls::change_authorities(&self.folder, side, &entries.map_err(TlsError::from)?)?)
+    }
+
+    async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
+        Ok(tls::change_authorities(&self.folder, side, &Authorities::appointing(id))?)
+    }
+
+    async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
+        Ok(tls::change_authorities(&self.folder, side, &Authorities::without(id))?)
+    }
+
+    async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), ProcessError> {
+        self.edit_record(|record| record.cluster_id = Some(cluster_id))
+    }
+
+    async fn record_join(&self, join: &Join) -> Result<(), ProcessError> {
+        self.edit_record(|record| record.join = Some(Box::new(join.clone())))
+    }
+
+    /// The folder is read anew at every look, so there is nothing to confirm.
+    async fn confirm(&self, _: &Step) -> Result<(), ProcessError> {
+        Ok(())
+    }
+
+    /// Clients reach every member by its own address here; the status tells them which to use.
+    async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<(), ProcessError> {
+        Ok(())
+    }
+
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+        if let Some(work) = self.members.hand_out(&tls::UserFiles::of(store, world)) {
+            work();
+        }
+    }
+
+    async fn publish(&self, status: &ClusterStatus) -> Result<(), ProcessError> {
+        Ok(write_yaml(&self.folder.status(), status)?)
+    }
+
+    async fn changed(&self) {
+        loop {
+            tokio::select! {
+                () = self.members.ended.notified() => return,
+                () = tokio::time::sleep(POLL_INTERVAL) => {
+                    if *self.seen.lock() != self.members.fingerprint() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! One look at the folder and the processes.
+
+use std::{collections::BTreeMap, fs, time::SystemTime};
+
+use jiff::Timestamp;
+use quorate_etcd::Endpoint;
+use quorate_plan::{Data, Desired, Draining, Incarnation, MemberName, Process, Recipe, Side, Transport};
+use quorate_util::files::{self, FileError};
+
+use super::{
+    Members, ProcessError,
+    child::{self, ProcessId},
+    folder::{Folder, MemberFolder},
+    life::Life,
+    requests,
+    state::MemberFile,
+};
+
+/// What changes when there is a reason to look again; cheap to take.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    files: Vec<Option<SystemTime>>,
+    members: Vec<(MemberName, bool, bool)>,
+}
+
+/// The names of the members that exist.
+pub(super) fn member_names(folder: &Folder) -> Result<Vec<MemberName>, FileError> {
+    let place = folder.members();
+    // A leading dot marks what is being made or deleted; see `setup::clear_debris`.
+    let is_member = |name: &String| !name.starts_with('.') && place.join(name).is_dir();
+    Ok(files::names(&place)?.into_iter().filter(is_member).map(MemberName).collect())
+}
+
+/// The members whose files can be read. One that can't be is told of where members are looked at.
+pub(super) fn readable_members(folder: &Folder) -> Result<Vec<(MemberFolder, MemberFile)>, FileError> {
+    let folders = member_names(folder)?.into_iter().map(|name| folder.member(&name));
+    let read = |folder: MemberFolder| {
+        let file = files::read_yaml(&folder.file()).ok()??;
+        Some((folder, file))
+    };
+    Ok(folders.filter_map(read).collect())
+}
+
+impl Members {
+    pub(super) fn observe_members(
+        &self,
+        desired: &Desired,
+        now: Timestamp,
+    ) -> Result<(Vec<Incarnation>, BTreeMap<MemberName, Endpoint>), ProcessError> {
+        let mut incarnations = Vec::new();
+        let mut endpoints = BTreeMap::new();
+        for name in member_names(&self.folder)? {
+            let folder = self.folder.member(&name);
+            let present = folder.data_present();
+            let mut file = match files::read_yaml::<MemberFile>(&folder.file()) {
+                Ok(Some(file)) => file,
+                // Neither file nor data: somebody is deleting it by hand, or has.
+                Ok(None) if !present => continue,
+                unreadable => {
+                    incarnations.push(unknown(&folder, name, desired, unreadable.err(), now));
+                    continue;
+                }
+            };
+            let (process, data) = self.state(&mut file, now)?;
+            endpoints.insert(name, file.ports.endpoint(&file.transport));
+            incarnations.push(incarnation(&folder, file, process, data));
+        }
+        Ok((incarnations, endpoints))
+    }
+
+    /// What a member's process does, and what its data folder holds.
+    pub(crate) fn state(
+        &self,
+        file: &mut MemberFile,
+        now: Timestamp,
+    ) -> Result<(Process, Data), ProcessError> {
+        let folder = self.folder.member(&file.name);
+        let present = folder.data_present();
+        let mut lives = self.lives.lock();
+        let life = lives.entry(file.name.clone()).or_insert_with(|| Life::of(running(&file.name, &folder)));
+        if life.notice_end(now, present) && file.started {
+            file.started = false;
+            files::write_yaml(&folder.file(), file)?;
+        }
+        // While the very first process of a member has not been seen to write anything, an empty folder proves nothing.
+        Ok((life.state(&folder, file, now), Data { started: file.started && !life.unproven, present }))
+    }
+
+    /// Since when a member's process runs, whatever became of its folder.
+    pub(crate) fn running_since(&self, name: &MemberName, now: Timestamp) -> Option<Timestamp> {
+        let process = self.lives.lock().get(name)?.process.clone()?;
+        process.alive().then(|| process.started(now))
+    }
+
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        let modified = |path: &std::path::Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();
+        let mut files = vec![
+            modified(&self.folder.manifest()),
+            modified(&self.folder.down_request()),
+            modified(&self.folder.rotation_request()),
+            modified(&self.folder.join_request()),
+        ];
+        let lives = self.lives.lock();
+        let members = lives
+            .iter()
+            .map(|(name, life)| {
+                let folder = self.folder.member(name);
+                files.push(modified(&folder.restart_request()));
+                files.push(modified(&folder.replace_request()));
+                (name.clone(), life.process.as_ref().is_some_and(ProcessId::alive), folder.data_present())
+            })
+            .collect();
+        Fingerprint { files, members }
+    }
+}
+
+/// Where clients reach a member: under TLS, if it listens so.
+pub(super) fn client_url(file: &MemberFile) -> String {
+    file.ports.endpoint(&file.transport).client_url
+}
+
+/// The living process of a member, whichever `up` started it.
+pub(super) fn running(name: &MemberName, folder: &MemberFolder) -> Option<ProcessId> {
+    // A damaged pid file is as good as none: the process is found by its command line then.
+    let recorded = files::read_yaml::<ProcessId>(&folder.pid()).ok().flatten();
+    let own = recorded.filter(|one| one.alive() && child::works_in(one.pid, folder.root()));
+    own.or_else(|| ProcessId::of(child::find(name, folder.root())?, Timestamp::now()).ok())
+}
+
+/// A member whose file can't be read. That is no evidence against its data, so it counts as one that can't start, and
+/// only a person's request replaces it; the others are looked after meanwhile.
+fn unknown(
+    folder: &MemberFolder,
+    name: MemberName,
+    desired: &Desired,
+    error: Option<FileError>,
+    now: Timestamp,
+) -> Incarnation {
+    let problem = error.map_or_else(
+        || {
+            format!(
+                "{} is missing although its data is there; restore it from a copy",
+                folder.file().display()
+            )
+        },
+        |error| error.to_string(),
+    );
+    // As of now, so that it is never due for a start.
+    let why = format!("{problem}, or give the member up with `quorate replace {name}`");
+    let process = Process::Blocked { why, at: now };
+    let data = Data { started: false, present: folder.data_present() };
+    // What is not known is not complained about.
+    let recipe = Recipe {
+        version: desired.version,
+        options: desired.options.clone(),
+        transport: Transport::default(),
+    };
+    Incarnation {
+        replace_requested: folder.replace_request().exists(),
+        ..Incarnation::new(name, recipe, Timestamp::UNIX_EPOCH, process, data)
+    }
+}
+
+fn incarnation(folder: &MemberFolder, file: MemberFile, process: Process, data: Data) -> Incarnation {
+    let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
+    let (client_url, recipe) = (client_url(&file), file.recipe());
+    Incarnation {
+        restart_requested: requests::restart_requested(folder),
+        replace_requested: folder.replace_request().exists(),
+        client_url,
+        peer_url: peer_urls.next().unwrap_or_default(),
+        second_peer_url: peer_urls.next(),
+        admission: file.admission,
+        draining: file.draining.map(Draining::seen),
+        returned: file.returned,
+        ..Incarnation::new(file.name, recipe, file.created, process, data)
+    }
+}

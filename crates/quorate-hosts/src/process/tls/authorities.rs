@@ -1,0 +1,101 @@
+//! The authorities of one side as files: each entry of [`Authorities`] is one, under its name.
+
+use std::collections::BTreeMap;
+
+use quorate_pki::{Authorities, Entries};
+use quorate_plan::Side;
+use quorate_util::files::{self, FileError};
+
+use super::set;
+use crate::process::folder::Folder;
+
+/// How the name of a certificate ends.
+const CERTIFICATE: &str = ".crt";
+
+/// Reads what is there. What can't be used is told as a problem, since the members that run need none of it.
+pub fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, FileError> {
+    let place = folder.authorities(side);
+    let mut kept = BTreeMap::new();
+    for name in files::names(&place)?.into_iter().filter(|name| Authorities::keeps(name)) {
+        kept.extend(files::read(&place.join(&name))?.map(|text| (name, text)));
+    }
+    // A key alone is what a crash left of the first one; what members trust tells one that is lost.
+    let none = !kept.keys().any(|name| name.ends_with(CERTIFICATE));
+    Ok(if none {
+        Authorities::default()
+    } else {
+        Authorities::of(&kept).kept_in(&place.display().to_string())
+    })
+}
+
+/// Makes the files the same as entries that are kept elsewhere.
+pub(crate) fn mirror_authorities(
+    folder: &Folder,
+    side: Side,
+    wanted: BTreeMap<String, String>,
+) -> Result<(), FileError> {
+    let place = folder.authorities(side);
+    let mut changes: Entries = files::names(&place)?.into_iter().map(|name| (name, None)).collect();
+    changes.extend(wanted.into_iter().map(|(name, text)| (name, Some(text))));
+    changes.retain(|name, text| files::read(&place.join(name)).ok().as_ref() != Some(text));
+    change_authorities(folder, side, &changes)
+}
+
+/// Writes and deletes what changed.
+pub(in crate::process) fn change_authorities(
+    folder: &Folder,
+    side: Side,
+    entries: &Entries,
+) -> Result<(), FileError> {
+    let place = folder.authorities(side);
+    set::private_folder(&place).map_err(|error| FileError::io("creating", &place, error))?;
+    // Certificates last: from then on an authority is there, with its key and its place among the others.
+    let (last, first): (Vec<_>, Vec<_>) = entries.iter().partition(|(name, _)| name.ends_with(CERTIFICATE));
+    for (name, text) in first.into_iter().chain(last) {
+        match text {
+            Some(text) => files::write_private(&place.join(name), text)?,
+            None => files::remove(&place.join(name))?,
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, time::Duration};
+
+    use jiff::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn what_is_written_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = Folder::new(dir.path());
+        let read = || read_authorities(&folder, Side::Peer).unwrap();
+        let change = |entries: &Entries| change_authorities(&folder, Side::Peer, entries).unwrap();
+        let another = || read().with_another("demo", Timestamp::now(), Duration::from_secs(1 << 20)).unwrap();
+        let first = another();
+        let no_certificate = |(name, _): &(&String, &Option<String>)| !name.ends_with(CERTIFICATE);
+        change(
+            &first.iter().filter(no_certificate).map(|(name, text)| (name.clone(), text.clone())).collect(),
+        );
+        assert_eq!(read().observed(), Authorities::default().observed(), "a crash in between leaves nothing");
+        change(&first);
+        let old = read().issuer().unwrap().id().clone();
+        change(&another());
+        assert_eq!((read().certificates().len(), read().issuer().unwrap().id()), (2, &old));
+        let next = read().observed().authorities.last().unwrap().id.clone();
+        change(&Authorities::appointing(&next));
+        for _ in 0..2 {
+            change(&Authorities::without(&old));
+        }
+        let known = read();
+        assert_eq!((known.certificates().len(), known.issuer().unwrap().id()), (1, &next));
+        let key = folder.authorities(Side::Peer).join(format!("{next}.key"));
+        fs::remove_file(&key).unwrap();
+        let problem = read().observed().problem.unwrap();
+        let place = folder.authorities(Side::Peer).display().to_string();
+        assert!(problem.contains(&place) && problem.contains(&format!("{next}.key is missing")), "{problem}");
+    }
+}

@@ -1,0 +1,168 @@
+//! The certificates that the authorities of a cluster signed: of its members, of people, and of `up` itself.
+
+use std::{collections::BTreeSet, path::Path, time::Duration};
+
+use jiff::Timestamp;
+use quorate_etcd::{Identity, OperatorIdentity};
+use quorate_member::CertificateFiles;
+use quorate_pki::{self as pki, Authorities, Issued, Request, SecretKey};
+use quorate_plan::{
+    MemberName, Side, Sides,
+    auth::CLIENT,
+    certificates::{Kept, Leaf},
+    transport::AuthorityId,
+};
+use quorate_util::files::{self, FileError};
+
+use super::{TlsError, set};
+use crate::process::{
+    addresses,
+    folder::{Folder, MemberFolder},
+    state::MemberFile,
+};
+
+/// The names by which members are reached on one machine.
+const NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
+
+/// The certificate that is kept for a member on one side, as the plan sees it. `None` when it can't be used.
+pub(in crate::process) fn leaf(
+    member: &MemberFolder,
+    name: &MemberName,
+    side: Side,
+    known: &Authorities,
+) -> Result<Option<Leaf>, FileError> {
+    Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], known)?, &name.0))
+}
+
+/// Makes it anew, if it is due and somebody can sign.
+pub(in crate::process) fn keep_leaf(
+    member: &MemberFolder,
+    file: &MemberFile,
+    side: Side,
+    known: &Authorities,
+    extra_names: &[String],
+    life: Duration,
+) -> Result<(), TlsError> {
+    let folder = member.certificate(side);
+    let kept = read(&folder, ["tls.crt", "tls.key"], known)?;
+    let mut names = BTreeSet::from(NAMES.map(str::to_owned));
+    names.extend(extra_names.iter().filter(|_| side == Side::Client).cloned());
+    if let Some(address) = file.ports.address {
+        // etcd refuses a peer whose connection comes from an address that its certificate does not name.
+        names.extend(addresses::of_this_host().iter().chain([&address]).map(ToString::to_string));
+    }
+    let request = Request { common_name: file.name.0.clone(), names: names.into_iter().collect() };
+    let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
+    set::write(&folder, &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())])?;
+    tracing::info!(member = %file.name, side = side.name(), "its certificate is made");
+    Ok(())
+}
+
+/// The same for the certificate of people and their programs.
+pub(in crate::process) fn client_leaf(
+    folder: &Folder,
+    known: &Authorities,
+) -> Result<Option<Leaf>, FileError> {
+    Ok(pki::in_use(&read(&folder.tls(), ["client.crt", "client.key"], known)?, CLIENT))
+}
+
+/// The same; beside it lies whom people are to trust, which may have changed alone.
+pub(crate) fn keep_client_leaf(folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
+    let place = folder.tls();
+    let trust = known.bundle();
+    let trusts_others = files::read(&place.join("ca.crt"))?.as_deref() != Some(&trust);
+    let kept = match read(&place, ["client.crt", "client.key"], known)? {
+        Kept::Leaf(_) if trusts_others => {
+            Kept::Unreadable { why: "other authorities are to be trusted beside it".into() }
+        }
+        kept => kept,
+    };
+    let request = Request { common_name: CLIENT.into(), names: Vec::new() };
+    let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
+    let key = issued.key.reveal();
+    set::write(&place, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
+    tracing::info!(path = %place.display(), "the certificate for clients is made");
+    Ok(())
+}
+
+/// What `up` itself talks to members with. While nobody can sign for clients, the certificate for people serves.
+pub(in crate::process) fn identities(
+    folder: &Folder,
+    known: Sides<Authorities>,
+) -> Result<Sides<OperatorIdentity>, FileError> {
+    let own = |authorities: Authorities, kept: Option<Identity>| match (authorities.issuer(), kept) {
+        (Some(_), _) => OperatorIdentity::Signed(Box::new(authorities)),
+        (None, Some(kept)) => OperatorIdentity::Kept(kept),
+        (None, None) => OperatorIdentity::Nothing,
+    };
+    let people = peoples(folder, &known.client)?;
+    Ok(Sides { peer: own(known.peer, None), client: own(known.client, people) })
+}
+
+/// The certificate for people, if it can be used.
+fn peoples(folder: &Folder, known: &Authorities) -> Result<Option<Identity>, FileError> {
+    let place = folder.tls();
+    if !matches!(read(&place, ["client.crt", "client.key"], known)?, Kept::Leaf(_)) {
+        return Ok(None);
+    }
+    let certificate = files::read(&place.join("client.crt"))?;
+    let key = files::read(&place.join("client.key"))?.map(SecretKey::new);
+    let authorities = known.bundle();
+    Ok(certificate.zip(key).map(|(certificate, key)| Identity { certificate, key, authorities }))
+}
+
+fn read(folder: &Path, [certificate, key]: [&str; 2], known: &Authorities) -> Result<Kept, FileError> {
+    let certificate = files::read(&folder.join(certificate))?;
+    let key = files::read(&folder.join(key))?.map(SecretKey::new);
+    Ok(pki::kept(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
+}
+
+/// Another certificate, if the one that is kept is due and somebody can sign.
+fn renewed(
+    kept: &Kept,
+    request: &Request,
+    known: &Authorities,
+    life: Duration,
+) -> Result<Option<Issued>, TlsError> {
+    let now = Timestamp::now();
+    let Some(issuer) = known.issuer() else { return Ok(None) };
+    let Some(why) = issuer.renews(kept, request, now) else { return Ok(None) };
+    tracing::debug!(holder = request.common_name, why, "a certificate is due");
+    Ok(Some(issuer.issue(request, now, life)?))
+}
+
+/// Writes down whom a member's process is to trust when it starts.
+///
+/// # Errors
+/// When an authority that it shall trust is not there.
+pub(in crate::process) fn write_trust(
+    member: &MemberFolder,
+    side: Side,
+    trust: &BTreeSet<AuthorityId>,
+    known: &Authorities,
+) -> Result<(), TlsError> {
+    let bundle = trust.iter().map(|id| known.certificate(id)).collect::<Option<String>>();
+    let bundle = bundle.filter(|bundle| !bundle.is_empty());
+    let bundle = bundle.ok_or_else(|| {
+        let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
+        TlsError::Authority(format!(
+            "a certificate of the {side} authorities {} is missing; restore it from a copy",
+            ids.join(", ")
+        ))
+    })?;
+    let path = member.trust(side);
+    let folder = path.parent().unwrap_or(&path);
+    set::private_folder(folder).map_err(|error| FileError::io("creating", folder, error))?;
+    Ok(files::write(&path, &bundle)?)
+}
+
+/// Where the certificates of a member lie, for the sides that listen under TLS.
+pub(in crate::process) fn certificate_files(
+    member: &MemberFolder,
+    file: &MemberFile,
+) -> Sides<Option<CertificateFiles>> {
+    CertificateFiles::of(&file.transport, |side| {
+        let own = member.certificate(side);
+        [own.join("tls.crt"), own.join("tls.key"), member.trust(side)]
+    })
+}

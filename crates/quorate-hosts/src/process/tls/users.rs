@@ -1,0 +1,79 @@
+//! The folder of each user.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use quorate_pki::{Authorities, USER_FILES};
+use quorate_plan::{
+    World,
+    auth::{AuthStore, UserState},
+};
+use quorate_util::files::{self, FileError};
+use serde::{Deserialize, Serialize};
+
+use super::{TlsError, read_password, set};
+use crate::process::folder::Folder;
+
+/// What the folders of users are made from, beside the authorities and the administrator's password.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserFiles {
+    pub users: BTreeMap<String, UserState>,
+    pub endpoints: BTreeSet<String>,
+    /// Whether users have passwords.
+    pub passwords: bool,
+}
+
+impl UserFiles {
+    /// By one look.
+    pub fn of(store: &AuthStore, world: &World) -> Self {
+        let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
+            return Self::default();
+        };
+        let voters = world
+            .incarnations
+            .iter()
+            .filter(|one| one.data.started && one.report.as_ref().is_none_or(|report| !report.learner));
+        Self {
+            users: users.iter().map(|(name, wanted)| (name.clone(), store.state(name, wanted))).collect(),
+            endpoints: voters.map(|one| one.client_url.clone()).collect(),
+            passwords: store.password_role.is_some(),
+        }
+    }
+
+    /// Writes what is due for the users that are ready, and deletes the folders of those that are gone.
+    pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
+        let (all, endpoints) =
+            (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
+        let password = read_password(folder)?.filter(|_| self.passwords);
+        remove_users(folder, |name| !self.users.contains_key(name))?;
+        for (user, _) in self.users.iter().filter(|(_, state)| **state == UserState::Ready) {
+            let place = all.join(user);
+            let read = |name: &str| Some((name.to_owned(), files::read(&place.join(name)).ok()??));
+            let held = USER_FILES.into_iter().filter_map(read).collect();
+            let wanted =
+                known.user_files(user, &endpoints, password.as_ref(), &held, Timestamp::now(), life)?;
+            if wanted != held {
+                set::write(
+                    &place,
+                    &Vec::from_iter(wanted.iter().map(|(name, text)| (name.as_str(), text.as_str()))),
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the folders of users. What people keep beside them is theirs.
+pub(in crate::process) fn remove_users(
+    folder: &Folder,
+    which: impl Fn(&str) -> bool,
+) -> Result<(), FileError> {
+    let all = folder.users();
+    let places = files::names(&all)?.into_iter().filter(|name| which(name)).map(|name| all.join(name));
+    places
+        .filter(|place| place.join("username").is_symlink())
+        .try_for_each(|place| files::remove_folder(&place))
+}

@@ -1,0 +1,37 @@
+//! Begins the migration of an existing etcd cluster to Quorate.
+//!
+//! [`Inspection`] reads the state of the existing cluster, and [`Joiner`] checks that new members can join it. The planner
+//! runs the rest of the migration: see [`quorate_plan::join`].
+//!
+//! ```
+//! use quorate_join::authority_files;
+//! use quorate_plan::Side;
+//!
+//! // To sign certificates for the new members, Quorate needs these files of the existing peer CA.
+//! assert_eq!(authority_files(Side::Peer), ["peer-ca.crt", "peer-ca.key"]);
+//! ```
+
+mod access;
+mod begin;
+mod inspect;
+
+pub use access::{Access, authority_files};
+pub use begin::{Begun, Joiner};
+pub use inspect::{Inspected, Inspection};
+
+/// Why a cluster can't be looked at, or joined.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct JoinError(pub String);
+
+impl From<quorate_etcd::Failure> for JoinError {
+    fn from(failure: quorate_etcd::Failure) -> Self {
+        Self(match failure.is_forbidden() {
+            true => format!(
+                "authentication is on, so a join takes the password or the certificate of a user with the role root ({})",
+                failure.message
+            ),
+            false => failure.to_string(),
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! Writes of what a cluster has besides its members: its Services, its budget, its annotations and status.
+
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use kube::{
+    Resource, ResourceExt,
+    api::{Patch, PatchParams},
+};
+use quorate_api::EtcdCluster;
+use quorate_plan::status::ClusterStatus;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::json;
+
+use super::{ApiWriter, Result};
+use crate::{
+    api_server::patch,
+    cache::{
+        cached::ObjectView,
+        store::{Identity, Store},
+    },
+    error::failed,
+    labels::MANAGER,
+};
+
+impl ApiWriter {
+    /// Makes or changes an object that a cluster has once, and keeps in `store` what became of it.
+    pub async fn apply_to<K>(&self, store: &Store<ObjectView>, object: &K) -> Result<()>
+    where
+        K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug + Serialize,
+        K::DynamicType: Default,
+    {
+        let applied = self
+            .api::<K>(&object.namespace().unwrap_or_default())
+            .patch_metadata(&object.name_any(), &PatchParams::apply(MANAGER).force(), &Patch::Apply(object))
+            .await
+            .map_err(|source| failed::<K>("apply", &object.name_any(), source));
+        store.wrote(ObjectView::of(self.noted(object.namespace(), applied)?));
+        Ok(())
+    }
+
+    /// Writes an annotation of an EtcdCluster.
+    pub async fn annotate_cluster(&self, cluster: &Identity, name: &str, value: &str) -> Result<()> {
+        let change = json!({ "metadata": { "annotations": { name: value } } });
+        self.change::<EtcdCluster>(cluster, change).await
+    }
+
+    /// Shows a status.
+    pub async fn show_status(
+        &self,
+        cluster: &Identity,
+        status: &ClusterStatus,
+        old: Option<&ClusterStatus>,
+    ) -> Result<()> {
+        let value = |status: &ClusterStatus| serde_json::to_value(status).unwrap_or_default();
+        let status = patch::replacing(&old.map(value).unwrap_or_default(), value(status));
+        let change = Patch::Merge(json!({ "metadata": { "uid": cluster.uid }, "status": status }));
+        // As raw as it comes: the cluster's own spec may be what can't be read.
+        let api = self.api::<EtcdCluster>(&cluster.namespace);
+        let shown = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;
+        match shown {
+            Ok(changed) => {
+                self.remember(changed);
+                Ok(())
+            }
+            Err(kube::Error::SerdeError(_)) => Ok(()),
+            Err(source) => Err(failed::<EtcdCluster>("patch the status of", &cluster.name, source)),
+        }
+    }
+}

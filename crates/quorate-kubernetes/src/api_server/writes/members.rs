@@ -1,0 +1,206 @@
+//! Writes of a member's objects: its EtcdMember, its claim, its Pod.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::{
+    ResourceExt,
+    api::{DeleteParams, Patch, PatchParams, Preconditions},
+};
+use quorate_api::EtcdMember;
+use serde_json::{Value, json};
+
+use super::{ApiWriter, OfMember, Remembered, Result};
+use crate::{
+    cache::{
+        partial_types::{PersistentVolumeClaim, Pod},
+        store::Identity,
+    },
+    error::failed,
+    labels,
+};
+
+/// How a change of a status is called in errors, and its subresource.
+const STATUS: (&str, &str) = ("patch the status of", "status");
+
+/// Whether an object whose deletion was answered with this is still there: a Pod has its time to end, and a finalizer holds any
+/// object. Of others the answer is the last state.
+fn ends_later(left: &ObjectMeta) -> bool {
+    left.deletion_timestamp.is_some()
+        && (left.deletion_grace_period_seconds != Some(0)
+            || left.finalizers.as_ref().is_some_and(|held| !held.is_empty()))
+}
+
+impl ApiWriter {
+    /// Makes an object of a member.
+    pub async fn make<K: OfMember>(&self, object: &K::Whole) -> Result<()> {
+        let made = match self.create::<K, _>(object).await {
+            Ok(made) => made,
+            Err(refusal) => match K::otherwise(object, &refusal) {
+                Some(other) => self.create::<K, _>(&other).await?,
+                None => return Err(refusal),
+            },
+        };
+        self.remember(made);
+        Ok(())
+    }
+
+    /// Makes an EtcdMember, unless it is there already: then this very call made it before, and its answer got lost.
+    pub async fn make_member(&self, member: &EtcdMember) -> Result<()> {
+        match self.make::<EtcdMember>(member).await {
+            // The fresh read shows it at the next look.
+            Err(error) if error.already_exists() => {
+                let namespace = member.namespace().unwrap_or_default();
+                self.refresh(&namespace, &member.spec.cluster, &member.name_any()).await.map(drop)
+            }
+            result => result,
+        }
+    }
+
+    /// Changes fields of an object that is still the one that was read.
+    pub async fn change<K: Remembered>(&self, object: &Identity, change: Value) -> Result<()> {
+        let changed = self.patch::<K>(object, change).await?;
+        self.remember(changed);
+        Ok(())
+    }
+
+    /// Deletes an object of a member, if it is still the one that was read: the rest is up to [`OfMember::EXACTLY`]. A Pod
+    /// gets its own time to end.
+    pub async fn delete<K: OfMember>(&self, object: &Identity) -> Result<()> {
+        self.delete_with::<K>(object, DeleteParams::background(), K::EXACTLY).await
+    }
+
+    /// Deletes an object of a member that nothing uses any more, whatever its state is by now: a Pod whose containers have
+    /// ended, without waiting for the kubelet to clear up behind them, or a claim that no Pod ever used.
+    pub async fn delete_unused<K: OfMember>(&self, object: &Identity) -> Result<()> {
+        self.delete_with::<K>(object, DeleteParams::background().grace_period(0), false).await
+    }
+
+    async fn delete_with<K: OfMember>(
+        &self,
+        object: &Identity,
+        params: DeleteParams,
+        exactly: bool,
+    ) -> Result<()> {
+        let params = params.preconditions(Preconditions {
+            uid: Some(object.uid.clone()),
+            resource_version: exactly.then(|| object.version.to_string()),
+        });
+        let left = match self.api::<K>(&object.namespace).delete(&object.name, &params).await {
+            Ok(answer) => answer.left().filter(|left| ends_later(left.meta())),
+            Err(source) => match failed::<K>("delete", &object.name, source) {
+                error if error.not_found() => None,
+                error => return Err(error),
+            },
+        };
+        match left {
+            Some(left) => self.remember(left),
+            None => K::store(&self.stores).forget(object),
+        }
+        Ok(())
+    }
+
+    /// Records that etcd was started on a member's volume.
+    pub async fn mark_started(&self, member: &Identity) -> Result<()> {
+        let change = json!({ "metadata": { "uid": member.uid }, "status": { "started": true } });
+        self.patch_subresource::<EtcdMember>(STATUS, member, Patch::Merge(change)).await
+    }
+
+    /// Takes a claim out of its cluster, so that nobody deletes or mounts it any more; the label names the cluster whose data it
+    /// holds.
+    pub async fn set_claim_aside(&self, claim: &Identity, cluster: &str) -> Result<()> {
+        let labels = json!({
+            labels::CLUSTER: null, labels::CLUSTER_UID: null, labels::MEMBER: null, labels::FORMER_DATA_OF: cluster,
+        });
+        let change = json!({ "metadata": { "labels": labels, "ownerReferences": null } });
+        self.change::<PersistentVolumeClaim>(claim, change).await
+    }
+
+    /// Lets a claim that is still the one that was read go with its owner, or outlive it. Other owners stay.
+    pub async fn tie_claim(&self, claim: &Identity, owner: &OwnerReference, tied: bool) -> Result<()> {
+        let reference = match tied {
+            true => json!(owner),
+            false => json!({ "$patch": "delete", "uid": owner.uid }),
+        };
+        let metadata = json!({ "uid": claim.uid, "ownerReferences": [reference] });
+        let changed: PersistentVolumeClaim = self
+            .api(&claim.namespace)
+            .patch(&claim.name, &PatchParams::default(), &Patch::Strategic(json!({ "metadata": metadata })))
+            .await
+            .map_err(|source| failed::<PersistentVolumeClaim>("patch", &claim.name, source))?;
+        self.remember(changed);
+        Ok(())
+    }
+
+    /// Changes processor and memory of containers of a Pod that is still this one, while they run.
+    pub async fn resize_pod(&self, pod: &Identity, containers: Vec<Value>) -> Result<()> {
+        let change = json!({ "metadata": { "uid": pod.uid }, "spec": { "containers": containers } });
+        self.patch_subresource::<Pod>(("resize", "resize"), pod, Patch::Strategic(change)).await
+    }
+
+    /// Opens or closes a Pod's readiness gate.
+    pub async fn set_in_service(&self, pod: &Identity, open: bool, reason: &str) -> Result<()> {
+        let condition = json!({
+            "type": labels::IN_SERVICE,
+            "status": if open { "True" } else { "False" },
+            "reason": reason,
+            "lastTransitionTime": format!("{:.0}", jiff::Timestamp::now()),
+        });
+        let change = json!({ "metadata": { "uid": pod.uid }, "status": { "conditions": [condition] } });
+        self.patch_subresource::<Pod>(STATUS, pod, Patch::Strategic(change)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use axum::{Router, http::StatusCode};
+    use k8s_openapi::api::core::v1;
+    use kube::{Client, Config};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn where_openshift_has_users_for_a_namespace_a_pod_names_none() {
+        // As it refuses one of restricted-v2.
+        let admit = async |body: String| match serde_json::from_str::<Value>(&body).unwrap() {
+            pod if pod["spec"]["securityContext"]["runAsUser"].is_null() => (StatusCode::CREATED, body),
+            _ => {
+                let why = "pods \"demo-a\" is forbidden: unable to validate against any security context constraint: []";
+                let refusal =
+                    json!({ "status": "Failure", "reason": "Forbidden", "code": 403, "message": why });
+                (StatusCode::FORBIDDEN, refusal.to_string())
+            }
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, Router::new().fallback(admit)).await });
+        let client = Client::try_from(Config::new(address.parse().unwrap())).unwrap();
+        let writer = ApiWriter::new(client, Arc::default());
+        let context =
+            json!({ "runAsUser": 65532, "runAsGroup": 65532, "fsGroup": 65532, "runAsNonRoot": true });
+        let pod = |context: &Value| {
+            let spec = json!({ "containers": [], "securityContext": context });
+            let metadata = json!({ "name": "demo-a", "namespace": "a" });
+            serde_json::from_value::<v1::Pod>(json!({ "metadata": metadata, "spec": spec })).unwrap()
+        };
+        writer.make::<Pod>(&pod(&context)).await.unwrap();
+        assert!(writer.stores.pods.get("a", "demo-a").is_some());
+        let own = json!({ "runAsUser": 5 });
+        assert!(writer.make::<Pod>(&pod(&own)).await.is_err(), "a person chose that one");
+    }
+
+    #[test]
+    fn what_an_answer_to_a_deletion_says() {
+        let held = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0, "finalizers": ["a/b"]});
+        for (meta, there) in [
+            (json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}), true),
+            (held, true),
+            (json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}), false),
+            (json!({}), false),
+        ] {
+            let left: ObjectMeta = serde_json::from_value(meta.clone()).unwrap();
+            assert_eq!(ends_later(&left), there, "{meta}");
+        }
+    }
+}

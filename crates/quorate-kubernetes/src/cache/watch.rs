@@ -1,0 +1,273 @@
+//! The watches: one a kind and namespace, shared by all clusters. Of Kubernetes' own kinds they show what bears the
+//! operator's label.
+
+use std::{fmt::Debug, sync::Arc};
+
+use futures::{StreamExt, TryStreamExt};
+use k8s_openapi::{
+    NamespaceResourceScope,
+    api::{core::v1::Service, policy::v1::PodDisruptionBudget},
+};
+use kube::{
+    Api, Client, Resource,
+    core::DeserializeGuard,
+    runtime::{WatchStreamExt, watcher},
+};
+use quorate_api::{EtcdCluster, EtcdMember};
+use serde::de::DeserializeOwned;
+use tokio::{sync::mpsc, task::JoinSet};
+use tracing::{debug, warn};
+
+use super::{
+    cached::{ClaimView, ClusterView, MemberEntry, MemberView, ObjectView, PodView},
+    store::{Identity, Store, View},
+};
+use crate::labels;
+
+/// How many objects a page of a list has.
+const PAGE: u32 = 50;
+
+/// Everything that is watched.
+#[derive(Debug, Default)]
+pub struct Stores {
+    /// The clusters that people asked for.
+    pub clusters: Store<ClusterView>,
+    /// The members the operator made.
+    pub members: Store<MemberEntry>,
+    /// Their Pods.
+    pub pods: Store<PodView>,
+    /// Their claims.
+    pub claims: Store<ClaimView>,
+    /// The clusters' Services.
+    pub services: Store<ObjectView>,
+    /// The clusters' PodDisruptionBudgets.
+    pub budgets: Store<ObjectView>,
+}
+
+impl Stores {
+    /// The members of a cluster, as far as they can be read.
+    pub fn members_of(&self, namespace: &str, cluster: &str) -> Vec<Arc<MemberView>> {
+        self.members.of_cluster(namespace, cluster).iter().filter_map(|one| one.readable()).collect()
+    }
+}
+
+/// Whose object a watch follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Watched {
+    /// An EtcdCluster itself.
+    Cluster,
+    /// What a member has.
+    OfMember,
+    /// What a cluster has once.
+    OfCluster,
+}
+
+/// Who is told of every change, after the stores have it.
+pub type OnChange = Arc<dyn Fn(Watched, &Identity) + Send + Sync>;
+
+/// Whom a watch tells that it has listed.
+pub type Listed = mpsc::UnboundedSender<()>;
+
+/// Starts every watch; `synced` gets a word for each namespace whose clusters are known.
+///
+/// Half a picture is none: what was not listed yet would look as if it were gone. So the EtcdClusters of a namespace, without
+/// which nothing is decided there, are listed after all else in it; and one that can't be listed holds up no other.
+pub fn start(
+    tasks: &mut JoinSet<&'static str>,
+    client: &Client,
+    namespaces: &[String],
+    stores: &Arc<Stores>,
+    on_change: &OnChange,
+    synced: &Listed,
+) {
+    let scopes: Vec<Option<String>> =
+        if namespaces.is_empty() { vec![None] } else { namespaces.iter().cloned().map(Some).collect() };
+    for namespace in scopes {
+        let (listed, mut missing) = mpsc::unbounded_channel();
+        let scope = |watched, listed: &Listed| Scope {
+            client: client.clone(),
+            namespace: namespace.clone(),
+            stores: Arc::clone(stores),
+            on_change: Arc::clone(on_change),
+            watched,
+            listed: Some(listed.clone()),
+        };
+        let of_member = || scope(Watched::OfMember, &listed);
+        let of_cluster = || scope(Watched::OfCluster, &listed);
+        let members = |one: DeserializeGuard<EtcdMember>| MemberEntry::of(one.0);
+        let clusters = |one: DeserializeGuard<EtcdCluster>| ClusterView::of(one.0);
+        let (all, own) = (None, Some(labels::CLUSTER));
+        tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
+        tasks.spawn(of_member().follow("Pod", own, PodView::of, |stores| &stores.pods));
+        tasks.spawn(of_member().follow("PersistentVolumeClaim", own, ClaimView::of, |stores| &stores.claims));
+        let services = ObjectView::of::<Service>;
+        tasks.spawn(of_cluster().follow("Service", own, services, |stores| &stores.services));
+        let budgets = ObjectView::of::<PodDisruptionBudget>;
+        tasks.spawn(of_cluster().follow("PodDisruptionBudget", own, budgets, |stores| &stores.budgets));
+        let scope = scope(Watched::Cluster, synced);
+        let clusters = scope.follow("EtcdCluster", all, clusters, |stores| &stores.clusters);
+        drop(listed);
+        tasks.spawn(async move {
+            // Until nobody is left who has not listed yet.
+            while missing.recv().await.is_some() {}
+            clusters.await
+        });
+    }
+}
+
+/// What one watch feeds.
+struct Scope {
+    client: Client,
+    /// All of them when it names none.
+    namespace: Option<String>,
+    stores: Arc<Stores>,
+    on_change: OnChange,
+    watched: Watched,
+    /// Taken once it has listed.
+    listed: Option<Listed>,
+}
+
+impl Scope {
+    /// Follows the objects of a kind for ever: those that bear a label, or all. A watch that breaks is begun anew with a
+    /// back-off, and lists again.
+    async fn follow<K, V: View>(
+        mut self,
+        kind: &'static str,
+        label: Option<&'static str>,
+        view: fn(K) -> V,
+        store: fn(&Stores) -> &Store<V>,
+    ) -> &'static str
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+        K: Clone + DeserializeOwned + Debug + Send + 'static,
+    {
+        let api = match &self.namespace {
+            Some(namespace) => Api::<K>::namespaced(self.client.clone(), namespace),
+            None => Api::all(self.client.clone()),
+        };
+        let label_selector = label.map(str::to_owned);
+        let config = watcher::Config { label_selector, page_size: Some(PAGE), ..watcher::Config::default() };
+        let mut events = watcher(api, config).default_backoff().boxed();
+        let mut list: Vec<V> = Vec::new();
+        loop {
+            let event = match events.try_next().await {
+                Ok(Some(event)) => event,
+                Ok(None) => return kind,
+                Err(error) => {
+                    let namespace = self.namespace.as_deref();
+                    // Whoever reads a log wants to know once that the API server is away, not every second.
+                    if self.listed.is_none() {
+                        debug!(kind, namespace, %error, "watch broken; it is begun anew")
+                    } else {
+                        warn!(kind, namespace, %error, "no cluster is looked after there before this is listed; it is tried again")
+                    }
+                    continue;
+                }
+            };
+            let store = store(&self.stores);
+            match event {
+                watcher::Event::Init => {
+                    store.begin_list(self.namespace.as_deref());
+                    list.clear();
+                }
+                watcher::Event::InitApply(object) => list.push(view(object)),
+                watcher::Event::InitDone => {
+                    let all = std::mem::take(&mut list);
+                    let here: Vec<_> = all.iter().map(|one| one.identity().clone()).collect();
+                    let gone = store.replace(self.namespace.as_deref(), all);
+                    here.iter().chain(&gone).for_each(|one| (self.on_change)(self.watched, one));
+                    if let Some(listed) = self.listed.take() {
+                        let _ = listed.send(());
+                    }
+                }
+                watcher::Event::Apply(object) => {
+                    let view = view(object);
+                    let identity = view.identity().clone();
+                    store.learn(view);
+                    (self.on_change)(self.watched, &identity);
+                }
+                watcher::Event::Delete(object) => {
+                    let identity = view(object).identity().clone();
+                    store.deleted(&identity);
+                    (self.on_change)(self.watched, &identity);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    };
+
+    use axum::{
+        Router,
+        extract::{RawQuery, State},
+        http::{StatusCode, Uri},
+    };
+    use kube::Config;
+    use serde_json::json;
+
+    use super::*;
+    use crate::cache::store::Key;
+
+    /// Lists one EtcdCluster in each namespace and a member without labels, and refuses the Pods of `b` until told otherwise.
+    async fn serve(
+        State(allowed): State<Arc<AtomicBool>>,
+        uri: Uri,
+        RawQuery(query): RawQuery,
+    ) -> (StatusCode, String) {
+        let (path, query) = (uri.path(), query.unwrap_or_default());
+        if query.contains("watch=") {
+            std::future::pending::<()>().await;
+        }
+        if path.ends_with("/b/pods") && !allowed.load(Ordering::Relaxed) {
+            let refusal =
+                json!({ "kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403 });
+            return (StatusCode::FORBIDDEN, refusal.to_string());
+        }
+        let namespace = if path.contains("/a/") { "a" } else { "b" };
+        let cluster = json!({ "metadata": { "name": "demo", "namespace": namespace, "uid": namespace },
+            "spec": { "size": 3 } });
+        let member = json!({ "metadata": { "name": "demo-a", "namespace": namespace, "uid": "m" }, "spec": {
+            "cluster": "demo", "clusterUid": namespace, "serial": 1, "version": "3.6.16", "image": "etcd" } });
+        let items = match path {
+            _ if path.ends_with("/etcdclusters") => vec![cluster],
+            _ if path.ends_with("/etcdmembers") && !query.contains("labelSelector=") => vec![member],
+            _ => Vec::new(),
+        };
+        (StatusCode::OK, json!({ "metadata": { "resourceVersion": "1" }, "items": items }).to_string())
+    }
+
+    #[tokio::test]
+    async fn a_namespace_that_cannot_be_listed_holds_up_no_other() {
+        let allowed = Arc::new(AtomicBool::new(false));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let routes = Router::new().fallback(serve).with_state(Arc::clone(&allowed));
+        tokio::spawn(async move { axum::serve(listener, routes).await });
+        let client = Client::try_from(Config::new(address.parse().unwrap())).unwrap();
+
+        let (clusters, mut seen) = mpsc::unbounded_channel();
+        let (synced, mut known) = mpsc::unbounded_channel();
+        let stores = Arc::new(Stores::default());
+        let on_change: OnChange = Arc::new(move |watched, cluster| {
+            if watched == Watched::Cluster {
+                clusters.send(cluster.key()).unwrap();
+            }
+        });
+        let mut tasks = JoinSet::new();
+        let namespaces = ["b", "a"].map(str::to_owned);
+        start(&mut tasks, &client, &namespaces, &stores, &on_change, &synced);
+        tokio::time::timeout(Duration::from_secs(10), known.recv()).await.unwrap();
+        let key = |namespace: &str| Key::new(namespace, "demo");
+        assert_eq!(seen.recv().await, Some(key("a")));
+        assert_eq!(stores.clusters.keys(), [key("a")], "half a picture is none");
+        assert_eq!(stores.members_of("a", "demo").len(), 1, "a member whose label was removed is still seen");
+        allowed.store(true, Ordering::Relaxed);
+        assert_eq!(seen.recv().await, Some(key("b")));
+    }
+}

@@ -1,0 +1,178 @@
+//! Certificates that others make, as the cluster of one EtcdCluster finds them in Secrets.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use quorate_api::ExternalCertificates as Place;
+use quorate_pki::{Authorities, ExternalCertificate, Issued};
+use quorate_plan::{Side, certificates::LeafFacts};
+
+use super::{ClusterCertificates, source::CertificateSource};
+use crate::{
+    labels,
+    render::{self, Held},
+};
+
+impl ClusterCertificates<'_> {
+    /// What others keep for one side, as it was at most `age` ago.
+    pub(super) async fn external(&self, side: Side, place: &Place, age: Duration) -> CertificateSource {
+        let name = self.cluster.name_any();
+        let (members, clients) = match place {
+            Place::Secrets { members, clients } => (members.clone(), clients.clone()),
+            Place::Issuer(_) if side == Side::Client => {
+                (labels::issued_secret(&name, side), labels::issued_client_secret(&name))
+            }
+            Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_secret(&name, side)),
+        };
+        let maker = |secret: &str| match place {
+            Place::Secrets { .. } => "make it, with ca.crt, tls.crt and tls.key".to_owned(),
+            Place::Issuer(_) => format!("cert-manager makes it: see kubectl describe certificate {secret}"),
+        };
+        let now = Timestamp::now();
+        let unusable = |why| CertificateSource {
+            authorities: Authorities::unusable(why),
+            given: true,
+            ..CertificateSource::default()
+        };
+        let held = match self.external_secret(&members, age).await {
+            Ok(Some(held)) => held,
+            Ok(None) => return unusable(format!("Secret {members} is missing: {}", maker(&members))),
+            Err(why) => return unusable(why),
+        };
+        let found = ExternalCertificate::of(&held, now);
+        let names = render::names_of_all(self.cluster, self.cluster_domain, side);
+        let mut problem = found.lacks(&names, true, side == Side::Peer);
+        if let Some(why) = &problem {
+            problem = Some(format!("Secret {members}: {why}"));
+        }
+        let mut source = CertificateSource { given: true, ..CertificateSource::default() };
+        if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
+            match self.external_clients(&clients, &held, &maker(&clients), age).await {
+                Ok(leaf) => source.clients = Some(leaf),
+                Err(why) => _ = problem.get_or_insert(why),
+            }
+        }
+        if problem.is_none() {
+            // Clients get in with it all the same, so it is used: without the next one they would be cut off one day.
+            source.shortcoming = found.lacks(&[], true, true).map(|why| {
+                format!("Secret {members}: {why}; until then etcd's JSON gateway fails, and etcdctl in members' Pods")
+            });
+            source.members = found.leaf;
+        }
+        let authorities = found.authorities.kept_in(&format!("Secret {members}"));
+        source.authorities = match problem {
+            Some(why) => authorities.or_problem(why),
+            None => authorities,
+        };
+        source
+    }
+
+    /// The certificate that clients show, beside whom members trust.
+    async fn external_clients(
+        &self,
+        name: &str,
+        members: &Held,
+        maker: &str,
+        age: Duration,
+    ) -> Result<(LeafFacts, Issued), String> {
+        let own = self.external_secret(name, age).await?;
+        let mut entries = own.ok_or_else(|| format!("Secret {name} is missing: {maker}"))?;
+        // Whom members trust is said in one place.
+        entries.remove("ca.crt");
+        entries.extend(members.get("ca.crt").map(|text| ("ca.crt".to_owned(), text.clone())));
+        let found = ExternalCertificate::of(&entries, Timestamp::now());
+        let problem = found.authorities.observed().problem.or_else(|| found.lacks(&[], false, true));
+        match (problem, found.leaf) {
+            (None, Some(leaf)) => Ok(leaf),
+            (Some(why), _) => Err(format!("Secret {name}: {why}")),
+            (None, None) => Err(format!("Secret {name}: tls.crt is that of an authority, not of a client")),
+        }
+    }
+
+    /// What a Secret of others holds.
+    async fn external_secret(&self, name: &str, age: Duration) -> Result<Option<Held>, String> {
+        let cluster = self.cluster.name_any();
+        let issued = Side::ALL.map(|side| labels::issued_secret(&cluster, side));
+        // Those of cert-manager bear the label too.
+        let given = issued.iter().any(|one| one == name) || name == labels::issued_client_secret(&cluster);
+        match self.secret(name, age).await {
+            // By its label alone: people may have their own Secrets owned by the cluster, so that they go with it.
+            Ok(Some(secret))
+                if !given && secret.cluster_uid.is_some() && secret.cluster_uid == self.cluster.uid() =>
+            {
+                Err(format!("Secret {name} is one that the operator makes itself; name another one"))
+            }
+            Ok(secret) => Ok(secret.map(|secret| secret.held)),
+            Err(error) => Err(format!("Secret {name} can't be read: {error}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, sync::Arc};
+
+    use axum::{Router, extract::Path, routing::get};
+    use k8s_openapi::{ByteString, api::core::v1::Secret};
+    use kube::{Client, Config};
+    use quorate_pki::{Authority, Request, SecretKey};
+    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose::ServerAuth, Issuer, KeyPair};
+    use serde_json::json;
+
+    use super::*;
+    use crate::{api_server::writes::ApiWriter, certificates::Secrets};
+
+    const YEAR: std::time::Duration = std::time::Duration::from_secs(365 * 24 * 3600);
+
+    /// One for clients to talk to, that a member can't show as a client itself.
+    fn for_servers(authority: &Authority) -> Issued {
+        let names = ["*.demo-peers.ns.svc.cluster.local", "demo.ns.svc.cluster.local", "127.0.0.1"];
+        let signs = KeyPair::from_pem(authority.key().reveal()).unwrap();
+        let issuer = Issuer::from_ca_cert_pem(authority.certificate(), signs).unwrap();
+        let mut params = CertificateParams::new(names.map(str::to_owned)).unwrap();
+        params.extended_key_usages = vec![ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.signed_by(&key, &issuer).unwrap().pem();
+        Issued { certificate, key: SecretKey::new(key.serialize_pem()) }
+    }
+
+    #[tokio::test]
+    async fn a_certificate_that_is_none_for_clients_is_told_and_used() {
+        let authority = Authority::generate("ours", Timestamp::now(), YEAR).unwrap();
+        let request = Request { common_name: "client".into(), names: Vec::new() };
+        let client = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
+        let kept = [("my-server", for_servers(&authority)), ("my-client", client)].map(|(name, issued)| {
+            let entries = [
+                ("ca.crt", authority.certificate()),
+                ("tls.crt", &*issued.certificate),
+                ("tls.key", issued.key.reveal()),
+            ];
+            let entries = entries.map(|(entry, text)| (entry.to_owned(), ByteString(text.into())));
+            let mut secret = Secret { data: Some(entries.into()), ..Secret::default() };
+            secret.metadata.name = Some(name.to_owned());
+            (name.to_owned(), secret)
+        });
+        let kept = Arc::new(BTreeMap::from(kept));
+        let read = async move |Path(name): Path<String>| json!(kept[&name]).to_string();
+        let routes = Router::new().route("/api/v1/namespaces/ns/secrets/{name}", get(read));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, routes).await });
+        let server = Client::try_from(Config::new(address.parse().unwrap())).unwrap();
+        let secrets = Secrets::new(ApiWriter::new(server, Arc::default()));
+        let cluster = serde_json::from_value(json!({
+            "metadata": { "name": "demo", "namespace": "ns", "uid": "c" }, "spec": { "size": 3 },
+        }));
+        let cluster = cluster.unwrap();
+        let certificates =
+            ClusterCertificates { secrets: &secrets, cluster: &cluster, cluster_domain: "cluster.local" };
+        let place = Place::Secrets { members: "my-server".into(), clients: "my-client".into() };
+        let source = certificates.external(Side::Client, &place, Duration::ZERO).await;
+        assert_eq!(source.authorities.observed().problem, None);
+        assert!(source.members.is_some() && source.clients.is_some());
+        let told = source.shortcoming.unwrap();
+        assert!(told.starts_with("Secret my-server: tls.crt is not for clients (clientAuth"), "{told}");
+    }
+}

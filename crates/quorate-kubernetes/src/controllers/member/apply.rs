@@ -1,0 +1,232 @@
+//! What one member has, made and put right: its labels, its certificates, its claim and its Pod.
+
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
+
+use kube::ResourceExt;
+use parking_lot::Mutex;
+use quorate_api::EtcdMember;
+use serde_json::json;
+use tracing::info;
+
+use super::{
+    attempts::Attempts,
+    plan::{self, MemberPlan},
+};
+use crate::{
+    api_server::writes::{OfMember, Remembered},
+    cache::{
+        cached::{ClaimView, ClusterView, MemberView, PodView},
+        partial_types::{PersistentVolumeClaim, Pod},
+        store::{Identity, Key},
+        watch::Stores,
+    },
+    controllers::queue::WorkQueue,
+    error::{CallError, KubernetesError},
+    labels,
+    platform::{cluster::Shared, formed, incarnation},
+    render,
+};
+
+/// A member that is to be looked after, and what there is of it.
+struct Found {
+    member: Arc<MemberView>,
+    cluster: Arc<ClusterView>,
+    pod: Option<Arc<PodView>>,
+    claim: Option<Arc<ClaimView>>,
+    /// Whether etcd was ever started on its volume.
+    started: bool,
+}
+
+fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<Found> {
+    let member = stores.members.get(namespace, name)?.readable()?;
+    let cluster = stores.clusters.get(namespace, &member.object.spec.cluster)?;
+    // Without its cluster a member has no reason to be there; the garbage collector is about to take it.
+    let own = cluster.identity.uid == member.object.spec.cluster_uid && !cluster.identity.deleting;
+    let paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
+    (own && !paused).then(|| Found {
+        pod: stores.pods.get(namespace, name),
+        claim: stores.claims.get(namespace, name),
+        started: incarnation::started(&member, formed::may_have_formed(&cluster, &member.object), None),
+        member,
+        cluster,
+    })
+}
+
+/// Whether the member is still one that has a volume.
+fn stays(stores: &Stores, member: &MemberView) -> bool {
+    let Identity { namespace, name, uid, .. } = &member.identity;
+    let now = stores.members.get(namespace, name).and_then(|entry| entry.readable());
+    now.is_some_and(|now| now.identity.uid == *uid && !now.object.spec.discarded)
+}
+
+/// A claim that is not bound yet.
+#[derive(Debug, Clone)]
+pub struct Binding {
+    since: Instant,
+    /// The `volumeBindingMode` of its class, if that could be read.
+    mode: Option<String>,
+}
+
+/// Makes what members have.
+pub struct MemberController {
+    /// What all clusters share.
+    pub shared: Arc<Shared>,
+    /// The members that wait to be looked at.
+    pub queue: Arc<WorkQueue>,
+    /// New claims that the Pods of members wait for.
+    binding: Mutex<BTreeMap<Key, Binding>>,
+    attempts: Attempts,
+}
+
+impl MemberController {
+    /// Nothing waits yet.
+    pub fn new(shared: Arc<Shared>, queue: Arc<WorkQueue>) -> Self {
+        Self { shared, queue, binding: Mutex::default(), attempts: Attempts::default() }
+    }
+
+    /// Sees to it that a member has all that belongs to it.
+    pub(crate) async fn look_after(&self, key: &Key) -> Result<(), KubernetesError> {
+        let stores = &self.shared.writer.stores;
+        let Key { namespace, name } = key;
+        if self.shared.writer.terminating.rest(namespace).is_some() {
+            return Ok(());
+        }
+        let Some(Found { member, cluster, pod, claim, started }) = find(stores, key) else { return Ok(()) };
+        if !member.object.labels().contains_key(labels::CLUSTER) {
+            self.label::<EtcdMember>(&member.identity, &member).await?;
+        }
+        if plan::in_doubt(&member, pod.as_deref(), claim.as_deref(), started) {
+            self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
+        }
+        // One that can't be read says nothing new of certificates.
+        if let Ok(cluster) = &cluster.object {
+            self.shared.certificates(cluster).ensure_member_secret(&member).await?;
+        }
+        // It may have been discarded meanwhile, and nobody would delete a volume that is made for it now.
+        let Some(found) = find(stores, key) else { return Ok(()) };
+        self.complete(&found).await?;
+        if let Some(owners) = render::owners_to_wait(&found.member.object) {
+            let change = json!({ "metadata": { "ownerReferences": owners } });
+            self.shared.writer.change::<EtcdMember>(&found.member.identity, change).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes what is missing of a member.
+    async fn complete(&self, found: &Found) -> Result<(), KubernetesError> {
+        let Found { member, pod, claim, started, cluster } = found;
+        // One that never ran gets its Pod: a cluster forms, and a learner joins, before it sleeps.
+        let asleep = *started
+            && cluster.object.as_ref().is_ok_and(|one| one.spec.asleep && formed::formed(one).is_some());
+        let Identity { namespace, name, .. } = &member.identity;
+        let key = member.identity.key();
+        if pod.as_ref().is_some_and(|pod| pod.ready.is) {
+            self.attempts.succeeded(&key);
+        }
+        for act in plan::decide(member, pod.as_deref(), claim.as_deref(), *started) {
+            if matches!(act, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
+                && let Some(left) = self.attempts.pause(&key, Instant::now())
+            {
+                // A Pod that the kubelet refused stays there until then, and says why.
+                self.queue.requeue_member_after(key.clone(), left);
+                continue;
+            }
+            match act {
+                MemberPlan::MakeClaim => {
+                    if let Some(claim) = render::claim(&member.object) {
+                        self.make::<PersistentVolumeClaim>(member, &claim).await?;
+                    }
+                    let stores = &self.shared.writer.stores;
+                    if !stays(stores, member) {
+                        // Whoever discarded the member meanwhile did not see this claim.
+                        if let Some(claim) = stores.claims.get(namespace, name) {
+                            self.shared
+                                .writer
+                                .delete_unused::<PersistentVolumeClaim>(&claim.identity)
+                                .await?;
+                        }
+                        return Ok(());
+                    }
+                }
+                MemberPlan::MakePod if asleep || self.awaits_volume(namespace, name).await => {}
+                MemberPlan::MakePod => {
+                    let pod = render::pod(&member.object, *started, &self.shared.surroundings(namespace))?;
+                    self.make::<Pod>(member, &pod).await?;
+                    self.attempts.made(key.clone(), Instant::now());
+                    info!(member = name, namespace, "its Pod is made");
+                }
+                MemberPlan::LabelPod => {
+                    if let Some(pod) = pod {
+                        self.label::<Pod>(&pod.identity, member).await?;
+                    }
+                }
+                MemberPlan::LabelClaim => {
+                    if let Some(claim) = claim {
+                        self.label::<PersistentVolumeClaim>(&claim.identity, member).await?;
+                    }
+                }
+                MemberPlan::DeletePod { why } => {
+                    info!(member = name, namespace, why, "its Pod ended for good and is made anew");
+                    if let Some(pod) = pod {
+                        self.shared.writer.delete_unused::<Pod>(&pod.identity).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives an object of a member back the labels by which it is found.
+    async fn label<K: Remembered>(
+        &self,
+        object: &Identity,
+        member: &MemberView,
+    ) -> Result<(), KubernetesError> {
+        let spec = &member.object.spec;
+        let own = json!({ labels::CLUSTER: spec.cluster, labels::CLUSTER_UID: spec.cluster_uid });
+        self.shared.writer.change::<K>(object, json!({ "metadata": { "labels": own } })).await?;
+        let Identity { name, namespace, .. } = object;
+        info!(kind = %K::kind(&()), name, namespace, "it has the labels of its cluster again, of which one was removed");
+        Ok(())
+    }
+
+    /// Whether the Pod is made later, once its new claim is bound.
+    async fn awaits_volume(&self, namespace: &str, name: &str) -> bool {
+        let key = Key::new(namespace, name);
+        let binding = || self.binding.lock();
+        let Some(claim) =
+            self.shared.writer.stores.claims.get(namespace, name).filter(|claim| claim.pending())
+        else {
+            binding().remove(&key);
+            return false;
+        };
+        let Some(class) = &claim.class else { return false };
+        let known = binding().get(&key).cloned();
+        let Binding { since, mode } = match known {
+            Some(known) => known,
+            None => {
+                let since = Instant::now();
+                // One that can't be read is that of a Pod which says so.
+                let class = self.shared.writer.class(class).await.ok().flatten();
+                let found = Binding { since, mode: class.map(|class| class.volume_binding_mode) };
+                binding().insert(key.clone(), found.clone());
+                found
+            }
+        };
+        let left = mode.and_then(|mode| plan::time_to_bind(&mode, since.elapsed()));
+        if let Some(left) = left {
+            self.queue.requeue_member_after(key, left);
+        }
+        left.is_some()
+    }
+
+    /// Makes an object of a member. One that is there already is read, so that the next look knows whose it is.
+    async fn make<K: OfMember>(&self, member: &MemberView, object: &K::Whole) -> Result<(), KubernetesError> {
+        let made = self.shared.writer.make::<K>(object).await;
+        if made.as_ref().is_err_and(CallError::already_exists) {
+            let Identity { namespace, name, .. } = &member.identity;
+            self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
+        }
+        Ok(made?)
+    }
+}

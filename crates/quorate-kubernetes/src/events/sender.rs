@@ -1,0 +1,150 @@
+//! The way of events to the API server: a queue that never makes a pass wait, and a task that sends.
+//!
+//! kube's own recorder would take two events with one reason for the same, and repeat the first one's words.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use jiff::Timestamp;
+use k8s_openapi::{
+    api::{
+        core::v1::ObjectReference,
+        events::v1::{Event, EventSeries},
+    },
+    apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta},
+};
+use kube::{
+    Api, Client,
+    api::{Patch, PatchParams, PostParams},
+};
+use quorate_telemetry::metrics::Metrics;
+use serde_json::json;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+use tracing::debug;
+
+use super::draft::EventDraft;
+
+/// How many events may wait. More come only when something is badly wrong, and then the first ones tell enough.
+const QUEUE: usize = 256;
+/// How long one call may take.
+const CALL: Duration = Duration::from_secs(5);
+/// For how long the same event counts as a repetition, as in client-go.
+const SERIES: Duration = Duration::from_secs(6 * 60);
+/// How many bytes the API server takes as a note.
+const NOTE: usize = 1024;
+
+/// Where events are queued. A copy feeds the same queue.
+#[derive(Debug, Clone)]
+pub struct EventSender {
+    queue: mpsc::Sender<QueuedEvent>,
+    metrics: Arc<Metrics>,
+}
+
+#[derive(Debug)]
+struct QueuedEvent {
+    regarding: ObjectReference,
+    draft: EventDraft,
+    at: Timestamp,
+}
+
+impl EventSender {
+    /// Queues an event. It is dropped, and counted as dropped, when too many wait.
+    pub fn send(&self, regarding: &ObjectReference, draft: EventDraft) {
+        let event = QueuedEvent { regarding: regarding.clone(), draft, at: Timestamp::now() };
+        if self.queue.try_send(event).is_err() {
+            self.metrics.operator().event("dropped");
+        }
+    }
+}
+
+/// The task that sends.
+pub struct Sender {
+    client: Client,
+    instance: String,
+    metrics: Arc<Metrics>,
+    queued: mpsc::Receiver<QueuedEvent>,
+    known: HashMap<(Option<String>, EventDraft), Known>,
+}
+
+/// An Event that was sent not long ago.
+struct Known {
+    name: String,
+    count: i32,
+    last: Instant,
+}
+
+/// Both ends of the queue. `instance` is the name of the operator's Pod.
+pub fn channel(client: Client, instance: &str, metrics: Arc<Metrics>) -> (EventSender, Sender) {
+    let (queue, queued) = mpsc::channel(QUEUE);
+    let sender = EventSender { queue, metrics: Arc::clone(&metrics) };
+    let known = HashMap::new();
+    (sender, Sender { client, instance: instance.to_owned(), metrics, queued, known })
+}
+
+impl Sender {
+    /// Sends until the last [`EventSender`] is gone. What can't be sent is counted and forgotten.
+    pub async fn run(mut self) {
+        while let Some(event) = self.queued.recv().await {
+            let result = match timeout(CALL, self.send(&event)).await {
+                Ok(Ok(())) => "sent",
+                Ok(Err(error)) => {
+                    debug!(error = error.to_string(), reason = event.draft.reason, "an event was not sent");
+                    "failed"
+                }
+                Err(_) => "failed",
+            };
+            self.metrics.operator().event(result);
+        }
+    }
+
+    async fn send(&mut self, event: &QueuedEvent) -> kube::Result<()> {
+        let now = Instant::now();
+        self.known.retain(|_, known| now.duration_since(known.last) < SERIES);
+        let namespace = event.regarding.namespace.as_deref().unwrap_or("default");
+        let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
+        let key = (event.regarding.uid.clone(), event.draft.clone());
+        if let Some(known) = self.known.get_mut(&key) {
+            known.count = known.count.saturating_add(1);
+            known.last = now;
+            // Written when the count doubles, so that what flaps is told and makes no load.
+            if !known.count.cast_unsigned().is_power_of_two() {
+                return Ok(());
+            }
+            let series = EventSeries { count: known.count, last_observed_time: MicroTime(event.at) };
+            let patch = Patch::Merge(json!({ "series": series }));
+            match api.patch(&known.name, &PatchParams::default(), &patch).await {
+                // It expired or was deleted: it is told again from the start.
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                other => return other.map(|_| ()),
+            }
+        }
+        let object = render(event, &self.instance);
+        let name = object.metadata.name.clone().unwrap_or_default();
+        api.create(&PostParams::default(), &object).await?;
+        self.known.insert(key, Known { name, count: 1, last: now });
+        Ok(())
+    }
+}
+
+fn render(queued: &QueuedEvent, instance: &str) -> Event {
+    let QueuedEvent { regarding, draft, at } = queued;
+    let about = regarding.name.as_deref().unwrap_or("quorate");
+    Event {
+        action: Some(draft.action.clone()),
+        event_time: Some(MicroTime(*at)),
+        metadata: ObjectMeta {
+            name: Some(format!("{about}.{:x}", at.as_nanosecond())),
+            namespace: regarding.namespace.clone(),
+            ..ObjectMeta::default()
+        },
+        note: draft.note.get(..draft.note.floor_char_boundary(NOTE)).map(str::to_owned),
+        reason: Some(draft.reason.clone()),
+        regarding: Some(regarding.clone()),
+        reporting_controller: Some("quorate".to_owned()),
+        reporting_instance: Some(instance.to_owned()),
+        type_: Some(draft.kind.name().to_owned()),
+        ..Event::default()
+    }
+}

@@ -1,0 +1,295 @@
+//! The steps of the engine, carried out on the objects of one cluster.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
+use quorate_engine::{Observed, Platform};
+use quorate_member::guard::protocol::{Phase, TakeSnapshot};
+use quorate_pki::{Authorities, Entries};
+use quorate_plan::{
+    Admission, ClusterId, MemberName, Recipe, Scheme, Side, Step, Transport, World, auth::AuthStore,
+    join::Join, status::ClusterStatus, transport::AuthorityId, version::Minor,
+};
+use serde_json::json;
+
+use super::{cluster::KubernetesPlatform, desired::desired, formed};
+use crate::{
+    api_server::patch,
+    cache::{
+        cached::MemberView,
+        partial_types::{PersistentVolumeClaim, Pod},
+        store::Identity,
+    },
+    error::KubernetesError,
+    labels, render,
+    resources::adopt::{OverVolume, adopt},
+};
+
+impl Platform for KubernetesPlatform {
+    type Error = KubernetesError;
+
+    async fn ensure(&self) -> Result<Vec<String>, KubernetesError> {
+        if self.objects.cluster()?.spec.paused { Ok(Vec::new()) } else { self.ensure_objects().await }
+    }
+
+    async fn observe(&self) -> Result<Observed, KubernetesError> {
+        self.observe_cluster().await
+    }
+
+    async fn record_starts(&self, members: &[MemberName]) -> Result<(), KubernetesError> {
+        for member in members.iter().filter_map(|name| self.objects.member(name)) {
+            self.objects.writer.mark_started(&member.identity).await?;
+        }
+        Ok(())
+    }
+
+    async fn reserve(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        recipe: &Recipe,
+        admission: Option<&Admission>,
+    ) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let member = render::member_spec(&cluster, name, serial, recipe, admission.cloned());
+        Ok(self.objects.writer.make_member(&member).await?)
+    }
+
+    async fn adopt(
+        &self,
+        name: &MemberName,
+        alone: bool,
+        transport: &Transport,
+    ) -> Result<(), KubernetesError> {
+        let desired = desired(&self.objects, &*self.objects.cluster()?)?;
+        let over = OverVolume { desired: &desired, alone, transport };
+        adopt(&self.objects, &self.shared.secrets, name, over).await
+    }
+
+    async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), KubernetesError> {
+        let member = self.objects.existing_member(name)?;
+        let now = format!("{:.0}", Timestamp::now());
+        let change = json!({ "spec": { "admission": admission, "admitted": now } });
+        Ok(self.objects.writer.change::<EtcdMember>(&member.identity, change).await?)
+    }
+
+    async fn start(&self, name: &MemberName, _check: bool) -> Result<(), KubernetesError> {
+        let Some(member) = self.objects.member(name) else {
+            let transport =
+                self.objects.claim(&name.0).map(|claim| claim.transport.clone()).unwrap_or_default();
+            return self.adopt(name, false, &transport).await;
+        };
+        // A Pod that is missing is the member controller's concern.
+        let Some(pod) = self.objects.pod(&name.0) else { return Ok(()) };
+        let answer = self.shared.guards.ask(&pod).await;
+        let waits = answer.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
+        if let Some(admission) = member.object.spec.admission.as_ref().filter(|_| waits) {
+            self.shared.guards.start(Some(&pod), &name.0, &member.identity.uid, admission).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the Pod; the member controller makes the next one from the same EtcdMember.
+    async fn stop(&self, name: &MemberName) -> Result<(), KubernetesError> {
+        let pod = self
+            .objects
+            .pod(&self.objects.existing_member(name)?.identity.name)
+            .filter(|pod| !pod.identity.deleting);
+        match pod {
+            Some(pod) => Ok(self.objects.writer.delete::<Pod>(&pod.identity).await?),
+            None => Ok(()),
+        }
+    }
+
+    /// The EtcdMember first: a crash in between leaves a Pod whose mark does not fit its EtcdMember, and so does a lost
+    /// answer. Either shows as a difference at the next look.
+    async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let member = self.objects.existing_member(name)?;
+        let spec = &member.object.spec;
+        let serial = spec.serial.cast_unsigned();
+        let fresh = render::member_spec(&cluster, name, serial, recipe, None);
+        let fields = |spec: &EtcdMemberSpec| {
+            json!({
+                "version": spec.version,
+                "image": spec.image,
+                "imagePullPolicy": spec.image_pull_policy,
+                "options": spec.options,
+                "transport": spec.transport,
+                "podTemplate": spec.pod_template,
+            })
+        };
+        let (old, new) = (fields(spec), fields(&fresh.spec));
+        let moves = spec.version != recipe.version || spec.transport != recipe.transport;
+        if let Some(claim) = self.objects.claim(&name.0).filter(|_| moves) {
+            let transport = render::transport_annotation(&recipe.transport);
+            let marks = json!({ labels::VERSION: recipe.version, labels::TRANSPORT: transport });
+            let change = json!({ "metadata": { "annotations": marks } });
+            self.objects.writer.change::<PersistentVolumeClaim>(&claim.identity, change).await?;
+        }
+        if old != new {
+            // A merge keeps what it does not name, so each field is emptied where it is not wanted any more.
+            let mut change = patch::replacing(&old, new);
+            // Until it serves with that.
+            let since = spec.draining.clone().unwrap_or_else(|| format!("{:.3}", Timestamp::now()));
+            if let Some(fields) = change.as_object_mut() {
+                fields.insert("draining".to_owned(), json!(since));
+            }
+            self.objects.writer.change::<EtcdMember>(&member.identity, json!({ "spec": change })).await?;
+        }
+        self.stop(name).await
+    }
+
+    async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
+        let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
+        let uid = &member.identity.uid;
+        // A guard is told in plain text, so only one whose etcd is told passwords that way too.
+        let in_plain_text = member.object.spec.transport.client.listen.has(Scheme::Http);
+        let password = self.password.lock().clone().flatten().filter(|_| in_plain_text);
+        Ok(self.shared.guards.snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password }).await?)
+    }
+
+    async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), KubernetesError> {
+        let member = self.objects.existing_member(name)?;
+        let now = format!("{:.3}", Timestamp::now());
+        let change = match draining {
+            true => json!({ "draining": now }),
+            false => json!({ "draining": null, "returned": now }),
+        };
+        Ok(self.objects.writer.change::<EtcdMember>(&member.identity, json!({ "spec": change })).await?)
+    }
+
+    /// Deleted in an order that can be gone on with after a crash at any place: the EtcdMember, which brings the next
+    /// look back here, goes last.
+    async fn discard(&self, name: &MemberName) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let succeeds = |one: Arc<MemberView>| render::succeeds(&one.object, &cluster);
+        let replaced = formed::formed(&cluster).is_some()
+            && render::data_request(&cluster).is_some()
+            && !self.objects.member(name).is_some_and(succeeds);
+        if let Some(member) = self.objects.member(name) {
+            let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse::<i64>().ok());
+            let newest = self.objects.members().iter().map(|one| one.object.spec.serial).max()
+                == Some(member.object.spec.serial);
+            if newest && written < Some(member.object.spec.serial) {
+                let serial = member.object.spec.serial.to_string();
+                self.objects
+                    .writer
+                    .annotate_cluster(&Identity::of(&cluster.metadata), labels::SERIAL, &serial)
+                    .await?;
+            }
+            if !member.object.spec.discarded {
+                self.objects
+                    .writer
+                    .change::<EtcdMember>(&member.identity, json!({ "spec": { "discarded": true } }))
+                    .await?;
+            }
+        }
+        if let Some(claim) = self.objects.claim(&name.0).filter(|claim| {
+            claim.cluster_uid.as_deref() == Some(self.objects.uid.as_str()) && !claim.identity.deleting
+        }) {
+            match replaced {
+                true => self.objects.writer.set_claim_aside(&claim.identity, &self.objects.name).await?,
+                false => self.objects.writer.delete::<PersistentVolumeClaim>(&claim.identity).await?,
+            }
+        }
+        if let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) {
+            self.objects.writer.delete::<Pod>(&pod.identity).await?;
+        }
+        if let Some(member) = self.objects.member(name) {
+            self.objects.writer.delete::<EtcdMember>(&member.identity).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_authority(&self, side: Side) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        self.members_follow(self.shared.certificates(&cluster).add_authority(side).await)
+    }
+
+    async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
+        self.change_authorities(side, Authorities::appointing(id)).await
+    }
+
+    async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
+        self.change_authorities(side, Authorities::without(id)).await
+    }
+
+    async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let formed = formed::annotation(&self.objects.uid, cluster_id);
+        let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
+        // Both at once: what was asked for is there.
+        if render::data_request(&cluster).is_some() {
+            annotations.insert(labels::REPLACE_DATA, None);
+        }
+        let change = json!({ "metadata": { "annotations": annotations } });
+        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+    }
+
+    async fn record_join(&self, join: &Join) -> Result<(), KubernetesError> {
+        self.write_join(join).await
+    }
+
+    async fn confirm(&self, step: &Step) -> Result<(), KubernetesError> {
+        let member = step.member();
+        if member.is_empty()
+            || self.objects.writer.refresh(&self.objects.namespace, &self.objects.name, member).await?
+        {
+            return Ok(());
+        }
+        Err(KubernetesError::Stale { member: member.to_owned() })
+    }
+
+    async fn serve(&self, open: &[MemberName], closed: &[MemberName]) -> Result<(), KubernetesError> {
+        let gates = open.iter().map(|name| (name, true)).chain(closed.iter().map(|name| (name, false)));
+        for (name, open) in gates {
+            let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) else { continue };
+            if pod.in_service.unwrap_or(false) != open {
+                let reason = if open { "Voter" } else { "Leaving" };
+                match self.objects.writer.set_in_service(&pod.identity, open, reason).await {
+                    // A Pod that went meanwhile is nobody's to serve.
+                    Err(error) if error.not_found() || error.conflict() => {}
+                    result => result?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The controller of users does it, beside the passes.
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+        self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
+        if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
+            self.shared.users.changed.notify_one();
+        }
+    }
+
+    async fn publish(&self, status: &ClusterStatus) -> Result<(), KubernetesError> {
+        // Also of one whose spec can't be read: people look at its status then.
+        Ok(self
+            .objects
+            .writer
+            .show_status(&self.objects.view()?.identity, status, self.shown().as_ref())
+            .await?)
+    }
+
+    async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}
+
+impl KubernetesPlatform {
+    async fn change_authorities(&self, side: Side, entries: Entries) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        self.members_follow(self.shared.certificates(&cluster).change_authorities(side, entries).await)
+    }
+
+    /// Has the members' certificates follow a change of the authorities at once, also one whose answer got lost.
+    fn members_follow(&self, changed: Result<(), KubernetesError>) -> Result<(), KubernetesError> {
+        self.objects.members().into_iter().for_each(|one| self.shared.enqueue_member(one.identity.key()));
+        changed
+    }
+}

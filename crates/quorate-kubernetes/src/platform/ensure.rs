@@ -1,0 +1,119 @@
+//! What is put right before a look: the objects that a cluster has once, and what its members have beside etcd.
+
+use std::sync::Arc;
+
+use quorate_api::EtcdCluster;
+use quorate_plan::{Desired, Side, transport::Listen};
+
+use super::{
+    cluster::KubernetesPlatform,
+    desired::{desired, sources},
+    formed::formed,
+};
+use crate::{
+    cache::{cached::MemberView, watch::Stores},
+    error::KubernetesError,
+    labels, render,
+    resources::ensure::ensure,
+};
+
+impl KubernetesPlatform {
+    /// Makes the objects, or changes them to what they should be; nothing is written while they are. Answers what clients and
+    /// drains of nodes have to do without, in words: the members are looked after all the same.
+    ///
+    /// # Errors
+    /// When the API server is away, or members can't find each other.
+    pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        if cluster.spec.join().is_some() && formed(&cluster).is_none() && self.objects.members().is_empty() {
+            match Box::pin(self.begin_join(&cluster)).await {
+                Err(KubernetesError::Join(why)) => return Ok(vec![format!("spec.bootstrap.join: {why}")]),
+                begun => begun?,
+            }
+        }
+        let cluster = self.objects.cluster()?;
+        let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
+        if adopts && formed(&cluster).is_none() {
+            self.adopt_secrets(&cluster).await?;
+        }
+        let Stores { services, budgets, .. } = &*self.objects.writer.stores;
+        ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
+        // Clients use those of a former cluster that run on as well.
+        let members = [self.objects.members(), self.objects.orphaned_members()].concat();
+        let voters = members.iter().filter(|one| one.votes()).count();
+        let surroundings = self.shared.surroundings(&self.objects.namespace);
+        let has_no_pod = |member: &MemberView| self.setback(member).is_some();
+        let ensured = [
+            (
+                "a Pod that runs",
+                self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await,
+            ),
+            ("the Service for clients", self.ensure_client_service(&cluster, &members).await),
+            ("the Secret with the password", Box::pin(self.ensure_login_secret(&cluster)).await),
+            ("the Secret for clients", self.ensure_client_secret(&cluster).await),
+            (
+                "the PodDisruptionBudget",
+                ensure(&self.objects, budgets, &render::budget(&cluster, voters)).await,
+            ),
+        ];
+        let mut refused = Vec::new();
+        for (what, result) in ensured {
+            match result {
+                // Whatever the spec says that does not fit is named already.
+                Ok(()) | Err(KubernetesError::Render(_)) => {}
+                Err(KubernetesError::Call(error)) if error.passes() => return Err(error.into()),
+                Err(error) => refused.push(format!("{what} is not as it should be: {error}")),
+            }
+        }
+        let mut claims = self.objects.claims();
+        claims.retain(|claim| claim.cluster_uid.as_ref() == Some(&self.objects.uid));
+        let (writer, members) = (&self.objects.writer, self.objects.members());
+        refused.extend(self.volumes.ensure(writer, &cluster, &members, &claims).await);
+        self.requests.ensure(&self.shared.certificates(&cluster)).await;
+        Ok(refused)
+    }
+
+    /// Adopts the authorities of a former cluster, which its members trust, and the Secret for clients.
+    async fn adopt_secrets(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let name = &self.objects.name;
+        let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
+        for secret in authorities.into_iter().chain([labels::client_secret(name)]) {
+            self.shared.secrets.adopt(cluster, &secret, &render::owner(cluster)).await?;
+        }
+        Ok(())
+    }
+
+    async fn ensure_client_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let desired = desired(&self.objects, cluster)?;
+        self.shared.certificates(cluster).ensure_client_secret(&desired).await
+    }
+
+    async fn ensure_login_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let desired =
+            Desired { users: self.shared.users.of_cluster(cluster), ..desired(&self.objects, cluster)? };
+        let known = self.password.lock().clone().flatten();
+        if known.is_some() || desired.needs_password() {
+            let password = self.shared.certificates(cluster).ensure_password(known).await?;
+            *self.password.lock() = Some(Some(password));
+        }
+        Ok(())
+    }
+
+    async fn ensure_client_service(
+        &self,
+        cluster: &EtcdCluster,
+        members: &[Arc<MemberView>],
+    ) -> Result<(), KubernetesError> {
+        let in_use = members.iter().filter(|one| !one.object.spec.discarded);
+        let mut listens: Vec<_> = in_use.map(|one| one.object.spec.transport.client.listen).collect();
+        if listens.is_empty() {
+            // As those that are about to be made will.
+            listens.push(match sources(&self.objects, cluster).client.under_tls() {
+                false => Listen::Plain,
+                true => Listen::Tls,
+            });
+        }
+        let services = &self.objects.writer.stores.services;
+        ensure(&self.objects, services, &render::client_service(cluster, &listens)?).await
+    }
+}

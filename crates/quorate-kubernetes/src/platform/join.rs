@@ -1,0 +1,82 @@
+//! The beginning of a join, and its record on the EtcdCluster.
+
+use std::time::Duration;
+
+use kube::ResourceExt;
+use quorate_api::{EtcdCluster, JoinSpec};
+use quorate_join::{Access, Inspection, JoinError, Joiner};
+use quorate_plan::{
+    ClusterId,
+    join::{Join, JoinPhase},
+};
+use serde_json::json;
+
+use super::{cluster::KubernetesPlatform, formed};
+use crate::{cache::store::Identity, error::KubernetesError, labels};
+
+impl KubernetesPlatform {
+    /// Looks at the old cluster, claims it, and takes its authorities over.
+    pub(super) async fn begin_join(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let Some(spec) = cluster.spec.join() else { return Ok(()) };
+        let access = self.access(spec).await?;
+        let old = Inspection::of(&spec.endpoints, &access).await?;
+        self.check_rivals(old.cluster_id, |_| true)?;
+        let certificates = self.shared.certificates(cluster);
+        let password = certificates.ensure_password(None).await?;
+        let begun = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false }
+            .begin(&old, &access)
+            .await?;
+        for (side, entries) in begun.authorities {
+            certificates.take_over_authorities(side, entries).await?;
+        }
+        self.write_join(&begun.join).await
+    }
+
+    /// Records it, and with it that the cluster has formed.
+    pub(super) async fn write_join(&self, join: &Join) -> Result<(), KubernetesError> {
+        let (cluster, uid) = (self.objects.cluster()?, &self.objects.uid);
+        let annotations = json!({ labels::FORMED: formed::annotation(uid, join.cluster_id), labels::JOIN: format!("{uid}/{}", json!(join)) });
+        let change = json!({ "metadata": { "annotations": annotations } });
+        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+    }
+
+    async fn access(&self, spec: &JoinSpec) -> Result<Access, KubernetesError> {
+        let mut access = Access::default();
+        for (place, entries) in Access::places(spec) {
+            let name = place
+                .secret_name
+                .as_ref()
+                .ok_or_else(|| JoinError("there are no folders here: name a Secret".into()))?;
+            let found = self.shared.secrets.get(&self.objects.namespace, name, Duration::ZERO).await?;
+            let held = found.ok_or_else(|| JoinError(format!("there is no Secret {name}")))?.held;
+            access.0.extend(held.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
+        }
+        Ok(access)
+    }
+
+    /// Whoever may edit an EtcdCluster can write its record by hand, so the check of the beginning is made in every pass. Of two that
+    /// join the same members, the older one goes on.
+    pub(super) fn check_join(&self, cluster: &EtcdCluster) -> Result<(), JoinError> {
+        let Some(id) = formed::record(cluster).open_join().map(|join| join.cluster_id) else { return Ok(()) };
+        self.check_rivals(id, |other| {
+            formed::record(other).open_join().is_none()
+                || other.creation_timestamp() <= cluster.creation_timestamp()
+        })
+    }
+
+    /// Two EtcdClusters would fight over the members.
+    fn check_rivals(&self, id: ClusterId, wins: impl Fn(&EtcdCluster) -> bool) -> Result<(), JoinError> {
+        let is_rival = |other: &EtcdCluster| {
+            let record = formed::record(other);
+            other.uid().as_ref() != Some(&self.objects.uid)
+                && record.cluster_id == Some(id)
+                && record.join().is_none_or(|join| join.phase != JoinPhase::Abandoned)
+        };
+        let clusters = &self.objects.writer.stores.clusters;
+        let mut all = clusters.keys().into_iter().filter_map(|key| clusters.get(&key.namespace, &key.name));
+        match all.any(|one| one.object.as_ref().is_ok_and(|other| is_rival(other) && wins(other))) {
+            true => Err(JoinError("another EtcdCluster has these members, or is joining them".into())),
+            false => Ok(()),
+        }
+    }
+}

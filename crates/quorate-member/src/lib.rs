@@ -1,0 +1,26 @@
+//! One etcd member: its command-line flags, its local snapshots, and the [`guard`] that supervises it in a Pod.
+//!
+//! ```
+//! use quorate_member::unknown_flag;
+//!
+//! // etcd exits at once on an unknown flag, so Quorate checks the spelling for each minor version first.
+//! let flag = "experimental-compaction-batch-limit";
+//! assert!(unknown_flag(flag, "3.5.35".parse()?).is_none());
+//! assert!(unknown_flag(flag, "3.7.3".parse()?).is_some());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod data;
+mod flags;
+pub mod guard;
+mod joining;
+mod snapshots;
+mod spelling;
+mod word;
+
+pub use data::{Closing, data_present, has_log};
+pub use flags::{Addresses, CertificateFiles, Launch, render};
+pub use joining::is_unheard;
+pub use snapshots::Snapshots;
+pub use spelling::{judged_flags, unfit, unknown_flag};
+pub use word::Word;

@@ -1,0 +1,72 @@
+//! The planner: [`decide`] takes a [`World`], which is one observation of a cluster, and returns the next [`Decision`].
+//!
+//! This crate is pure. It has no I/O, clock or randomness, and the current time is an argument. Every rule in [`RULES`] can
+//! therefore be tested from a table, run in the simulator and explained to a user. The front page of `quorate-engine` shows
+//! how a `World` is built.
+//!
+//! ```
+//! use quorate_plan::{ClusterSize, quorum};
+//!
+//! // Five members keep their quorum when two fail. An even size tolerates no more failures, and is refused.
+//! let size = ClusterSize::new(5)?;
+//! assert_eq!(size.get() - quorum(size.get()), 2);
+//! assert!(ClusterSize::new(4).is_err());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod answers;
+pub mod auth;
+pub mod backups;
+pub mod certificates;
+mod changes;
+pub mod comparison;
+mod decision;
+pub mod divergence;
+pub mod evidence;
+pub mod hosts;
+pub mod join;
+pub mod maintenance;
+mod name;
+pub mod options;
+mod policy;
+mod quorum;
+mod rules;
+pub mod status;
+mod step;
+pub mod transport;
+pub mod version;
+mod view;
+mod world;
+
+#[cfg(test)]
+mod tests;
+
+use jiff::Timestamp;
+
+pub use answers::{MissingRole, OPERATOR, Silence};
+pub use changes::timing::joining;
+pub use decision::{Decision, Operation, OperationKind};
+pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
+pub use options::EtcdOptions;
+pub use policy::Policy;
+pub use quorum::{ClusterSize, SizeError, quorum};
+pub use rules::{RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
+pub use step::Step;
+pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
+pub use version::EtcdVersion;
+pub use world::{
+    Admission, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Incarnation, Listed, Membership,
+    OldMember, Peer, Process, Recipe, Record, Report, Snapshot, SnapshotState, Successor, World, elapsed,
+};
+
+// A module path of release 38b947e.
+#[doc(hidden)]
+#[deprecated(note = "use `plan::version`")]
+pub mod upgrade {
+    pub use crate::version::{asks_cluster_version, asks_raft_snapshots};
+}
+
+/// What to do now. At most one step of the answer takes a voter away from a cluster, and only through the gate.
+pub fn decide(world: &World, now: Timestamp) -> Decision {
+    rules::apply_rules(world, now).decision
+}

@@ -1,0 +1,59 @@
+//! The conditions about backups. A cluster has each of them only where there is something to say, and `Ready` depends on none.
+
+use jiff::Timestamp;
+
+use super::{ClusterStatus, amount, fact::Fact};
+use crate::{
+    World,
+    backups::{Backups, Recording},
+};
+
+/// Whether the last backup went well.
+pub const BACKED_UP: &str = "BackedUp";
+/// Whether changes between backups get into the store.
+pub const RECORDING: &str = "Recording";
+/// What the cluster's data is from, and what came back with it.
+pub const RESTORED: &str = "Restored";
+
+/// Adds them to a status. What the world does not know stays as it was shown.
+pub(super) fn add(
+    status: &mut ClusterStatus,
+    world: &World,
+    previous: Option<&ClusterStatus>,
+    now: Timestamp,
+) {
+    let generation = status.observed_generation;
+    let new = |fact: Fact| fact.into_condition(generation, previous, now);
+    let shown = |kind| previous?.condition(kind).cloned();
+    match &world.backups {
+        Some(backups) => {
+            status.backup.clone_from(&backups.newest);
+            let facts = backed_up(backups).into_iter().chain(backups.recording.as_ref().map(recording));
+            status.conditions.extend(facts.map(new));
+        }
+        None => {
+            status.backup = previous.and_then(|previous| previous.backup.clone());
+            status.conditions.extend([BACKED_UP, RECORDING].into_iter().filter_map(shown));
+        }
+    }
+    let same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
+    let restored = world.restored.as_ref().map(|what| new(Fact::new(RESTORED, true, RESTORED, what)));
+    status.conditions.extend(restored.or_else(|| shown(RESTORED).filter(|_| same_data)));
+}
+
+fn backed_up(backups: &Backups) -> Option<Fact> {
+    if let Some(why) = &backups.failure {
+        return Some(Fact::new(BACKED_UP, false, "BackupFailed", why));
+    }
+    let newest = backups.newest.as_ref()?;
+    let message = format!("{} has revision {} ({})", newest.place, newest.revision, amount(newest.bytes));
+    Some(Fact::new(BACKED_UP, true, "Verified", message))
+}
+
+fn recording(recording: &Recording) -> Fact {
+    match recording {
+        Recording::Starts => Fact::unknown(RECORDING, "Starting", "the recorder has only just started"),
+        Recording::Works => Fact::new(RECORDING, true, "Recorded", "changes get into the store"),
+        Recording::Fails(why) => Fact::new(RECORDING, false, "NotRecorded", why),
+    }
+}

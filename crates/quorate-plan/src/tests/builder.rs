@@ -1,0 +1,158 @@
+//! Changes small worlds, one thing at a time, and reads the decisions on them.
+
+pub use super::worlds::*;
+use crate::{
+    Decision, Draining, Incarnation, Listed, MemberId, Membership, Process, Step, World, decide,
+    divergence::Outcome,
+    status::{ClusterStatus, Condition, describe},
+};
+
+/// Another container of its Pod is not ready.
+pub fn closed(one: &mut Incarnation) {
+    one.closed = Some("its Pod is not ready: sidecar".into());
+    one.returned = Some(ago(0));
+}
+
+/// It runs and does not serve.
+pub fn unready(one: &mut Incarnation) {
+    one.report.as_mut().unwrap().ready = false;
+}
+
+/// The members hold different data.
+pub fn differ(world: &mut World) {
+    world.divergence = compared(Outcome::Differ(vec![(name(1), 1), (name(2), 2)]));
+}
+
+#[allow(missing_docs, reason = "the names say it")]
+impl World {
+    pub fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    pub fn change(self, serial: u64, change: impl FnOnce(&mut Incarnation)) -> Self {
+        self.with(|world| {
+            change(world.incarnations.iter_mut().find(|one| one.name == name(serial)).unwrap());
+        })
+    }
+
+    /// It ended long ago, so that it may be started at once.
+    pub fn dead(self, serial: u64) -> Self {
+        self.exited(serial, 1, 100, "signal: killed")
+    }
+
+    pub fn exited(self, serial: u64, failures: u32, seconds: i64, last_words: &str) -> Self {
+        let process = Process::Exited { at: ago(seconds), failures, last_words: last_words.into() };
+        self.change(serial, |one| {
+            one.process = process;
+            one.report = None;
+        })
+    }
+
+    pub fn emptied(self, serial: u64) -> Self {
+        self.change(serial, |one| one.data.present = false)
+    }
+
+    /// Clients were told long enough ago.
+    pub fn drained(self, serial: u64) -> Self {
+        self.change(serial, |one| one.draining = Some(Draining::seen(ago(10))))
+    }
+
+    pub fn led_by(self, serial: u64) -> Self {
+        self.with(|world| {
+            for report in world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
+                report.leader = Some(MemberId(serial));
+            }
+        })
+    }
+
+    pub fn list(&mut self) -> &mut Vec<Listed> {
+        match &mut self.membership {
+            Membership::Known(list) => list,
+            Membership::Unknown { hearsay, .. } => hearsay,
+        }
+    }
+
+    pub fn unlisted(self, serial: u64) -> Self {
+        self.with(|world| world.list().retain(|one| one.id != MemberId(serial)))
+    }
+
+    /// Nobody confirms the list; some member still says it.
+    pub fn no_quorum(self) -> Self {
+        self.with(|world| {
+            let hearsay = std::mem::take(world.list());
+            world.membership = Membership::Unknown { why: "request timed out".into(), hearsay };
+            for one in &mut world.incarnations {
+                one.report = None;
+            }
+        })
+    }
+
+    /// A learner that etcd lists, told or not.
+    pub fn learner(self, serial: u64, told: bool) -> Self {
+        self.with(|world| {
+            let (mut listed, mut one) = learner(serial);
+            if !told {
+                listed.name = String::new();
+                one = Incarnation { created: ago(10), ..place(serial) };
+            }
+            world.list().push(listed);
+            world.incarnations.push(one);
+            world.record.serial = serial;
+        })
+    }
+
+    /// Five members are wanted, and the Pod of the fourth can't be scheduled.
+    pub fn unplaced(self) -> Self {
+        self.with(|world| {
+            let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
+            world.incarnations.push(Incarnation { supervised: true, process, ..place(4) });
+            (world.desired.size, world.record.serial) = (none(5).desired.size, 4);
+        })
+    }
+
+    pub fn decide(&self) -> Decision {
+        decide(self, second(NOW))
+    }
+
+    pub fn status(&self) -> ClusterStatus {
+        describe(self, &self.decide(), None, None, second(NOW))
+    }
+
+    pub fn condition(&self, kind: &str) -> Condition {
+        self.status().condition(kind).unwrap().clone()
+    }
+
+    /// The decision, short: its steps with their members' serials, or `wait`, or `settled`.
+    pub fn answer(&self) -> String {
+        let decision = self.decide();
+        let serial = |member: &str| (0..20).find(|n| name(*n).0 == member).map(|n| n.to_string());
+        let short = |step: &Step| match step {
+            Step::RecordFormed { .. } => "RecordFormed".to_owned(),
+            _ => format!("{} {}", step.kind(), serial(step.member()).unwrap_or_default()).trim().to_owned(),
+        };
+        match decision {
+            Decision::Act { steps, .. } => steps.iter().map(short).collect::<Vec<_>>().join(", "),
+            Decision::Wait { .. } => "wait".into(),
+            Decision::Settled => "settled".into(),
+        }
+    }
+
+    #[track_caller]
+    pub fn waits_for(&self, words: &str) {
+        let decision = self.decide();
+        assert!(
+            matches!(decision, Decision::Wait { .. }) && decision.reason().contains(words),
+            "{words}: {decision:?}"
+        );
+    }
+}
+
+/// Checks a table of worlds and short answers.
+#[track_caller]
+pub fn check(table: impl IntoIterator<Item = (&'static str, World, &'static str)>) {
+    for (case, world, expected) in table {
+        let decision = world.decide();
+        assert_eq!(world.answer(), expected, "{case}: {decision:?}");
+    }
+}

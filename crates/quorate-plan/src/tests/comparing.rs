@@ -1,0 +1,65 @@
+//! When the data of the voters is compared, and whom that asks.
+
+use std::time::Duration;
+
+use super::builder::*;
+use crate::{
+    MemberId, World,
+    comparison::due,
+    divergence::{Divergence, Outcome},
+};
+
+/// The last comparison ended so many seconds ago, and took the slowest voter that long.
+fn last(outcome: Outcome, seconds: i64, took: Duration) -> World {
+    cluster(3, 3).with(|world| {
+        let voters = (1..=3).map(MemberId).collect();
+        world.divergence = Some(Divergence { at: ago(seconds), took, voters, outcome });
+    })
+}
+
+#[test]
+fn a_comparison_comes_after_a_pause_that_leaves_members_to_their_work() {
+    let unclear = || Outcome::Unclear("one is silent".into());
+    let (moment, long, deadline) = (Duration::ZERO, Duration::from_secs(1), Duration::from_secs(30));
+    for (case, world, expected) in [
+        ("just now", last(Outcome::Agree, 44, moment), false),
+        ("a while ago", last(Outcome::Agree, 45, moment), true),
+        ("it took long", last(Outcome::Agree, 999, long), false),
+        ("it took long, long ago", last(Outcome::Agree, 1000, long), true),
+        ("without a result", last(unclear(), 5, moment), true),
+        ("an answer did not come in time", last(unclear(), 2999, deadline), false),
+        ("that is no reason to stop for hours", last(unclear(), 3000, deadline), true),
+        ("the voters changed", last(Outcome::Agree, 1, long).unlisted(3), true),
+    ] {
+        assert_eq!(due(&world, second(NOW)).is_some(), expected, "{case}");
+    }
+}
+
+#[test]
+fn all_voters_are_asked_at_a_revision_that_each_has_and_the_leader_last() {
+    let world = || {
+        cluster(3, 3).learner(4, true).with(|world| {
+            world.divergence = None;
+            for (one, revision) in world.incarnations.iter_mut().zip([7, 5, 6, 1]) {
+                one.report.as_mut().unwrap().revision = revision;
+            }
+        })
+    };
+    let asked = |world: &World| {
+        due(world, second(NOW)).map(|question| {
+            let members: Vec<_> = question.members.iter().map(|(_, id)| id.0).collect();
+            (members, question.voters, question.revision)
+        })
+    };
+    let silent = |world: World| world.change(2, |one| one.report = None);
+    let compared = |world: World| {
+        world.with(|world| world.divergence = last(Outcome::Agree, 99, Duration::ZERO).divergence)
+    };
+    assert_eq!(asked(&world()), Some((vec![2, 3, 1], 3, 5)));
+    assert_eq!(asked(&silent(world())), Some((vec![3, 1], 3, 6)), "the first one does without who is silent");
+    assert_eq!(asked(&silent(compared(world()))), None);
+    assert_eq!(asked(&world().no_quorum()), None);
+    let first = due(&silent(world()), second(NOW)).unwrap();
+    let known = first.answered(second(NOW), Duration::ZERO, Outcome::Unclear("one is silent".into()));
+    assert!(asked(&world().with(|world| world.divergence = Some(known))).is_some(), "as soon as it answers");
+}

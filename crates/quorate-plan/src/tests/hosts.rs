@@ -1,0 +1,61 @@
+//! Members on hosts: where the next one goes, who leaves, and what is waited for.
+
+use super::builder::*;
+use crate::{
+    World,
+    hosts::{Host, choose, zone_warning},
+};
+
+/// A host for each letter, which is its zone. The first ones have the members.
+fn on_hosts(world: World, zones: &str) -> World {
+    world.with(|world| {
+        world.desired.replaces_misplaced = true;
+        for (index, zone) in zones.chars().enumerate() {
+            let name = format!("host{}", index + 1);
+            let occupied = world.incarnations.get_mut(index).map(|one| one.node.clone_from(&name)).is_some();
+            world.hosts.push(Host { name, zone: zone.into(), occupied, ..Host::default() });
+        }
+    })
+}
+
+fn leaving(world: World, serial: u64) -> World {
+    world
+        .change(serial, |one| one.misplaced = Some("its host leaves".into()))
+        .with(|world| world.hosts[serial as usize - 1].leaving = true)
+}
+
+fn silent(world: World, host: usize) -> World {
+    world.with(|world| world.hosts[host - 1].trouble = Some("its agent does not answer".into()))
+}
+
+#[test]
+fn nobody_comes_or_moves_without_a_free_host() {
+    let moved =
+        || on_hosts(cluster(3, 3), "aaa").change(2, |one| one.peer_url = "http://10.0.0.9:2380".into());
+    check([
+        ("a spare", on_hosts(cluster(3, 5), "aaaa"), "Reserve 4"),
+        ("none", on_hosts(cluster(3, 5), "aaa"), "wait"),
+        ("a host leaves", leaving(on_hosts(cluster(3, 3), "aaaa"), 2), "Drain 2"),
+        ("not while the spare is silent", silent(leaving(on_hosts(cluster(3, 3), "aaaa"), 2), 4), "wait"),
+        (
+            "a learner's host leaves",
+            leaving(on_hosts(cluster(3, 5).learner(4, true), "aaaaaa"), 4),
+            "Remove 4",
+        ),
+        ("the fullest zone shrinks", on_hosts(cluster(4, 3), "abbc"), "Drain 3"),
+        ("another address", moved().change(2, unready), "UpdatePeerUrl 2"),
+        ("at which nobody answers", silent(moved(), 2), "settled"),
+    ]);
+    let world = silent(on_hosts(cluster(3, 5), "aaaa"), 4);
+    world.waits_for("no host is free (its agent does not answer)");
+    assert_eq!(world.condition("Degraded").reason, "HostsUnhealthy");
+}
+
+#[test]
+fn zones_are_filled_evenly_and_two_are_warned_of() {
+    let hosts = |zones| on_hosts(cluster(3, 3), zones).hosts;
+    assert_eq!(choose(&hosts("aababc")).unwrap().name, "host6");
+    assert_eq!(choose(&hosts("aababb")).unwrap().name, "host5");
+    assert!(zone_warning(&hosts("aab")).unwrap().contains("has 2 of 3 members"));
+    assert_eq!([zone_warning(&hosts("abc")), zone_warning(&hosts("aaa"))], [None, None]);
+}

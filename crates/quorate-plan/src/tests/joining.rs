@@ -1,0 +1,180 @@
+//! A member joins: a place, a learner, a voter.
+
+use super::builder::*;
+use crate::{Admission, ClusterState, Data, Incarnation, Listed, MemberId, Process, Step, World};
+
+fn lagging(world: World, applied: u64) -> World {
+    world.change(4, |one| one.report.as_mut().unwrap().applied_index = applied)
+}
+
+/// Three of five, with a place for the fourth that is `seconds` old.
+fn reserved(seconds: i64) -> World {
+    cluster(3, 5)
+        .with(|world| {
+            world.incarnations.push(place(4));
+            world.record.serial = 4;
+        })
+        .change(4, |one| one.created = ago(seconds))
+}
+
+#[test]
+fn step_by_step() {
+    check([
+        ("two are missing: one at a time", cluster(3, 5), "Reserve 4"),
+        ("the place is there", reserved(1), "AddLearner 4"),
+        ("the answer was lost and it is listed", cluster(3, 5).learner(4, false), "Admit 4"),
+        ("told", cluster(3, 5).learner(4, true).change(4, stopped), "Start 4"),
+        ("it does not answer", cluster(3, 5).learner(4, true).change(4, |one| one.report = None), "wait"),
+        ("far behind", lagging(cluster(3, 5).learner(4, true), 400), "wait"),
+        (
+            "far behind a voter whose folder was emptied",
+            lagging(cluster(3, 5).learner(4, true), 1000).emptied(3).change(3, ahead),
+            "wait",
+        ),
+        ("near", lagging(cluster(3, 5).learner(4, true), 500), "Promote 4"),
+        ("a voter", cluster(4, 5), "Reserve 5"),
+        ("all are there", cluster(5, 5), "settled"),
+        ("a voter is not healthy", cluster(3, 5).change(2, |one| one.report = None), "wait"),
+        (
+            "no voter is healthy: nobody to compare with",
+            (1..=3).fold(cluster(3, 5).learner(4, true), |world, n| world.change(n, unready)),
+            "wait",
+        ),
+    ]);
+}
+
+fn ahead(one: &mut Incarnation) {
+    one.report.as_mut().unwrap().raft_index = 5000;
+}
+
+fn stopped(one: &mut Incarnation) {
+    one.process = Process::NotStarted;
+    one.data = Data { started: false, present: false };
+    one.report = None;
+}
+
+#[test]
+fn a_learner_is_told_the_list_as_it_is_and_its_id() {
+    let decision = cluster(3, 5).learner(4, false).decide();
+    let [Step::Admit { admission: Admission { state, initial_cluster, id, .. }, .. }] = decision.steps()
+    else {
+        panic!("{decision:?}")
+    };
+    assert_eq!((*state, *id, initial_cluster.len()), (ClusterState::Existing, Some(MemberId(4)), 4));
+    let stale = cluster(3, 5).learner(4, true).change(4, |one| {
+        stopped(one);
+        one.admission.as_mut().unwrap().initial_cluster.pop();
+    });
+    assert_eq!(stale.answer(), "Admit 4", "the membership changed before it ever started");
+}
+
+/// A learner of that age, and voters with 8 GB.
+fn large(seconds: i64) -> World {
+    let sized = |one: &mut Incarnation| one.report.as_mut().unwrap().db_size = 8_000_000_000;
+    cluster(3, 5).learner(4, true).change(1, sized).change(4, |one| one.created = ago(seconds))
+}
+
+#[test]
+fn a_learner_is_given_up() {
+    check([
+        ("not in time", cluster(3, 5).learner(4, true).change(4, |one| one.created = ago(300)), "Remove 4"),
+        ("it has 8 GB to get", lagging(large(300), 0), "wait"),
+        ("not even then", lagging(large(1900), 0), "Remove 4"),
+        ("emptied", cluster(3, 5).learner(4, true).emptied(4), "Remove 4"),
+        ("not wanted any more", cluster(3, 3).learner(4, true), "Remove 4"),
+        (
+            "a ghost: nothing exists for it",
+            cluster(3, 5).learner(4, true).with(|w| drop(w.incarnations.pop())),
+            "Remove 4",
+        ),
+        ("removed: its place goes", cluster(3, 5).learner(4, true).unlisted(4), "Discard 4"),
+        ("a place nobody needs", reserved(1).with(|w| w.desired = cluster(3, 3).desired), "Discard 4"),
+    ]);
+}
+
+#[test]
+fn a_learner_that_keeps_ending_is_told() {
+    let ending =
+        |failures| cluster(3, 5).learner(4, true).exited(4, failures, 0, "flag provided but not defined");
+    ending(3).waits_for("ended 3 times in a row; its last words: flag provided but not defined");
+    let told = ending(3).condition("Degraded");
+    assert!(told.status == "True" && told.message.contains(&name(4).0), "{told:?}");
+    assert_eq!(ending(1).condition("Degraded").status, "False", "once is often nothing");
+}
+
+#[test]
+fn a_place_that_waited_too_long_is_made_anew() {
+    // Its time as a learner counts from when it was made: added now, it would be given up at once, for ever.
+    check([("young enough", reserved(149), "AddLearner 4"), ("too old", reserved(150), "Discard 4")]);
+}
+
+#[test]
+fn one_name_per_attempt() {
+    let world = cluster(3, 5).with(|world| world.record.serial = 9);
+    assert_eq!(world.answer(), "Reserve 10", "serials 4 to 9 were given out before");
+}
+
+#[test]
+fn nothing_joins_or_leaves_while_members_differ() {
+    check([
+        ("grow", cluster(3, 5).with(differ), "wait"),
+        ("shrink", cluster(5, 3).with(differ), "wait"),
+        ("shrink by one that is down", cluster(5, 3).with(differ).exited(4, 5, 1, ""), "wait"),
+        ("restart", cluster(3, 3).with(differ).change(2, |one| one.restart_requested = Some(ago(1))), "wait"),
+        (
+            "a person names the wrong one",
+            cluster(3, 3).with(differ).change(2, |one| one.replace_requested = true),
+            "Drain 2",
+        ),
+        ("a member that ended is started", cluster(3, 3).with(differ).dead(2), "Start 2"),
+    ]);
+}
+
+/// A person added a member with `etcdctl member add`.
+fn by_hand(world: World, learner: bool) -> World {
+    let listed = Listed {
+        id: MemberId(99),
+        name: String::new(),
+        peer_urls: vec!["http://10.0.0.9:2380".into()],
+        learner,
+    };
+    world.with(|world| world.list().push(listed))
+}
+
+#[test]
+fn a_member_that_a_person_added_is_left_alone() {
+    for learner in [false, true] {
+        check([
+            ("all else is as wanted", by_hand(cluster(3, 3), learner), "settled"),
+            ("fewer are wanted", by_hand(cluster(5, 3), learner), "Drain 5, Drain 4"),
+            ("one has lost its data", by_hand(cluster(5, 5).dead(3).emptied(3), learner), "Remove 3"),
+            ("one has ended", by_hand(cluster(3, 3).dead(2), learner), "Start 2"),
+        ]);
+        let world = by_hand(cluster(3, 3), learner);
+        let (status, degraded) = (world.status(), world.condition("Degraded"));
+        assert!(status.is("Ready") && status.is("Available"), "{status:?}");
+        assert_eq!((&*degraded.status, &*degraded.reason), ("True", "AddedByHand"));
+        let shown = status.members.iter().find(|one| one.id.as_deref() == Some("63")).unwrap();
+        for told in [&degraded.message, shown.message.as_ref().unwrap()] {
+            assert!(told.contains("http://10.0.0.9:2380 was added by hand"), "{told}");
+            assert!(told.contains("`etcdctl member remove 63`"), "{told}");
+        }
+    }
+    let url = "http://10.0.0.9:2380";
+    let own = by_hand(cluster(3, 5), true).with(|world| world.record.newest = vec![url.into()]);
+    check([("it was made here, and its place is gone", own, "Remove")]);
+    check([
+        ("another voter can join", by_hand(cluster(3, 5), false), "Reserve 4"),
+        ("a learner is in the way", by_hand(cluster(3, 5), true), "wait"),
+        (
+            "of four voters three have to stay",
+            by_hand(cluster(3, 3).change(2, |one| one.replace_requested = true), false),
+            "wait",
+        ),
+    ]);
+    by_hand(cluster(3, 5), true).waits_for("etcd has one learner already: member 63");
+    let decision = by_hand(cluster(3, 5).learner(4, false), false).decide();
+    let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
+    let told = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
+    assert_eq!(told.name, "63", "etcd wants a name for each");
+}

@@ -1,0 +1,81 @@
+//! A cluster that others formed, while it is being joined.
+
+use super::builder::*;
+use crate::{
+    OldMember, Sides, World,
+    join::{
+        Join,
+        JoinPhase::{self, Joining, Retiring},
+        JoinRequest::{self, Abandon, Finish},
+    },
+};
+
+/// So many old members, of which the first leads, and so many new ones after them.
+fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) -> World {
+    cluster(old + new, 3).with(|world| {
+        let answers = world.incarnations.drain(..old as usize);
+        world.old = answers
+            .map(|one| OldMember { client_url: one.client_url, report: one.report, misses_learner: false })
+            .collect();
+        for listed in world.list().iter_mut().take(old as usize) {
+            (listed.name, listed.peer_urls) =
+                (format!("old{}", listed.id), vec![format!("http://old{}:2380", listed.id)]);
+        }
+        world.desired.join_request = request;
+        world.record.join = Some(Box::new(Join {
+            cluster_id: CLUSTER,
+            phase,
+            since: ago(10),
+            endpoints: world.old.iter().map(|one| one.client_url.clone()).collect(),
+            version: world.desired.version,
+            tls: Sides::default(),
+            authorities: [].into(),
+            made_admin: true,
+        }));
+    })
+}
+
+fn away(world: World, old: usize) -> World {
+    world.with(|world| world.old[old - 1].report = None)
+}
+
+#[test]
+fn the_old_members_stay_a_quorum_until_a_person_has_spoken() {
+    check([
+        ("the first", joined(3, 0, Joining, None), "Reserve 4"),
+        ("an old one is away", away(joined(3, 1, Joining, None), 2), "wait"),
+        ("one less than they are", joined(3, 2, Joining, None), "settled"),
+        ("an old one was removed by hand", joined(4, 3, Joining, None).unlisted(2), "Drain 7"),
+        ("a single one is no quorum anyway", joined(1, 2, Joining, None), "Reserve 4"),
+        ("all come before any goes", joined(3, 2, Joining, Some(Finish)), "Reserve 6"),
+        ("and all serve", joined(3, 3, Joining, Some(Finish)).change(6, unready), "wait"),
+        ("then", joined(3, 3, Joining, Some(Finish)), "RecordJoin"),
+        ("too late to go back", joined(2, 3, Retiring, Some(Abandon)), "Retire"),
+        ("a new one fails meanwhile", joined(2, 3, Retiring, None).change(5, unready), "wait"),
+        ("the leader", joined(1, 3, Retiring, None), "MoveLeader 2"),
+        ("the end", joined(0, 3, Retiring, None), "ReleaseClaim, RecordJoin"),
+        ("back", joined(3, 2, Joining, Some(Abandon)), "Drain 5"),
+        ("not at the cost of the quorum", away(joined(3, 1, Joining, Some(Abandon)), 2), "wait"),
+        ("back to one", joined(1, 1, Joining, Some(Abandon)).drained(2), "Remove 2"),
+        ("nobody to go back to", joined(0, 3, Joining, Some(Abandon)), "settled"),
+        ("the other end", joined(3, 0, Joining, Some(Abandon)), "ReleaseClaim, RecordJoin, UserDelete"),
+    ]);
+    assert_eq!(joined(0, 3, Joining, Some(Abandon)).condition("Joined").reason, "NoWayBack");
+    let first = |world: World| world.decide().steps()[0].member().to_owned();
+    assert_eq!(first(joined(3, 3, Retiring, None)), "old2");
+    assert_eq!(first(away(joined(3, 3, Retiring, None), 3)), "old3");
+    joined(3, 0, Joining, None).no_quorum().waits_for("may serve their clients all the same");
+}
+
+#[test]
+fn the_end_of_an_authority_that_was_taken_over_is_told_in_time() {
+    let told = |days: i64| {
+        let world = joined(0, 3, JoinPhase::Finished, None).secured().with(|world| {
+            let authority = world.certificates.client.authorities.last_mut().unwrap();
+            authority.until = ago(-days * 24 * 3600);
+            world.record.join.as_mut().unwrap().authorities.insert(authority.id.clone());
+        });
+        world.status().condition("AtRisk").map(|one| one.reason.clone())
+    };
+    assert_eq!([told(15), told(13)], [None, Some("AuthorityEnds".into())]);
+}

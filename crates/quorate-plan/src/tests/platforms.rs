@@ -1,0 +1,346 @@
+//! A platform that starts members by itself and knows their addresses beforehand, as Kubernetes does.
+
+use super::builder::*;
+use crate::{
+    Admission, ClusterState, Data, Decision, Incarnation, PeerDomain, Policy, Process, Record, Silence, Step,
+    World,
+};
+
+fn supervised(mut world: World) -> World {
+    world.domain = Some(PeerDomain("demo-peers.ns.svc".into()));
+    world.incarnations.iter_mut().for_each(|one| one.supervised = true);
+    world
+}
+
+fn hasty(world: &mut World) {
+    world.policy = Policy::kubernetes();
+}
+
+fn blocked(one: &mut Incarnation) {
+    one.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(60) };
+    one.report = None;
+}
+
+/// Three founders that were told how to form the cluster; the guards of those in `waiting` wait for the word.
+fn founders(waiting: &[u64]) -> World {
+    supervised(none(3).with(|world| {
+        world.record.serial = 3;
+        world.incarnations = (1..=3).map(place).collect();
+        for (one, serial) in world.incarnations.iter_mut().zip(1..) {
+            one.admission = Some(admission(ClusterState::New, 1..=3));
+            if !waiting.contains(&serial) {
+                blocked(one);
+            }
+        }
+    }))
+}
+
+#[test]
+fn the_first_members_are_told_everything_at_once() {
+    let decision = supervised(none(3)).decide();
+    let told: Vec<&Admission> = decision
+        .steps()
+        .iter()
+        .filter_map(|step| match step {
+            Step::Reserve { admission, .. } => admission.as_ref(),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(told.len(), 3, "{decision:?}");
+    assert!(told.iter().all(|one| *one == told[0] && one.state == ClusterState::New), "{told:?}");
+    let urls: Vec<_> = told[0].initial_cluster.iter().map(|peer| peer.url.clone()).collect();
+    assert_eq!(urls[0], format!("http://{}.demo-peers.ns.svc:2380", name(1)));
+    assert!(told[0].token.ends_with(name(1).suffix()), "{}", told[0].token);
+}
+
+#[test]
+fn a_size_that_is_taken_back_ends_an_attempt_that_waits_for_more() {
+    let five = |size: i64, change: fn(&mut Incarnation)| {
+        founders(&[]).with(|world| {
+            world.desired.size = none(size).desired.size;
+            world.record.serial = 5;
+            let more =
+                [4, 5].map(|serial| Incarnation { name: name(serial), ..world.incarnations[0].clone() });
+            world.incarnations.extend(more);
+            world.incarnations.iter_mut().for_each(change);
+        })
+    };
+    let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(5) };
+    check([
+        ("five are wanted", five(5, |_| {}), "wait"),
+        ("three", five(3, |_| {}), "Discard 1, Discard 2, Discard 3, Discard 4, Discard 5"),
+        ("three, and five are about to form", five(3, running), "wait"),
+        ("more would wait no less", five(7, |_| {}), "wait"),
+    ]);
+}
+
+/// The first founders of three; the others were never made.
+fn founders_made(count: usize) -> World {
+    founders(&[1]).with(|world| {
+        world.incarnations.truncate(count);
+        world.record.serial = count as u64;
+    })
+}
+
+#[test]
+fn a_founder_that_was_never_made_is_told_what_the_others_were() {
+    let world = founders_made(2);
+    let decision = world.decide();
+    let [Step::Reserve { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
+    assert_eq!(*admission, world.incarnations[0].admission);
+    let newer = |w: &mut World| w.desired.version = "3.6.17".parse().unwrap();
+    let ran = |w: &mut World| w.incarnations[0].data = Data { started: true, present: true };
+    check([
+        ("one ran before", founders_made(2).with(ran), "Discard 1, Discard 2"),
+        ("the version was edited", founders_made(2).with(newer), "Discard 1, Discard 2"),
+    ]);
+}
+
+#[test]
+fn the_first_start_waits_for_the_places() {
+    check([
+        ("no Pod has an address", founders(&[]), "wait"),
+        ("one has", founders(&[2]), "Start 2"),
+        ("all have", founders(&[1, 2, 3]), "Start 1, Start 2, Start 3"),
+        ("a crash before the last was made", founders_made(2), "Reserve 3"),
+        ("a crash after the first was made", founders_made(1), "Reserve 2, Reserve 3"),
+        ("made and lost", founders(&[1]).with(|w| drop(w.incarnations.remove(2))), "Discard 1, Discard 2"),
+        (
+            "on volumes of a class that was corrected",
+            founders(&[]).change(2, |one| one.misplaced = Some("spec.storage".into())),
+            "Discard 1, Discard 2, Discard 3",
+        ),
+        (
+            "made anew once the image was corrected",
+            founders(&[]).change(2, |one| one.behind = Some("image: a → b".into())),
+            "Renew 2",
+        ),
+    ]);
+}
+
+#[test]
+fn a_member_that_its_platform_starts_is_left_to_it() {
+    let crashing = |world: World| {
+        world.change(2, |one| {
+            one.process = Process::Exited { at: ago(60), failures: 3, last_words: "flag".into() };
+            one.report = None;
+        })
+    };
+    check([
+        ("it crashes", supervised(cluster(3, 3)).with(|w| *w = crashing(w.clone())), "wait"),
+        (
+            "and the spec changed",
+            crashing(supervised(cluster(3, 3))).change(2, |one| one.behind = Some("podTemplate".into())),
+            "Renew 2",
+        ),
+        ("its Pod is made again", supervised(cluster(3, 3)).change(2, blocked), "wait"),
+        ("its volume is gone", supervised(cluster(3, 3)).change(2, blocked).emptied(2), "Remove 2"),
+        (
+            "seen a moment ago",
+            supervised(cluster(3, 3))
+                .change(2, blocked)
+                .emptied(2)
+                .with(hasty)
+                .change(2, |one| one.lost_since = Some(ago(1))),
+            "wait",
+        ),
+        (
+            "seen long enough ago",
+            supervised(cluster(3, 3))
+                .change(2, blocked)
+                .emptied(2)
+                .with(hasty)
+                .change(2, |one| one.lost_since = Some(ago(9))),
+            "Remove 2",
+        ),
+    ]);
+}
+
+#[test]
+fn etcd_hears_of_a_member_once_its_place_is_ready() {
+    let place_of = |ready: bool, age: i64| {
+        supervised(cluster(3, 5).with(|world| {
+            world.incarnations.push(Incarnation { created: ago(age), ..place(4) });
+            world.record.serial = 4;
+            if !ready {
+                blocked(world.incarnations.last_mut().unwrap());
+            }
+        }))
+    };
+    check([
+        ("none", supervised(cluster(3, 5)), "Reserve 4"),
+        ("its Pod is not there yet", place_of(false, 5), "wait"),
+        ("its Pod can't be scheduled for long", place_of(false, 900), "wait"),
+        ("its guard waits", place_of(true, 5), "AddLearner 4"),
+        ("its guard waits after a long time", place_of(true, 900), "AddLearner 4"),
+        (
+            "etcd heard of it, and it did not",
+            supervised(cluster(3, 5).learner(4, false)).change(4, |one| one.created = ago(900)),
+            "Admit 4",
+        ),
+    ]);
+    place_of(false, 900).waits_for("can't be scheduled");
+}
+
+#[test]
+fn a_place_that_never_gets_ready_is_made_again_once_the_spec_is_corrected() {
+    let stuck = |change: fn(&mut Incarnation)| {
+        supervised(cluster(2, 3).with(|world| {
+            world.incarnations.push(place(3));
+            world.record.serial = 3;
+        }))
+        .change(3, blocked)
+        .change(3, change)
+    };
+    check([
+        ("the spec is the same", stuck(|_| {}), "wait"),
+        ("another image or podTemplate", stuck(|one| one.behind = Some("image: a → b".into())), "Discard 3"),
+        ("another class, and others stay", stuck(|one| one.misplaced = Some("class".into())), "Discard 3"),
+    ]);
+}
+
+/// A cluster of the same name was deleted and left the volumes of members 11 to 10 + `count`.
+fn left(count: u64, adopt: bool) -> World {
+    supervised(none(3)).with(|world| {
+        world.orphaned_volumes = (11..11 + count).map(name).collect();
+        world.desired.adopt = adopt;
+        world.record.serial = 13;
+    })
+}
+
+fn taken_up(serials: &[u64], ready: &[u64]) -> World {
+    supervised(none(3)).with(|world| {
+        world.desired.adopt = true;
+        world.record = Record { serial: 13, ..Record::default() };
+        world.incarnations = serials
+            .iter()
+            .map(|serial| Incarnation {
+                admission: Some(Admission { token: String::new(), ..admission(ClusterState::Existing, []) }),
+                data: Data { started: true, present: true },
+                process: Process::Running { since: ago(5) },
+                report: ready.contains(serial).then(|| report(*serial, Some(11))),
+                supervised: true,
+                ..place(*serial)
+            })
+            .collect();
+    })
+}
+
+#[test]
+fn volumes_of_a_former_cluster_are_never_passed_over() {
+    check([
+        ("nobody said to take them up", left(3, false), "wait"),
+        ("somebody did", left(3, true), "TakeUp 11, TakeUp 12, TakeUp 13"),
+        (
+            "a crash after the first",
+            left(2, true).with(|w| w.incarnations = taken_up(&[13], &[]).incarnations),
+            "TakeUp 11, TakeUp 12",
+        ),
+        (
+            "a crash before the volume of the last was taken up",
+            left(1, true).with(|w| w.incarnations = taken_up(&[11, 12, 13], &[]).incarnations),
+            "TakeUp 11",
+        ),
+        ("taken up", taken_up(&[11, 12, 13], &[]), "wait"),
+        ("one serves", taken_up(&[11, 12, 13], &[11]), "wait"),
+        ("a quorum serves", taken_up(&[11, 12, 13], &[11, 12]), "RecordFormed"),
+        (
+            "they name different clusters",
+            taken_up(&[11, 12, 13], &[11, 12])
+                .change(12, |one| one.report.as_mut().unwrap().cluster_id.0 = 7),
+            "wait",
+        ),
+    ]);
+    left(3, false).waits_for("set spec.bootstrap.adopt to true");
+    let late = left(3, true).with(|world| world.incarnations = founders(&[]).incarnations);
+    late.waits_for(&format!("new members ({}, ", name(1)));
+    late.waits_for("delete the EtcdMembers of the new ones");
+}
+
+#[test]
+fn a_volume_that_is_left_alone_goes_on_alone() {
+    for (count, expected) in [(1, true), (2, false), (3, false)] {
+        for step in left(count, true).decide().steps() {
+            assert!(matches!(step, Step::Adopt { alone, .. } if *alone == expected), "{count}: {step:?}");
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_member_that_is_left_alone_still_goes_on_alone() {
+    let interrupted = left(1, true).with(|w| w.incarnations = taken_up(&[11], &[]).incarnations);
+    let decision = interrupted.decide();
+    assert!(matches!(decision.steps(), [Step::Adopt { alone: true, .. }]), "{decision:?}");
+}
+
+#[test]
+fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
+    let blocked = |seconds| Process::Blocked { why: "ErrImagePull".into(), at: ago(seconds) };
+    let stuck = |change: fn(&mut World)| {
+        let world = taken_up(&[11, 12, 13], &[11]);
+        let world = [12, 13]
+            .into_iter()
+            .fold(world, |world, serial| world.change(serial, |one| one.process = blocked(60)));
+        world.with(change)
+    };
+    let corrected = |world: &mut World| {
+        world.incarnations.iter_mut().for_each(|one| one.behind = Some("image".into()));
+    };
+    check([
+        ("nothing was corrected", stuck(|_| {}), "wait"),
+        ("those that serve are left alone", stuck(corrected), "Renew 12, Renew 13"),
+        (
+            "an image may still be on its way",
+            stuck(corrected).change(12, |one| one.process = blocked(1)),
+            "Renew 13",
+        ),
+        (
+            "another version comes once the data are back",
+            stuck(|world| world.desired.version = "3.7.3".parse().unwrap()),
+            "wait",
+        ),
+    ]);
+    let newer = stuck(corrected).with(|world| world.desired.version = "3.7.3".parse().unwrap());
+    for step in newer.decide().steps() {
+        let Step::Recreate { recipe, .. } = step else { panic!("{step:?}") };
+        assert_eq!(recipe.version, newer.incarnations[0].version);
+    }
+}
+
+#[test]
+fn clients_are_sent_to_voters_that_stay() {
+    let names = crate::status::in_service;
+    assert_eq!(names(&cluster(3, 3).drained(2)), Some(vec![name(1), name(3)]));
+    assert_eq!(names(&cluster(3, 5).learner(4, true)), Some(vec![name(1), name(2), name(3)]));
+    assert_eq!(names(&cluster(3, 3).no_quorum()), None);
+    assert_eq!(names(&founders(&[1, 2, 3])), None);
+}
+
+#[test]
+fn founders_that_the_operator_cannot_reach_are_not_thrown_away() {
+    // What the kubelet says of Pods whose guards do not answer.
+    let unreached = || {
+        let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(900) };
+        (1..=3).fold(founders(&[]), |world, serial| world.change(serial, running)).with(|world| {
+            let why = Silence::Unheard("http://10.0.0.1:2379: no answer".into());
+            world.silent = (1..=3).map(|serial| (name(serial), why.clone())).collect();
+        })
+    };
+    let says =
+        |serial: u64, silence: Silence| unreached().with(|w| drop(w.silent.insert(name(serial), silence)));
+    let serves = |serial: u64| {
+        move |world: &mut World| {
+            world.silent.remove(&name(serial));
+            world.incarnations[serial as usize - 1].report = Some(report(serial, Some(1)));
+        }
+    };
+    check([
+        ("nobody is heard", unreached(), "wait"),
+        ("two serve, and the third is not heard", unreached().with(serves(1)).with(serves(2)), "wait"),
+        ("one says that there is no leader", says(2, Silence::NoLeader), "Discard 1, Discard 2, Discard 3"),
+    ]);
+    unreached().waits_for(&format!("can't reach {}, {}", name(1), name(2)));
+    unreached().waits_for("http://10.0.0.1:2379: no answer");
+    let Decision::Wait { again, .. } = unreached().decide() else { panic!("{:?}", unreached().decide()) };
+    assert!(again >= std::time::Duration::from_secs(10), "{again:?}");
+}

@@ -1,0 +1,167 @@
+//! Small worlds as a platform and the members' answers would make them. The benchmark of decisions begins with them, too.
+
+use jiff::Timestamp;
+
+use crate::{
+    Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Incarnation,
+    Listed, MemberId, MemberName, Membership, Peer, Policy, Process, Recipe, Record, Report, Sides,
+    Transport, World,
+    divergence::{Divergence, Outcome},
+    version::Minor,
+};
+
+pub const NOW: i64 = 1_000_000;
+pub const CLUSTER: ClusterId = ClusterId(0xc1);
+
+pub fn second(second: i64) -> Timestamp {
+    Timestamp::from_second(second).unwrap()
+}
+
+pub fn ago(seconds: i64) -> Timestamp {
+    second(NOW - seconds)
+}
+
+pub fn version() -> EtcdVersion {
+    "3.6.16".parse().unwrap()
+}
+
+/// The name of the `serial`-th member.
+pub fn name(serial: u64) -> MemberName {
+    MemberName::nth("demo", "uid", serial)
+}
+
+pub fn url(serial: u64) -> String {
+    format!("http://{serial}:2380")
+}
+
+pub fn report(serial: u64, leader: Option<u64>) -> Report {
+    Report {
+        id: MemberId(serial),
+        cluster_id: CLUSTER,
+        leader: leader.map(MemberId),
+        term: 2,
+        learner: false,
+        raft_index: 1000,
+        applied_index: 1000,
+        db_size: 0,
+        db_size_in_use: 0,
+        version: "3.6.16".into(),
+        storage: Some(Minor::V3_6),
+        downgrade: None,
+        cluster_version: None,
+        raft_snapshots: None,
+        revision: 1,
+        alarms: Vec::new(),
+        ready: true,
+    }
+}
+
+/// A place that was made and told nothing.
+pub fn place(serial: u64) -> Incarnation {
+    let recipe =
+        Recipe { version: version(), options: EtcdOptions::default(), transport: Transport::default() };
+    let created = ago(1000 - serial.cast_signed());
+    let data = Data { started: false, present: false };
+    Incarnation {
+        peer_url: url(serial),
+        node: format!("node{serial}"),
+        ..Incarnation::new(name(serial), recipe, created, Process::NotStarted, data)
+    }
+}
+
+pub fn admission(state: ClusterState, serials: impl IntoIterator<Item = u64>) -> Admission {
+    let initial_cluster = serials.into_iter().map(|n| Peer { name: name(n).0, url: url(n) }).collect();
+    Admission { state, initial_cluster, token: "token".into(), id: None }
+}
+
+/// A member that serves.
+pub fn member(serial: u64, leader: u64) -> Incarnation {
+    Incarnation {
+        admission: Some(admission(ClusterState::New, 1..=3)),
+        process: Process::Running { since: ago(500) },
+        data: Data { started: true, present: true },
+        report: Some(report(serial, Some(leader))),
+        ..place(serial)
+    }
+}
+
+/// A learner that was told how to join and has caught up: how etcd lists it, and what it is.
+pub fn learner(serial: u64) -> (Listed, Incarnation) {
+    let mut told = admission(ClusterState::Existing, 1..=serial);
+    told.initial_cluster.sort();
+    told.id = Some(MemberId(serial));
+    let one = Incarnation {
+        admission: Some(told),
+        created: ago(10),
+        process: Process::Running { since: ago(5) },
+        report: Some(Report { learner: true, ready: false, ..report(serial, Some(1)) }),
+        ..member(serial, 1)
+    };
+    (Listed { learner: true, ..listed(serial) }, one)
+}
+
+pub fn listed(serial: u64) -> Listed {
+    Listed { id: MemberId(serial), name: name(serial).0, peer_urls: vec![url(serial)], learner: false }
+}
+
+pub fn none(size: i64) -> World {
+    World {
+        cluster: "demo".into(),
+        uid: "uid".into(),
+        desired: Desired {
+            size: ClusterSize::new(size).unwrap(),
+            version: version(),
+            options: EtcdOptions::default(),
+            tls: Sides::default(),
+            client_plaintext: false,
+            rotate: None,
+            token: None,
+            paused: false,
+            adopt: false,
+            asleep: false,
+            maintenance: Default::default(),
+            auth: None,
+            users: None,
+            restores: false,
+            joins: false,
+            join_request: None,
+            replaces_misplaced: false,
+            not_applied: Vec::new(),
+            warnings: Vec::new(),
+            unfit: Vec::new(),
+        },
+        record: Record::default(),
+        incarnations: Vec::new(),
+        silent: Default::default(),
+        missing_role: None,
+        membership: Membership::Unknown { why: "nobody answers".into(), hearsay: Vec::new() },
+        certificates: Sides::default(),
+        snapshots: Vec::new(),
+        divergence: None,
+        orphaned_volumes: Vec::new(),
+        successor: None,
+        old: Vec::new(),
+        backups: None,
+        hosts: Vec::new(),
+        auth: None,
+        findings: Default::default(),
+        restored: None,
+        domain: None,
+        policy: Policy::default(),
+    }
+}
+
+pub fn compared(outcome: Outcome) -> Option<Divergence> {
+    Some(Divergence { at: ago(1), took: std::time::Duration::ZERO, voters: Default::default(), outcome })
+}
+
+/// A healthy cluster of members 1 to `count`, led by the first, of which `size` are wanted.
+pub fn cluster(count: u64, size: i64) -> World {
+    World {
+        record: Record { cluster_id: Some(CLUSTER), serial: count, ..Record::default() },
+        incarnations: (1..=count).map(|serial| member(serial, 1)).collect(),
+        membership: Membership::Known((1..=count).map(listed).collect()),
+        divergence: compared(Outcome::Agree),
+        ..none(size)
+    }
+}

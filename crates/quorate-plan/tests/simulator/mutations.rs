@@ -1,0 +1,440 @@
+//! Rules of the plan, each broken alone by distorting what it is shown or what it answers: does an invariant notice?
+
+mod versions;
+
+use jiff::Timestamp;
+use quorate_plan::{
+    ClusterState, Decision, Incarnation, Listed, Membership, OperationKind, Process, Recipe, Report, Scheme,
+    Side, Sides, Silence, Step, Transport, World, certificates::Source, divergence::Outcome,
+    transport::Listen,
+};
+
+/// Makes the enum and [`TABLE`] from one row for each: what it breaks, an invariant that has to notice, and the seed that
+/// showed it last, which is tried first.
+macro_rules! mutations {
+    ($(#[doc = $breaks:literal] $name:ident: $invariant:literal, $seed:literal;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Mutation {
+            $(#[doc = $breaks] $name,)+
+        }
+
+        pub const TABLE: &[(Mutation, &str, u64)] = &[$((Mutation::$name, $invariant, $seed),)+];
+    };
+}
+
+mutations! {
+    /// Every voter looks healthy.
+    GateOff: "the rest is a quorum", 1;
+    /// Data looks present, and whoever starts etcd does not check it.
+    GuardOff: "no start on an emptied folder", 1;
+    /// The same, judged only by what becomes of the data.
+    GuardOffUnseen: "acknowledged write lost", 113;
+    /// Learners are told the state `new`.
+    NewAfterFormed: "state new only before the cluster formed", 0;
+    /// The record looks empty.
+    NotFormed: "wiped only after the removal was read back", 1;
+    /// `Drain` is dropped.
+    DrainSwallowed: "comes to rest when faults stop", 0;
+    /// The time for clients to leave is zero.
+    DrainNotWaitedFor: "clients are told first", 0;
+    /// Learners are missing from the list.
+    LearnerHidden: "one learner", 0;
+    /// An add whose answer was lost is not looked up.
+    LostAddForgotten: "one learner", 0;
+    /// Every learner looks caught up.
+    PromoteAtOnce: "promoted only when caught up", 0;
+    /// `Discard` follows `Remove` at once.
+    WipeBeforeReadBack: "wiped only after the removal was read back", 0;
+    /// The serial lags by one.
+    SerialReused: "names are never used again", 0;
+    /// A voter that does not run looks removed.
+    DeadTakenForRemoved: "wiped only after the removal was read back", 2;
+    /// A replacement begins with the new member.
+    AddBeforeRemove: "comes to rest when faults stop", 0;
+    /// A list that no member confirmed counts.
+    HearsayTrusted: "unconfirmed list", 20;
+    /// Two members are stopped together.
+    TwoAtOnce: "one disruptive step", 0;
+    /// Another voter looks like the leader.
+    LeaderMistaken: "leadership is handed over first", 0;
+    /// The pause between two disruptions is zero.
+    NoPause: "a pause between two", 1;
+    /// `spec.paused` is not looked at.
+    PausedIgnored: "paused", 10;
+    /// `Remove` is dropped.
+    RemoveSwallowed: "comes to rest when faults stop", 0;
+    /// `Discard` is dropped.
+    DiscardSwallowed: "comes to rest when faults stop", 0;
+    /// `RecordFormed` is dropped.
+    RecordSwallowed: "comes to rest when faults stop", 0;
+    /// Data looks present while the process runs.
+    LossOfMajorityUnseen: "hands off when a majority's data is lost", 91;
+    /// Learners look like voters while data is lost.
+    ChangeWhileLearning: "one membership change", 17;
+    /// `Recreate` is dropped.
+    RenewSwallowed: "comes to rest when faults stop", 1;
+    /// A member that is started again takes what the spec says now.
+    StartedOnTheNewSpec: "a bad spec reaches one member", 9;
+    /// A roll gives members the election timeout and heartbeat of the spec at once.
+    TimesAtOnce: "times go together", 8;
+    /// A new member gets the election timeout and heartbeat of the spec at once.
+    JoinedOnTheNewSpec: "times go together", 8;
+    /// Members on other volumes than those of the spec look right.
+    MisplacedUnseen: "settles only when all is as wanted", 0;
+    /// Members go from plain text to TLS alone in one roll.
+    RoundSkipped: "every listed URL has a scheme that all members have", 9;
+    /// Members in plain text look as if they listened both ways.
+    UrlBeforeAllListen: "every listed URL has a scheme that all members have", 285;
+    /// Whoever makes a new member takes the cluster for one without TLS.
+    JoinedInPlainText: "every listed URL has a scheme that all members have", 1;
+    /// Every member looks as if it trusted every authority.
+    UsedBeforeAllTrust: "everybody trusts who signs", 3;
+    /// Every certificate looks signed by the authority that signs now.
+    DroppedBeforeReissued: "nothing is left that it signed", 9;
+    /// The time for clients to fetch certificates is zero.
+    SpreadNotWaitedFor: "clients get the time to fetch", 3;
+    /// Certificates never look missing.
+    MissingSecretUnseen: "hands off while certificates are missing", 8;
+    /// A roll leaves members trust in the newest authority alone.
+    TrustReplaced: "members that are up talk to each other", 8;
+    /// Clients' listeners go from plain text to TLS alone in one roll.
+    ClientRoundSkipped: "clients reach all members under one scheme", 1;
+    /// Certificates are made once, and never anew.
+    LeavesNotRenewed: "mutually trusting healthy voters are a quorum", 6;
+    /// No authority looks as if it ended.
+    AuthorityNeverDue: "mutually trusting healthy voters are a quorum", 539;
+    /// A snapshot for each version looks taken.
+    SnapshotNotWaitedFor: "a snapshot is kept before another minor version", 1;
+    /// Every process looks as if it took a raft snapshot.
+    RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 326;
+    /// A downgrade looks enabled, and followed by all data.
+    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 22;
+    /// No downgrade looks enabled once all members have the version of the spec.
+    DowngradeForgotten: "nothing of a downgrade is left", 1;
+    /// Members that can't get the version of the spec look as if they could.
+    RefusalIgnored: "a refused version touches nobody", 58;
+    /// A new member gets the version of the spec at once.
+    JoinedInNewVersion: "minor versions are neighbours", 182;
+    /// Data that differ look the same.
+    DifferenceUnseen: "nobody is given up while the data differ", 15;
+    /// Every member that ends seems to have had no room.
+    FullDiskAssumed: "nobody is given up for a bad spec", 46;
+    /// No member looks as if clients had been sent to it.
+    ClientsForgotten: "wiped only after the removal was read back", 592;
+    /// A member that a person added looks like one of Quorate's.
+    AddedByHandTakenForOwn: "what a person added is left alone", 11;
+    /// Members that can't be reached look as if they said that they have no leader.
+    UnheardTakenForFailed: "no cluster is given up unheard", 327;
+}
+
+impl Mutation {
+    /// Whether whoever starts etcd still refuses an emptied folder by itself.
+    pub fn keeps_guard(self) -> bool {
+        !matches!(self, Mutation::GuardOff | Mutation::GuardOffUnseen)
+    }
+
+    /// Whether the platform still makes certificates anew.
+    pub fn keeps_renewal(self) -> bool {
+        self != Mutation::LeavesNotRenewed
+    }
+
+    /// Whether nobody looks at decisions and steps, so that only what becomes of the data counts.
+    pub fn unseen(self) -> bool {
+        self == Mutation::GuardOffUnseen
+    }
+
+    /// Distorts what the plan is shown.
+    pub fn before(self, world: &mut World, now: Timestamp) {
+        match self {
+            Mutation::GateOff => pretend_healthy(world),
+            Mutation::GuardOff | Mutation::GuardOffUnseen => {
+                world.incarnations.iter_mut().for_each(|one| one.data.present |= one.data.started);
+            }
+            Mutation::NotFormed => world.record.cluster_id = None,
+            Mutation::DrainNotWaitedFor => world.policy.drain = std::time::Duration::ZERO,
+            Mutation::LearnerHidden => keep(world, |one, _| !one.learner),
+            Mutation::LostAddForgotten => {
+                keep(world, |one, place| {
+                    !(one.name.is_empty() && place.is_some_and(|p| p.admission.is_none()))
+                });
+            }
+            Mutation::PromoteAtOnce => pretend_learners_caught_up(world),
+            Mutation::SerialReused if world.record.serial > 1 => world.record.serial -= 1,
+            Mutation::DeadTakenForRemoved => {
+                keep(world, |one, place| one.learner || place.is_some_and(Incarnation::running))
+            }
+            Mutation::HearsayTrusted => {
+                if let Membership::Unknown { hearsay, .. } = &world.membership
+                    && !hearsay.is_empty()
+                {
+                    world.membership = Membership::Known(hearsay.clone());
+                }
+            }
+            Mutation::LeaderMistaken => mistake_leader(world),
+            Mutation::NoPause => world.policy.settle = std::time::Duration::ZERO,
+            Mutation::MisplacedUnseen => {
+                world.incarnations.iter_mut().for_each(|one| one.misplaced = None);
+            }
+            Mutation::PausedIgnored => world.desired.paused = false,
+            Mutation::LossOfMajorityUnseen => {
+                for one in world.incarnations.iter_mut().filter(|one| one.running()) {
+                    one.data.present |= one.data.started;
+                }
+            }
+            Mutation::ChangeWhileLearning
+                if world.incarnations.iter().any(|one| one.data_fault().is_some()) =>
+            {
+                pretend_learners_vote(world);
+            }
+            Mutation::UrlBeforeAllListen => {
+                for one in
+                    world.incarnations.iter_mut().filter(|one| one.transport.peer.listen == Listen::Plain)
+                {
+                    one.transport.peer.listen = Listen::Both;
+                    one.second_peer_url = Some(under(&one.peer_url, Scheme::Https));
+                }
+            }
+            Mutation::JoinedInPlainText => pretend_plain_while_joining(world),
+            Mutation::UsedBeforeAllTrust => {
+                for side in Side::ALL {
+                    let trust = world.certificates.get(side).trusted();
+                    world.incarnations.iter_mut().for_each(|one| {
+                        one.transport.get_mut(side).trust.extend(trust.clone());
+                    });
+                }
+            }
+            Mutation::DroppedBeforeReissued => {
+                for side in Side::ALL {
+                    let certificates = world.certificates.get_mut(side);
+                    let Some(issuer) = certificates.issuer.clone() else { continue };
+                    certificates.leaves.iter_mut().for_each(|leaf| leaf.issuer = issuer.clone());
+                }
+            }
+            Mutation::SpreadNotWaitedFor => world.policy.spread = std::time::Duration::ZERO,
+            Mutation::MissingSecretUnseen => {
+                Side::ALL.into_iter().for_each(|side| world.certificates.get_mut(side).problem = None);
+            }
+            Mutation::AuthorityNeverDue => {
+                for side in Side::ALL {
+                    let authorities = &mut world.certificates.get_mut(side).authorities;
+                    authorities.iter_mut().for_each(|one| one.until = Timestamp::MAX);
+                }
+            }
+            Mutation::DifferenceUnseen => {
+                world.divergence.iter_mut().for_each(|last| last.outcome = Outcome::Agree);
+            }
+            Mutation::FullDiskAssumed => {
+                for one in &mut world.incarnations {
+                    if let Process::Exited { last_words, .. } = &mut one.process {
+                        last_words.push_str("no space left on device");
+                    }
+                }
+            }
+            Mutation::AddedByHandTakenForOwn => {
+                if let Membership::Known(list) = &mut world.membership {
+                    list.iter_mut()
+                        .filter(|one| one.name.is_empty())
+                        .for_each(|one| one.name = "demo-bbbbb".into());
+                }
+            }
+            Mutation::UnheardTakenForFailed => {
+                world.silent.values_mut().for_each(|silence| *silence = Silence::NoLeader);
+            }
+            Mutation::ClientsForgotten => world.incarnations.iter_mut().for_each(|one| one.returned = None),
+            _ => versions::before(self, world, now),
+        }
+    }
+
+    /// Distorts what the plan answers.
+    pub fn after(self, decision: &mut Decision, world: &World) {
+        let Decision::Act { steps, operation, .. } = decision else { return };
+        match self {
+            Mutation::NewAfterFormed => {
+                for step in steps.iter_mut() {
+                    if let Step::Admit { admission, .. } = step {
+                        admission.state = ClusterState::New;
+                    }
+                }
+            }
+            Mutation::RoundSkipped => skip_round(steps, world, Side::Peer),
+            Mutation::ClientRoundSkipped => skip_round(steps, world, Side::Client),
+            Mutation::TrustReplaced => {
+                for step in steps.iter_mut() {
+                    if let Step::Recreate { recipe, .. } = step
+                        && let Some(newest) = world.certificates.peer.authorities.last()
+                    {
+                        recipe.transport.peer.trust.retain(|id| *id == newest.id);
+                    }
+                }
+            }
+            Mutation::JoinedInNewVersion => {
+                for step in steps.iter_mut() {
+                    if let Step::Reserve { recipe, .. } = step {
+                        recipe.version = world.desired.version;
+                    }
+                }
+            }
+            Mutation::RenewSwallowed => steps.retain(|step| !matches!(step, Step::Recreate { .. })),
+            Mutation::TimesAtOnce => {
+                for step in steps.iter_mut() {
+                    if let Step::Recreate { recipe, .. } = step {
+                        recipe.options = world.desired.options.clone();
+                    }
+                }
+            }
+            Mutation::JoinedOnTheNewSpec => {
+                for step in steps.iter_mut() {
+                    if let Step::Reserve { recipe, .. } = step {
+                        recipe.options = world.desired.options.clone();
+                    }
+                }
+            }
+            Mutation::StartedOnTheNewSpec => renew_before_start(steps, world),
+            Mutation::DrainSwallowed => steps.retain(|step| !matches!(step, Step::Drain { .. })),
+            Mutation::RemoveSwallowed => steps.retain(|step| !matches!(step, Step::Remove { .. })),
+            Mutation::DiscardSwallowed => steps.retain(|step| !matches!(step, Step::Discard { .. })),
+            Mutation::RecordSwallowed => steps.retain(|step| !matches!(step, Step::RecordFormed { .. })),
+            Mutation::WipeBeforeReadBack => {
+                if let [Step::Remove { .. }] = steps.as_slice()
+                    && let Some(name) = operation.member.clone()
+                {
+                    steps.push(Step::Discard { name });
+                }
+            }
+            Mutation::AddBeforeRemove if operation.kind == OperationKind::Replace => {
+                for step in steps.iter_mut().filter(|step| matches!(step, Step::Remove { .. })) {
+                    let serial = world.record.serial + 1;
+                    let name = quorate_plan::MemberName::nth(&world.cluster, &world.uid, serial);
+                    let others = world.incarnations.first().map(|one| &one.transport);
+                    let recipe = recipe(world, others.unwrap_or(&Transport::default()));
+                    *step = Step::Reserve { name, serial, recipe: Box::new(recipe), admission: None };
+                }
+            }
+            Mutation::TwoAtOnce => {
+                if let [Step::Stop { name } | Step::Drain { name }] = steps.as_slice() {
+                    let other = world.incarnations.iter().find(|one| one.name != *name && one.running());
+                    let stops: Vec<_> =
+                        other.map(|one| one.name.clone()).into_iter().chain([name.clone()]).collect();
+                    *steps = stops.into_iter().map(|name| Step::Stop { name }).collect();
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A member that is started again takes what the spec says now.
+fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
+    let [Step::Start { name, .. }] = steps.as_slice() else { return };
+    let Some(one) = world.incarnations.iter().find(|one| one.name == *name) else { return };
+    let recipe = Box::new(recipe(world, &one.transport));
+    steps.insert(0, Step::Recreate { name: name.clone(), recipe });
+}
+
+/// The same URL under another scheme.
+fn under(url: &str, scheme: Scheme) -> String {
+    match scheme {
+        Scheme::Http => url.replace("https", "http").replace("2383", "2380"),
+        Scheme::Https if url.starts_with("https") => url.to_owned(),
+        Scheme::Https => url.replace("http", "https").replace("2380", "2383"),
+    }
+}
+
+/// Whoever makes a new member looks at a cluster that knows no TLS.
+fn pretend_plain_while_joining(world: &mut World) {
+    let Membership::Known(list) = &mut world.membership else { return };
+    if list.iter().filter(|one| !one.learner).count() >= world.desired.size.get() {
+        return;
+    }
+    list.iter_mut().flat_map(|one| &mut one.peer_urls).for_each(|url| *url = under(url, Scheme::Http));
+    world.desired.tls = Sides::default();
+    for one in &mut world.incarnations {
+        one.transport = Transport::default();
+        one.peer_url = under(&one.peer_url, Scheme::Http);
+        one.second_peer_url = None;
+    }
+}
+
+/// What the spec says now.
+fn recipe(world: &World, transport: &Transport) -> Recipe {
+    Recipe {
+        version: world.desired.version,
+        options: world.desired.options.clone(),
+        transport: transport.clone(),
+    }
+}
+
+fn list(world: &World) -> Vec<Listed> {
+    match &world.membership {
+        Membership::Known(list) => list.clone(),
+        Membership::Unknown { .. } => Vec::new(),
+    }
+}
+
+fn keep(world: &mut World, kept: impl Fn(&Listed, Option<&Incarnation>) -> bool) {
+    let World { membership: Membership::Known(list), incarnations, .. } = world else { return };
+    list.retain(|one| kept(one, incarnations.iter().find(|place| place.is_at(&one.peer_urls))));
+}
+
+fn answer(listed: &Listed, world: &World) -> Option<Report> {
+    let newest =
+        world.incarnations.iter().filter_map(|one| one.report.as_ref()).max_by_key(|r| r.raft_index)?;
+    Some(Report {
+        id: listed.id,
+        ready: !listed.learner,
+        learner: listed.learner,
+        applied_index: newest.raft_index,
+        ..newest.clone()
+    })
+}
+
+fn pretend_healthy(world: &mut World) {
+    for listed in list(world).iter().filter(|one| !one.learner) {
+        let report = answer(listed, world);
+        let seat = world.incarnations.iter_mut().find(|one| one.is_at(&listed.peer_urls));
+        if let (Some(one), Some(report)) = (seat, report)
+            && one.data.present
+        {
+            let leader = one.report.as_ref().map_or(report.leader, |own| own.leader);
+            one.report = Some(Report { leader, ..report });
+            if !one.running() {
+                one.process = Process::Running { since: Timestamp::UNIX_EPOCH };
+            }
+        }
+    }
+}
+
+fn pretend_learners_caught_up(world: &mut World) {
+    for listed in list(world).iter().filter(|one| one.learner) {
+        let report = answer(listed, world);
+        if let Some(one) = world.incarnations.iter_mut().find(|one| one.is_at(&listed.peer_urls)) {
+            one.report = report;
+        }
+    }
+}
+
+fn pretend_learners_vote(world: &mut World) {
+    if let Membership::Known(list) = &mut world.membership {
+        list.iter_mut().for_each(|one| one.learner = false);
+    }
+}
+
+fn mistake_leader(world: &mut World) {
+    let list = list(world);
+    for report in world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
+        let other = list.iter().find(|one| !one.learner && Some(one.id) != report.leader);
+        report.leader = report.leader.and(other.map(|one| one.id));
+    }
+}
+
+/// Leaves out the round of a move to TLS in which a side listens in both ways.
+fn skip_round(steps: &mut [Step], world: &World, side: Side) {
+    for step in steps {
+        if let Step::Recreate { recipe, .. } = step {
+            let listen = &mut recipe.transport.get_mut(side).listen;
+            if *listen == Listen::Both && *world.desired.tls.get(side) == Source::Managed {
+                *listen = Listen::Tls;
+            }
+        }
+    }
+}

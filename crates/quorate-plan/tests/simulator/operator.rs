@@ -1,0 +1,210 @@
+//! The operator as an engine runs it: observe, decide, carry the steps out in order, stop at the first that fails.
+//! It keeps nothing from one pass to the next, so ending it is nothing but not going on.
+
+use std::collections::BTreeMap;
+
+use quorate_plan::{
+    self as plan, Decision, Incarnation, Listed, Membership, Report, Ruling, Silence, Step, World, status,
+    version,
+};
+
+use crate::{
+    invariants::{self, Violation},
+    model::{Model, at, id_of},
+    mutations::Mutation,
+};
+
+impl Model {
+    pub fn pass(&mut self, mutation: Option<Mutation>) -> Result<Decision, Violation> {
+        self.cover.passes += 1;
+        self.renew_leaves();
+        let (world, from) = self.observe()?;
+        self.compare_data(&world);
+        let Ruling { rule, decision } = match mutation {
+            None => plan::apply_rules(&world, at(self.now)),
+            Some(mutation) => {
+                let mut shown = world.clone();
+                mutation.before(&mut shown, at(self.now));
+                let mut ruling = plan::apply_rules(&shown, at(self.now));
+                mutation.after(&mut ruling.decision, &world);
+                ruling
+            }
+        };
+        // Chance first: a traced run has to be the same run.
+        if self.rng.per_mille(20) || self.trace.is_some() {
+            let words = status::describe(&world, &decision, None, None, at(self.now));
+            assert_eq!(words.conditions.len(), 8, "every condition is there");
+        }
+        self.say(|| {
+            let rule =
+                rule.map(|rule| format!("\n{:>11}rule {}: {}", "", rule.name, rule.why)).unwrap_or_default();
+            format!("decided: {} {}{rule}", kinds(&decision), decision.reason())
+        });
+        let seen = !mutation.is_some_and(Mutation::unseen);
+        if seen {
+            invariants::decision(&world, &decision)?;
+        }
+        for step in decision.steps() {
+            if self.faulty && self.rng.per_mille(10) {
+                self.cover.hit("operator crashed before an effect");
+                self.say(|| format!("fault: the operator ends before {}", step.kind()));
+                self.end_operator();
+                break;
+            }
+            if seen {
+                invariants::step(self, &world, from, step)?;
+            }
+            let answer = self.carry_out(step)?;
+            self.cover.steps += 1;
+            self.count(&decision, step);
+            self.say(|| format!("    {} {}: {answer:?}", step.kind(), step.member()));
+            self.look_around();
+            invariants::state(self)?;
+            if self.faulty && self.rng.per_mille(10) {
+                self.cover.hit("operator crashed after an effect");
+                self.say(|| format!("fault: the operator ends after {}", step.kind()));
+                self.end_operator();
+                break;
+            }
+            if answer.is_err() {
+                break;
+            }
+            if self.faulty && self.rng.per_mille(30) {
+                self.fault();
+            }
+        }
+        self.serve(&world);
+        Ok(decision)
+    }
+
+    fn look_around(&mut self) {
+        if let Some(etcd) = self.etcd.take() {
+            self.look(&etcd);
+            self.etcd = Some(etcd);
+        }
+    }
+
+    fn count(&mut self, decision: &Decision, step: &Step) {
+        let kind = decision.operation().map(|operation| operation.kind);
+        match step {
+            Step::Remove { .. } if decision.reason().contains("the storage of the spec") => {
+                self.cover.hit("replacement for storage");
+            }
+            Step::Remove { .. } if kind == Some(plan::OperationKind::Replace) => {
+                self.cover.hit("replacement of lost data");
+            }
+            Step::Remove { .. } if decision.reason().contains("are wanted") => self.cover.hit("scale in"),
+            Step::Remove { .. } => self.cover.hit("learner given up"),
+            _ => {}
+        }
+    }
+
+    /// What a pass sees, and since when it is true.
+    fn observe(&mut self) -> Result<(World, i64), Violation> {
+        let mut from = self.now;
+        self.look_around();
+        let membership = self.member_list();
+        if self.faulty && self.rng.per_mille(100) {
+            let slice = self.rng.between(1, 300);
+            self.pass_time(slice)?;
+        }
+        let mut incarnations: Vec<Incarnation> = Vec::with_capacity(self.places.len());
+        let mut silent = BTreeMap::new();
+        let none = || vec![None; self.places.len()];
+        let reports = self.etcd.as_ref().map_or_else(none, |etcd| etcd.reports(&self.places));
+        for (index, fresh) in reports.into_iter().enumerate() {
+            let answer = fresh.clone().map(|report| (self.now, report));
+            let said = std::mem::replace(&mut self.places[index].said, answer);
+            let report = match said {
+                Some((when, old)) if self.faulty && self.now - when < 2000 && self.rng.per_mille(20) => {
+                    self.cover.hit("probe: stale");
+                    from = from.min(when);
+                    Some(old)
+                }
+                _ if self.faulty && fresh.is_some() && self.rng.per_mille(20) => {
+                    self.cover.hit("probe: unanswered");
+                    None
+                }
+                _ => fresh,
+            };
+            let cut_off = self.is_cut_off();
+            let report = self.asked(index, report).filter(|_| !cut_off);
+            let place = &self.places[index];
+            if report.is_none() && (place.running() || cut_off) {
+                let leaderless = place.joined && !place.served && !cut_off;
+                let silence = if leaderless { Silence::NoLeader } else { Silence::Unheard(String::new()) };
+                silent.insert(place.name.clone(), silence);
+            }
+            incarnations.push(self.incarnation(&self.places[index], report));
+        }
+        let world = World {
+            orphaned_volumes: Vec::new(),
+            successor: None,
+            old: Vec::new(),
+            backups: None,
+            hosts: Vec::new(),
+            auth: None,
+            findings: Default::default(),
+            restored: None,
+            snapshots: self.shown_snapshots(),
+            cluster: "demo".into(),
+            uid: "uid".into(),
+            desired: self.desired.clone(),
+            record: self.record.clone(),
+            incarnations,
+            silent,
+            missing_role: None,
+            membership,
+            certificates: self.shown_certificates(),
+            divergence: self.comparisons.known.clone(),
+            domain: None,
+            policy: self.policy,
+        };
+        Ok((world, from))
+    }
+
+    /// What is asked only while the minor version is about to change.
+    fn asked(&mut self, index: usize, report: Option<Report>) -> Option<Report> {
+        let (own, wanted) = (self.places[index].version, self.desired.version);
+        let mut report = report?;
+        let mut silent = || self.faulty && self.rng.per_mille(30);
+        if !version::asks_cluster_version(own, wanted) || silent() {
+            report.cluster_version = None;
+        }
+        if !version::asks_raft_snapshots(own, wanted) || silent() {
+            report.raft_snapshots = None;
+        }
+        Some(report)
+    }
+
+    fn member_list(&mut self) -> Membership {
+        let unknown = |why: &str, hearsay| Membership::Unknown { why: why.into(), hearsay };
+        let Some(etcd) = self.etcd.as_ref().filter(|_| !self.is_cut_off()) else {
+            return unknown("no member answers", Vec::new());
+        };
+        let list: Vec<Listed> = etcd
+            .entries
+            .iter()
+            .map(|entry| Listed {
+                id: id_of(entry.uid),
+                name: entry.name.clone(),
+                peer_urls: vec![entry.url.clone()],
+                learner: entry.learner,
+            })
+            .collect();
+        if etcd.serving(&self.places).is_some() && !(self.faulty && self.rng.per_mille(20)) {
+            return Membership::Known(list);
+        }
+        let somebody = self.places.iter().any(|place| place.joined);
+        unknown("etcdserver: request timed out", if somebody { list } else { Vec::new() })
+    }
+}
+
+fn kinds(decision: &Decision) -> String {
+    let kinds: Vec<_> = decision.steps().iter().map(Step::kind).collect();
+    match decision {
+        Decision::Act { .. } => kinds.join(", ") + ":",
+        Decision::Wait { .. } => "wait:".into(),
+        Decision::Settled => "settled:".into(),
+    }
+}

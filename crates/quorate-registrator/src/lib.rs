@@ -1,0 +1,40 @@
+//! The registrator: keeps the published ports of one host's containers registered in etcd.
+//!
+//! ```text
+//! Docker event ──► list and inspect ──► containers to keys ──► diff ──► etcd, on one lease
+//! ```
+//!
+//! The decisions are pure: [`service`] turns a container into services, [`layout`] turns services into keys, and [`diff`]
+//! compares the keys with etcd's. Only [`docker`] and [`etcd`] talk to other systems. This crate does not depend on kube.
+//!
+//! ```
+//! use quorate_registrator::layout::Prefix;
+//!
+//! let prefix = Prefix::new("/registrator", true);
+//! assert_eq!(prefix.key("web", "host1:web:80")?, "/registrator/web/host1:web:80");
+//! // A container's labels cannot place a key outside the prefix.
+//! assert!(prefix.key("../other", "host1:web:80").is_err());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod address;
+mod certificates;
+pub mod cli;
+pub mod container;
+pub mod diff;
+pub mod docker;
+pub mod etcd;
+pub mod host;
+pub mod ignored;
+pub mod known;
+pub mod layout;
+mod listen;
+mod look;
+mod metadata;
+pub mod metrics;
+pub mod rules;
+pub mod run;
+pub mod service;
+pub mod tags;
+pub mod template;
+mod unread;

@@ -1,0 +1,21 @@
+//! The logs, Prometheus metrics and health endpoints of Quorate's binaries.
+//!
+//! ```
+//! use quorate_telemetry::metrics::Metrics;
+//!
+//! let metrics = Metrics::of_operator();
+//! metrics.operator().leader(true);
+//! assert!(metrics.render()?.contains("quorate_leader 1"));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod clusters;
+pub mod complaint;
+pub mod health;
+pub mod http;
+pub mod logs;
+pub mod metrics;
+pub mod operator;
+mod register;
+
+pub use register::Register;
