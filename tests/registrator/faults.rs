@@ -377,8 +377,8 @@ async fn etcd_is_spoken_to_with_tls_and_only_if_its_certificate_is_known() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_level_of_the_log_tells_the_variables_of_containers() {
     let mut stage = Stage::set().await;
-    stage.engine.put(&Run::new("web", 8080));
-    let filter = ("RUST_LOG", "trace");
+    stage.engine.put(&Run::new("web", 8080).env("SERVICE_TOKEN=hidden-word"));
+    let filter = ("RUST_LOG", "trace,bollard=trace");
     stage.program = Some(stage.spawn(&[], &[filter]));
     stage.expect(&["web"]).await;
     // What can't be read is not quoted either.

@@ -164,6 +164,18 @@ async fn podmans_words_and_lists_cost_no_key() {
     assert!(!log.contains("cannot inspect"), "{log}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn tags_can_use_fields_that_only_older_engines_send() {
+    let mut stage = Stage::set().await;
+    stage.engine.put(&Run::new("web", 8080));
+    // Docker 29 removed this field, and so did bollard's model.
+    stage.engine.change(&id_of("web"), |one| one["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));
+    stage.start(&["-output", "json=/json", "-tags", "{{ .NetworkSettings.IPAddress }}"]).await;
+    stage.expect(&["web"]).await;
+    let value = stage.registry.value("/json/web/host1:web:80").await.unwrap();
+    assert!(value.contains(r#""tags":["172.17.0.2"]"#), "{value}");
+}
+
 #[test]
 fn keys_follow_the_address_of_the_host() {
     let at = |ip: &str| Host { name: "host1".into(), ip4: Some(ip.into()), ip6: None };

@@ -85,9 +85,10 @@ pub fn init(format: LogFormat, above: Above) {
     };
 }
 
-/// The effective directives for a `RUST_LOG` value.
+/// The effective directives for a `RUST_LOG` value. bollard is always silent, because it logs containers' variables.
 fn directives(filter: &str) -> String {
-    filter.split(',').map(str::trim).map(with_crate_name).collect::<Vec<_>>().join(",")
+    let asked = filter.split(',').map(str::trim).filter(|directive| !directive.starts_with("bollard"));
+    asked.map(with_crate_name).chain(["bollard=off".to_owned()]).collect::<Vec<_>>().join(",")
 }
 
 /// Log targets carry the name of a crate, such as `quorate_engine`. Users may also write the public path, `quorate::engine`.
@@ -104,6 +105,11 @@ fn with_crate_name(directive: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bollard_is_silent_whatever_is_asked_for() {
+        assert_eq!(directives("trace,bollard::docker=debug"), "trace,bollard=off");
+    }
 
     #[test]
     fn public_module_paths_select_the_logs_of_their_crates() {

@@ -1,39 +1,51 @@
-//! The engine: Docker, or Podman where it speaks as Docker does.
+//! The client of the container engine: Docker, or Podman through its Docker-compatible API.
 //!
-//! Four questions are asked, all of them `GET`: `/version`, `/events`, `/containers/json` and `/containers/ID/json`. A
-//! socket proxy that lets no more through is enough; a fifth one, `/networks/ID`, may stay without an answer. They carry no
-//! API version, so every engine answers in its own, and `read` takes what is needed out of the answers without minding the
-//! rest.
+//! The registrator sends only `GET` requests: `/version`, `/events`, `/containers/json`, `/containers/ID/json` and
+//! `/networks/ID`. A socket proxy may refuse the last one. The paths carry no API version, because no single version is
+//! accepted by both Docker 20 and Docker 29.
 
+mod normalize;
 mod read;
 mod socket;
+mod tags;
+mod transport;
 
-use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt, fs,
+    os::unix::fs::MetadataExt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use http_body_util::{BodyExt, Empty};
-use hyper::{Request, Response, StatusCode, body::Incoming};
+use bollard::{
+    Docker,
+    errors::Error,
+    models::EventMessage,
+    query_parameters::{EventsOptionsBuilder, ListContainersOptionsBuilder},
+};
+use futures::{StreamExt, stream::BoxStream};
+use hyper::StatusCode;
 use parking_lot::Mutex;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_etcd::chain;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 use tokio::time::timeout;
-use tower::{BoxError, ServiceExt};
 
 use super::{
-    container::{Container, short},
+    container::{Container, short, shown},
     template::Template,
 };
 use crate::cli::DockerAccess;
 pub use read::{Heard, Listed};
-use read::{Reader, text};
+use tags::Tags;
 
-/// An engine that can be asked.
+/// A client of the container engine.
 #[derive(Debug, Clone)]
 pub struct Engine {
-    way: socket::Way,
-    reader: Reader,
-    /// By the IDs of networks, whether they are a part of the LAN.
+    connection: socket::Connection,
+    tags: Tags,
+    /// The label of `-useIpFromLabel`.
+    ip_label: Option<String>,
+    /// Whether each network, by ID, is part of the LAN.
     in_lan: Arc<Mutex<BTreeMap<String, bool>>>,
 }
 
@@ -82,7 +94,12 @@ impl Engine {
     /// # Errors
     /// When there is no socket, `DOCKER_HOST` is no address, or a certificate can't be used.
     pub fn new(access: &DockerAccess, tags: Template, ip_label: Option<String>) -> Result<Self, EngineError> {
-        Ok(Self { way: socket::find(access)?, reader: Reader::new(tags, ip_label), in_lan: Arc::default() })
+        Ok(Self {
+            connection: socket::find(access)?,
+            tags: Tags::new(tags),
+            ip_label,
+            in_lan: Arc::default(),
+        })
     }
 
     /// What kind of engine it is, and its version, as it says itself.
@@ -90,14 +107,14 @@ impl Engine {
     /// # Errors
     /// When it does not answer.
     pub async fn version(&self) -> Result<(String, String), EngineError> {
-        let version = self.ask("ask the version", "/version", ANSWER_TIMEOUT).await?;
-        let version: Value = version.ok_or_else(|| self.failed("ask the version", NO_ENGINE.into()))?;
+        let action = "ask the version";
+        let client = self.connection.client(normalize::version);
+        let version = self.call(action, ANSWER_TIMEOUT, async { client?.version().await }).await?;
+        let version = version.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
         // Podman gives its own name there.
-        let kind = match text(&version, "/Components/0/Name") {
-            "" | "Engine" => "Docker Engine",
-            kind => kind,
-        };
-        Ok((kind.to_owned(), text(&version, "/Version").to_owned()))
+        let kind = version.components.into_iter().flatten().next().map(|component| component.name);
+        let kind = kind.filter(|name| !["", "Engine"].contains(&name.as_str()));
+        Ok((kind.unwrap_or_else(|| "Docker Engine".to_owned()), version.version.unwrap_or_default()))
     }
 
     /// The containers that run, also those that are paused: Podman leaves them out unless it is asked for them.
@@ -105,9 +122,13 @@ impl Engine {
     /// # Errors
     /// When the engine does not answer.
     pub async fn list(&self) -> Result<Vec<Listed>, EngineError> {
-        let path = filtered("/containers/json", &json!({"status": ["running", "paused"]}));
-        let all = self.ask("list the containers", &path, ANSWER_TIMEOUT).await?;
-        all.ok_or_else(|| self.failed("list the containers", NO_ENGINE.into()))
+        let action = "list the containers";
+        let filters = HashMap::from([("status", vec!["running", "paused"])]);
+        let options = ListContainersOptionsBuilder::new().filters(&filters).build();
+        let client = self.connection.client(normalize::list);
+        let all = self.call(action, ANSWER_TIMEOUT, async { client?.list_containers(Some(options)).await });
+        let all = all.await?.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
+        Ok(all.into_iter().map(Listed::from).collect())
     }
 
     /// A container as it is now; nothing when there is none of this ID.
@@ -115,10 +136,20 @@ impl Engine {
     /// # Errors
     /// When the engine does not answer.
     pub async fn inspect(&self, id: &str) -> Result<Option<Container>, EngineError> {
-        let question = format!("inspect the container {}", short(id));
-        let found = self.ask(&question, &format!("/containers/{id}/json"), INSPECTION_TIMEOUT).await?;
-        let Some(found) = found else { return Ok(None) };
-        let mut container = self.reader.container(found).await;
+        // Templates may name any field of the reply, including those that bollard's model lacks.
+        let document = Arc::new(OnceLock::new());
+        let (slot, ip_label) = (Arc::clone(&document), self.ip_label.clone());
+        let client = self.connection.client(move |reply| {
+            let reply = normalize::without_environment(reply)?;
+            let is_read = |label: &str| read::is_service_label(label) || ip_label.as_deref() == Some(label);
+            Ok(normalize::container(slot.get_or_init(|| reply), is_read))
+        });
+        let action = format!("inspect the container {}", short(id));
+        let found =
+            self.call(&action, INSPECTION_TIMEOUT, async { client?.inspect_container(id, None).await });
+        let (Some(found), Some(document)) = (found.await?, document.get()) else { return Ok(None) };
+        let mut container = read::container(found);
+        container.extra_tags = self.tags.of(&container.id, document).await;
         if container.has_unpublished_ports() {
             for network in container.networks.values_mut() {
                 network.in_lan = self.is_in_lan(&network.id).await;
@@ -132,117 +163,104 @@ impl Engine {
         if let Some(known) = self.in_lan.lock().get(id) {
             return Some(*known);
         }
-        let found = self.ask("inspect a network", &format!("/networks/{id}"), INSPECTION_TIMEOUT).await;
-        let network: Value = found.ok()??;
-        let in_lan = ["macvlan", "ipvlan"].contains(&text(&network, "/Driver"));
+        let client = self.connection.client(normalize::network);
+        let inspect = async { client?.inspect_network(id, None).await };
+        let network = self.call("inspect a network", INSPECTION_TIMEOUT, inspect).await.ok()??;
+        let in_lan = matches!(network.driver.as_deref(), Some("macvlan" | "ipvlan"));
         self.in_lan.lock().insert(id.to_owned(), in_lan);
         Some(in_lan)
     }
 
     /// What happens from now on; it is subscribed to when the first event is waited for.
     pub fn events(&self) -> Events {
-        Events { engine: self.clone(), body: None, rest: Vec::new() }
+        Events { engine: self.clone(), stream: Mutex::default() }
     }
 
-    /// Asks, and waits so long for the answer; nothing when there is not what was asked for.
-    async fn ask<T: DeserializeOwned>(
+    /// Awaits a call with a deadline. Returns `None` if the requested object does not exist.
+    async fn call<T>(
         &self,
-        question: &str,
-        path: &str,
+        action: &str,
         deadline: Duration,
+        call: impl Future<Output = Result<T, Error>>,
     ) -> Result<Option<T>, EngineError> {
-        let late = || Err(format!("no answer within {} s", deadline.as_secs()).into());
-        let answer = timeout(deadline, self.answer(path)).await.unwrap_or_else(|_| late());
-        answer.map_err(|why| self.failed(question, why))
-    }
-
-    async fn answer<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, BoxError> {
-        let response = self.send(path).await?;
-        let is_missing = response.status() == StatusCode::NOT_FOUND;
-        match accepted(response).await {
-            // Podman says this of a container that is just being removed, with another status.
-            Err(why) if is_missing || why.to_string().ends_with("no such container") => Ok(None),
-            body => parse(&body?.collect().await?.to_bytes()).map(Some),
+        match timeout(deadline, call).await {
+            Ok(Ok(reply)) => Ok(Some(reply)),
+            Ok(Err(error)) if is_missing(&error) => Ok(None),
+            Ok(Err(error)) => Err(self.failed(action, describe(&error))),
+            Err(_) => Err(self.failed(action, format!("no answer within {} s", deadline.as_secs()))),
         }
     }
 
-    async fn send(&self, path: &str) -> Result<Response<Incoming>, BoxError> {
-        let request = Request::get(format!("{}{path}", self.way.base)).body(Empty::new())?;
-        Ok(self.way.client.clone().oneshot(request).await?)
-    }
-
-    fn failed(&self, question: &str, why: BoxError) -> EngineError {
+    fn failed(&self, action: &str, why: String) -> EngineError {
         // A file that was mounted and has no name any more was deleted where it came from.
-        if let Some(socket) = &self.way.socket
+        if let Some(socket) = &self.connection.socket
             && fs::metadata(socket).is_ok_and(|file| file.nlink() == 0)
         {
             return EngineError::OldSocket(socket.display().to_string());
         }
-        EngineError::Failed {
-            question: question.to_owned(),
-            engine: self.way.host.clone(),
-            why: chain(&*why),
-        }
+        EngineError::Failed { question: action.to_owned(), engine: self.connection.host.clone(), why }
     }
 }
 
-/// Events, as they come.
-#[derive(Debug)]
+/// The engine's event stream.
 pub struct Events {
     engine: Engine,
-    body: Option<Incoming>,
-    /// What came, but for the events that were given out.
-    rest: Vec<u8>,
+    /// `None` until the first event is awaited. The mutex only keeps this type `Sync`.
+    stream: Mutex<Option<BoxStream<'static, Result<EventMessage, Error>>>>,
+}
+
+impl fmt::Debug for Events {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Events").field("engine", &self.engine).finish_non_exhaustive()
+    }
 }
 
 impl Events {
-    /// The next event that says where to look; nothing once the stream has ended.
+    /// The next event that concerns a container, or `None` once the stream has ended.
     ///
     /// # Errors
-    /// When the engine can't be listened to, or the stream broke.
+    /// If the subscription fails or the stream breaks.
     pub async fn next(&mut self) -> Result<Option<Heard>, EngineError> {
-        self.read().await.map_err(|why| self.engine.failed("read the events", why))
+        self.read().await.map_err(|error| self.engine.failed("read the events", describe(&error)))
     }
 
-    async fn read(&mut self) -> Result<Option<Heard>, BoxError> {
-        let body = match &mut self.body {
-            Some(body) => body,
-            None => {
-                let path = filtered("/events", &read::wanted_events());
-                self.body.insert(accepted(self.engine.send(&path).await?).await?)
-            }
+    async fn read(&mut self) -> Result<Option<Heard>, Error> {
+        let stream = match self.stream.get_mut() {
+            Some(stream) => stream,
+            unset => unset.insert(subscribe(&self.engine.connection.streaming_client()?)),
         };
-        loop {
-            while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.rest.drain(..=end).collect();
-                if let Some(heard) = read::heard(&parse(&line)?) {
-                    return Ok(Some(heard));
-                }
-            }
-            match body.frame().await {
-                Some(frame) => self.rest.extend(frame?.into_data().unwrap_or_default()),
-                None => return Ok(None),
+        while let Some(event) = stream.next().await {
+            if let Some(heard) = read::heard(event?) {
+                return Ok(Some(heard));
             }
         }
+        Ok(None)
     }
 }
 
-fn filtered(path: &str, filters: &Value) -> String {
-    format!("{path}?filters={}", utf8_percent_encode(&filters.to_string(), NON_ALPHANUMERIC))
+fn subscribe(client: &Docker) -> BoxStream<'static, Result<EventMessage, Error>> {
+    client.events(Some(EventsOptionsBuilder::new().filters(&read::event_filters()).build())).boxed()
 }
 
-/// The body of an answer that is no refusal.
-async fn accepted(response: Response<Incoming>) -> Result<Incoming, BoxError> {
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response.into_body());
+/// Podman answers with status 500 instead of 404 while it removes a container.
+fn is_missing(error: &Error) -> bool {
+    matches!(error, Error::DockerResponseServerError { status_code, message }
+        if *status_code == StatusCode::NOT_FOUND || message.ends_with("no such container"))
+}
+
+/// The cause of a failed call. A parser's own message is left out, because it may quote a password.
+fn describe(error: &Error) -> String {
+    let unreadable = |column: usize| format!("what it says can't be read, near byte {column}");
+    match error {
+        Error::JsonDataError { column, .. } => unreadable(*column),
+        Error::JsonSerdeError { err } => unreadable(err.column()),
+        // A socket proxy may send a whole web page.
+        Error::DockerResponseServerError { status_code, message } if message.contains('\n') => {
+            format!("it answered with status {status_code} {}", shown(message))
+        }
+        Error::DockerResponseServerError { status_code, message } => {
+            format!("it answered with status {status_code} {message}").trim_end().to_owned()
+        }
+        other => chain(other),
     }
-    let why: Value = serde_json::from_slice(&response.collect().await?.to_bytes()).unwrap_or_default();
-    Err(format!("it answered with {status} {}", text(&why, "/message")).trim_end().into())
-}
-
-fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, BoxError> {
-    // The words of this error quote what could not be read, and that may be anybody's password.
-    serde_json::from_slice(json)
-        .map_err(|error| format!("what it says can't be read, near byte {}", error.column()).into())
 }

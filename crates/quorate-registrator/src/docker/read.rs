@@ -1,47 +1,25 @@
-//! What the engine says, as deciding sees it.
-//!
-//! Each value is taken from where it stands in the answer, and one that is missing or odd counts as empty: Docker and Podman
-//! differ in both from version to version.
-//!
-//! Environment variables other than `SERVICE_*` hold passwords of other people: they are dropped here, on reading, and
-//! never get further, not even into a template.
+//! Converts bollard's models into the registrator's own types. A missing value counts as empty.
 
-use std::time::Duration;
+use std::collections::{BTreeMap, HashMap};
 
-use quorate_etcd::http::Http;
+use bollard::models::{
+    ContainerInspectResponse, ContainerSummary, EndpointSettings, EventMessage, EventMessageTypeEnum,
+    HealthStatusEnum, PortBinding,
+};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::{
-    container::{Binding, Container, Health, Network, Port, State, short},
+    container::{Binding, Container, Health, Network, Port, State},
     layout::key::digest,
-    template::{Answers, Template, TemplateError},
 };
 
-/// A text of an answer, or an empty one; `at` is its path, as in `/State/Status`.
-pub(super) fn text<'a>(answer: &'a Value, at: &str) -> &'a str {
-    answer.pointer(at).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn flag(answer: &Value, at: &str) -> bool {
-    answer.pointer(at).and_then(Value::as_bool).unwrap_or(false)
-}
-
-fn number(answer: &Value, at: &str) -> Option<i64> {
-    answer.pointer(at).and_then(Value::as_i64)
-}
-
-fn list<'a>(answer: &'a Value, at: &str) -> impl Iterator<Item = &'a Value> {
-    answer.pointer(at).and_then(Value::as_array).into_iter().flatten()
-}
-
-fn map<'a>(answer: &'a Value, at: &str) -> impl Iterator<Item = (&'a String, &'a Value)> {
-    answer.pointer(at).and_then(Value::as_object).into_iter().flatten()
-}
+/// The engine's defaults for an image that sets no stop signal or stop timeout.
+const SIGTERM: i64 = 15;
+const STOP_TIMEOUT: i64 = 10;
 
 /// A container as the list shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(from = "Summary")]
+#[serde(from = "ContainerSummary")]
 pub struct Listed {
     /// Its ID.
     pub id: String,
@@ -51,33 +29,22 @@ pub struct Listed {
     pub addresses: Vec<String>,
 }
 
-/// What is read of an entry of the list. Lists are long, and most of them is labels.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Summary {
-    id: String,
-    names: Value,
-    state: Value,
-    status: Value,
-    ports: Value,
-    network_settings: Value,
-}
-
-impl From<Summary> for Listed {
-    fn from(one: Summary) -> Self {
-        // Engines give both in any order.
-        let sorted = |all: &Value| {
-            let mut all: Vec<String> = list(all, "").map(Value::to_string).collect();
-            all.sort();
-            all
-        };
-        // "Up 3 minutes (healthy)": the time passes, what stands in brackets is news.
-        let health = text(&one.status, "").split_once('(').map(|(_, rest)| rest);
-        let (names, ports, networks) = (sorted(&one.names), sorted(&one.ports), &one.network_settings);
-        let fingerprint = digest(&format!("{names:?} {} {health:?} {ports:?} {networks}", one.state));
-        let ips = map(networks, "/Networks")
-            .flat_map(|(_, network)| [text(network, "/IPAddress"), text(network, "/GlobalIPv6Address")]);
-        Self { id: one.id, fingerprint, addresses: ips.map(str::to_owned).collect() }
+impl From<ContainerSummary> for Listed {
+    fn from(summary: ContainerSummary) -> Self {
+        // Engines list names and ports in any order.
+        let mut names = summary.names.unwrap_or_default();
+        names.sort();
+        let mut ports: Vec<String> = summary.ports.iter().flatten().map(|port| format!("{port:?}")).collect();
+        ports.sort();
+        // In "Up 3 minutes (healthy)", only the part in parentheses is a change worth an inspection.
+        let health =
+            summary.status.as_deref().and_then(|status| status.split_once('(')).map(|(_, rest)| rest);
+        let networks = networks(summary.network_settings.and_then(|settings| settings.networks));
+        Self {
+            id: summary.id.unwrap_or_default(),
+            fingerprint: digest(&format!("{names:?} {:?} {health:?} {ports:?} {networks:?}", summary.state)),
+            addresses: networks.into_values().flat_map(|network| [network.ip, network.ip6]).collect(),
+        }
     }
 }
 
@@ -92,143 +59,89 @@ pub enum Heard {
     Signal(String, i64),
 }
 
-/// The events that are subscribed to. Podman says `died` and `remove` for `die` and `destroy`.
-pub(super) fn wanted_events() -> Value {
-    json!({
-        "type": ["container", "network"],
-        "event": [
-            "start", "restart", "die", "died", "stop", "kill", "oom", "pause", "unpause", "rename", "health_status",
-            "update", "destroy", "remove", "connect", "disconnect",
-        ],
-    })
+/// The events to subscribe to. Podman says `died` and `remove` for `die` and `destroy`.
+pub(super) fn event_filters() -> HashMap<&'static str, Vec<&'static str>> {
+    let actions = "start restart die died stop kill oom pause unpause rename health_status update destroy remove \
+                   connect disconnect";
+    HashMap::from([("type", vec!["container", "network"]), ("event", actions.split(' ').collect())])
 }
 
-/// What an event says, if it says anything about a container.
-pub(super) fn heard(event: &Value) -> Option<Heard> {
-    let filled = |at: &str| Some(text(event, at)).filter(|text| !text.is_empty()).map(str::to_owned);
-    if text(event, "/Type") == "network" {
-        return filled("/Actor/Attributes/container").map(Heard::Container);
+/// What an event says about a container, if anything.
+pub(super) fn heard(event: EventMessage) -> Option<Heard> {
+    let actor = event.actor?;
+    let mut attributes = actor.attributes.unwrap_or_default();
+    if event.typ == Some(EventMessageTypeEnum::NETWORK) {
+        return attributes.remove("container").filter(|id| !id.is_empty()).map(Heard::Container);
     }
-    let id = filled("/Actor/ID")?;
-    match text(event, "/Action") {
-        "start" => Some(Heard::Began(id)),
-        "kill" => Some(Heard::Signal(id, signal_number(text(event, "/Actor/Attributes/signal"))?)),
+    let id = actor.id.filter(|id| !id.is_empty())?;
+    match event.action.as_deref() {
+        Some("start") => Some(Heard::Began(id)),
+        Some("kill") => Some(Heard::Signal(id, signal_number(attributes.get("signal")?)?)),
         _ => Some(Heard::Container(id)),
     }
 }
 
-/// Reads containers for one set of settings.
-#[derive(Debug, Clone)]
-pub(super) struct Reader {
-    tags: Template,
-    ip_label: Option<String>,
-    /// For `httpGet` in tags.
-    http: Http,
+/// Whether a label can affect the services of a container.
+pub(super) fn is_service_label(label: &str) -> bool {
+    label.starts_with("SERVICE_") || label == "com.docker.compose.service"
 }
 
-/// How many answers of other servers one rendering may need, and how long each may take: a container is not registered
-/// before.
-const MOST_ANSWERS: usize = 8;
-const HTTP_GET_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// What an engine uses when the image does not say otherwise.
-const SIGTERM: i64 = 15;
-const STOP_TIMEOUT: i64 = 10;
-
-impl Reader {
-    pub(super) fn new(tags: Template, ip_label: Option<String>) -> Self {
-        Self { tags, ip_label, http: Http::new() }
-    }
-
-    /// A container, cut down from what `docker inspect` says.
-    pub(super) async fn container(&self, mut found: Value) -> Container {
-        if let Some(env) = found.pointer_mut("/Config/Env").and_then(Value::as_array_mut) {
-            env.retain(|entry| entry.as_str().is_some_and(|entry| entry.starts_with("SERVICE_")));
-        }
-        let wanted = |label: &str| {
-            label.starts_with("SERVICE_")
-                || label == "com.docker.compose.service"
-                || self.ip_label.as_deref() == Some(label)
-        };
-        let labels = map(&found, "/Config/Labels").filter(|(label, _)| wanted(label));
-        let owned = |at: &str| text(&found, at).to_owned();
-        Container {
-            id: owned("/Id"),
-            name: text(&found, "/Name").trim_start_matches('/').to_owned(),
-            image: owned("/Config/Image"),
-            state: State {
-                running: flag(&found, "/State/Running")
-                    && !flag(&found, "/State/Restarting")
-                    && !flag(&found, "/State/Dead"),
-                paused: flag(&found, "/State/Paused"),
-                health: match text(&found, "/State/Health/Status") {
-                    "healthy" => Some(Health::Healthy),
-                    "unhealthy" => Some(Health::Unhealthy),
-                    "starting" => Some(Health::Starting),
-                    _ => None,
-                },
-                exit_code: number(&found, "/State/ExitCode").unwrap_or(0),
-                started_at: owned("/State/StartedAt"),
-                stop_signal: signal_number(text(&found, "/Config/StopSignal")).unwrap_or(SIGTERM),
-                stop_timeout: number(&found, "/Config/StopTimeout").unwrap_or(STOP_TIMEOUT),
+/// An inspected container, without the tags of `-tags`.
+pub(super) fn container(found: ContainerInspectResponse) -> Container {
+    let (state, config) = (found.state.unwrap_or_default(), found.config.unwrap_or_default());
+    let settings = found.network_settings.unwrap_or_default();
+    let ports = settings.ports.into_iter().flatten();
+    Container {
+        id: found.id.unwrap_or_default(),
+        name: found.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        image: config.image.unwrap_or_default(),
+        state: State {
+            running: state.running == Some(true)
+                && state.restarting != Some(true)
+                && state.dead != Some(true),
+            paused: state.paused == Some(true),
+            health: match state.health.and_then(|health| health.status) {
+                Some(HealthStatusEnum::HEALTHY) => Some(Health::Healthy),
+                Some(HealthStatusEnum::UNHEALTHY) => Some(Health::Unhealthy),
+                Some(HealthStatusEnum::STARTING) => Some(Health::Starting),
+                _ => None,
             },
-            env: list(&found, "/Config/Env").filter_map(Value::as_str).map(str::to_owned).collect(),
-            labels: labels.map(|(label, value)| (label.clone(), text(value, "").to_owned())).collect(),
-            exposed: map(&found, "/Config/ExposedPorts").map(|(port, _)| Port::parse(port)).collect(),
-            ports: map(&found, "/NetworkSettings/Ports")
-                .map(|(port, all)| (Port::parse(port), list(all, "").map(binding).collect()))
-                .collect(),
-            network_mode: owned("/HostConfig/NetworkMode"),
-            networks: map(&found, "/NetworkSettings/Networks")
-                .map(|(name, one)| (name.clone(), network(one)))
-                .collect(),
-            extra_tags: self.extra_tags(&found).await,
-        }
-    }
-
-    /// The tags of `-tags` for a container. A template that does not fit this one costs its tags, not its service.
-    async fn extra_tags(&self, found: &Value) -> String {
-        self.rendered(found).await.unwrap_or_else(|error| {
-            tracing::warn!("no tags of -tags for the container {}: {error}", short(text(found, "/Id")));
-            String::new()
-        })
-    }
-
-    async fn rendered(&self, found: &Value) -> Result<String, String> {
-        let mut answers = Answers::new();
-        loop {
-            match self.tags.render(found, &answers) {
-                Ok(tags) => return Ok(tags),
-                Err(TemplateError::Needs(url)) if answers.len() < MOST_ANSWERS => {
-                    let answer = self.ask(&url).await.map_err(|why| format!("httpGet {url}: {why}"))?;
-                    answers.insert(url, answer);
-                }
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-    }
-
-    async fn ask(&self, url: &str) -> Result<String, String> {
-        let reply = self.http.get(url, HTTP_GET_TIMEOUT).await.map_err(|fault| fault.to_string())?;
-        match reply.status {
-            200..=299 => Ok(String::from_utf8_lossy(&reply.body).into_owned()),
-            status => Err(format!("it answered with status {status}")),
-        }
+            exit_code: state.exit_code.unwrap_or(0),
+            started_at: state.started_at.unwrap_or_default(),
+            stop_signal: config.stop_signal.as_deref().and_then(signal_number).unwrap_or(SIGTERM),
+            stop_timeout: config.stop_timeout.unwrap_or(STOP_TIMEOUT),
+        },
+        env: config.env.unwrap_or_default(),
+        labels: config.labels.into_iter().flatten().collect(),
+        exposed: exposed(config.exposed_ports.unwrap_or_default()),
+        ports: ports
+            .map(|(port, all)| (Port::parse(&port), all.into_iter().flatten().map(binding).collect()))
+            .collect(),
+        network_mode: found.host_config.and_then(|host| host.network_mode).unwrap_or_default(),
+        networks: networks(settings.networks),
+        extra_tags: String::new(),
     }
 }
 
-fn binding(one: &Value) -> Binding {
-    Binding { ip: text(one, "/HostIp").to_owned(), port: text(one, "/HostPort").to_owned() }
+/// bollard returns the ports in the order of a hash map, and two inspections of one container must be equal.
+fn exposed(mut ports: Vec<String>) -> Vec<Port> {
+    ports.sort();
+    ports.iter().map(|port| Port::parse(port)).collect()
 }
 
-fn network(one: &Value) -> Network {
-    Network {
-        id: text(one, "/NetworkID").to_owned(),
+fn binding(binding: PortBinding) -> Binding {
+    Binding { ip: binding.host_ip.unwrap_or_default(), port: binding.host_port.unwrap_or_default() }
+}
+
+fn networks(all: Option<HashMap<String, EndpointSettings>>) -> BTreeMap<String, Network> {
+    let network = |endpoint: EndpointSettings| Network {
+        id: endpoint.network_id.unwrap_or_default(),
         in_lan: None,
-        ip: text(one, "/IPAddress").to_owned(),
-        ip6: text(one, "/GlobalIPv6Address").to_owned(),
-        gateway_priority: number(one, "/GwPriority").unwrap_or(0),
-    }
+        ip: endpoint.ip_address.unwrap_or_default(),
+        ip6: endpoint.global_ipv6_address.unwrap_or_default(),
+        gateway_priority: endpoint.gw_priority.unwrap_or(0),
+    };
+    all.into_iter().flatten().map(|(name, endpoint)| (name, network(endpoint))).collect()
 }
 
 /// The number of a signal that is given by number or by name.

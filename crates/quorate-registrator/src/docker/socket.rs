@@ -1,4 +1,4 @@
-//! The way to the engine: `DOCKER_HOST`, or the first socket of those that people mount.
+//! Finds the engine and connects to it: `DOCKER_HOST`, or the first socket of those that people mount.
 
 use std::{
     path::{Path, PathBuf},
@@ -33,14 +33,14 @@ use crate::{
 /// is as silent as an engine without events.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// Carries a question to the engine.
-pub(super) type Asker = BoxCloneSyncService<Request<Empty<Bytes>>, Response<Incoming>, Error>;
+/// An HTTP client for a Unix socket, TCP or TLS.
+pub(super) type HttpClient = BoxCloneSyncService<Request<Empty<Bytes>>, Response<Incoming>, Error>;
 
-/// Where an engine is, and how it is asked.
+/// The address of an engine, and an HTTP client for it.
 #[derive(Debug, Clone)]
-pub(super) struct Way {
-    pub(super) client: Asker,
-    /// What the URL of every question begins with.
+pub(super) struct Connection {
+    pub(super) http: HttpClient,
+    /// The scheme and authority of every request.
     pub(super) base: String,
     /// `DOCKER_HOST`, for messages.
     pub(super) host: String,
@@ -59,8 +59,8 @@ fn candidates(access: &DockerAccess) -> Vec<String> {
     all
 }
 
-/// Finds the way; nothing is asked yet.
-pub(super) fn find(access: &DockerAccess) -> Result<Way, EngineError> {
+/// Finds the engine, without connecting to it yet.
+pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
     let host = match &access.host {
         Some(host) => host.clone(),
         None => {
@@ -73,7 +73,7 @@ pub(super) fn find(access: &DockerAccess) -> Result<Way, EngineError> {
     let (scheme, place) = host.split_once("://").unwrap_or(("tcp", &host));
     let place = place.trim_end_matches('/');
     let is_secure = access.tls || scheme == "https";
-    let (client, base, socket) = match scheme {
+    let (http, base, socket) = match scheme {
         "unix" => {
             let path = PathBuf::from(place);
             let socket = path.clone();
@@ -92,11 +92,11 @@ pub(super) fn find(access: &DockerAccess) -> Result<Way, EngineError> {
         "tcp" | "http" => (client(tcp()), format!("http://{}", with_port(place, 2375)), None),
         _ => return Err(EngineError::Host(host)),
     };
-    Ok(Way { client, base, host, socket })
+    Ok(Connection { http, base, host, socket })
 }
 
 /// A client that keeps no connection: it may wait a minute for the next question, and lead to an engine that ended.
-fn client<C: Connect + Clone + Send + Sync + 'static>(connector: C) -> Asker {
+fn client<C: Connect + Clone + Send + Sync + 'static>(connector: C) -> HttpClient {
     let unpooled = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     BoxCloneSyncService::new(unpooled)
 }
@@ -124,7 +124,7 @@ mod tests {
         let base = |host: &str, tls: bool| {
             let certificates = "/nowhere".to_owned();
             find(&DockerAccess { host: Some(host.into()), tls, certificates, runtime_dir: None })
-                .map(|way| way.base)
+                .map(|connection| connection.base)
         };
         for (host, url) in [
             ("tcp://10.0.0.5:2375", "http://10.0.0.5:2375"),

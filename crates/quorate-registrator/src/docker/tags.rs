@@ -1,0 +1,58 @@
+//! Renders the `-tags` template for a container, and fetches the URLs that the template names in `httpGet`.
+
+use std::time::Duration;
+
+use quorate_etcd::http::Http;
+use serde_json::Value;
+
+use crate::{
+    container::short,
+    template::{Answers, Template, TemplateError},
+};
+
+/// Limits on `httpGet` in one rendering, because the container is not registered until the rendering ends.
+const MOST_ANSWERS: usize = 8;
+const HTTP_GET_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The template of `-tags`.
+#[derive(Debug, Clone)]
+pub(super) struct Tags {
+    template: Template,
+    http: Http,
+}
+
+impl Tags {
+    pub(super) fn new(template: Template) -> Self {
+        Self { template, http: Http::new() }
+    }
+
+    /// The tags for the output of `docker inspect`. If the template fails, the container is registered without them.
+    pub(super) async fn of(&self, id: &str, found: &Value) -> String {
+        self.rendered(found).await.unwrap_or_else(|error| {
+            tracing::warn!("no tags of -tags for the container {}: {error}", short(id));
+            String::new()
+        })
+    }
+
+    async fn rendered(&self, found: &Value) -> Result<String, String> {
+        let mut answers = Answers::new();
+        loop {
+            match self.template.render(found, &answers) {
+                Ok(tags) => return Ok(tags),
+                Err(TemplateError::Needs(url)) if answers.len() < MOST_ANSWERS => {
+                    let answer = self.ask(&url).await.map_err(|why| format!("httpGet {url}: {why}"))?;
+                    answers.insert(url, answer);
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+
+    async fn ask(&self, url: &str) -> Result<String, String> {
+        let reply = self.http.get(url, HTTP_GET_TIMEOUT).await.map_err(|fault| fault.to_string())?;
+        match reply.status {
+            200..=299 => Ok(String::from_utf8_lossy(&reply.body).into_owned()),
+            status => Err(format!("it answered with status {status}")),
+        }
+    }
+}
