@@ -31,7 +31,7 @@ fn a_killed_up_leaves_its_members_and_the_next_takes_them_over() {
     let mut after = up.processes();
     after.sort_unstable();
     assert_eq!(before, after, "the same processes run on");
-    assert_eq!((outcome.lost, outcome.failed), (0, 0), "{outcome}");
+    assert_eq!((outcome.lost, outcome.rejected), (0, 0), "{outcome}");
 }
 
 #[test]

@@ -16,10 +16,9 @@ use quorate::{
 use tokio::time::sleep;
 
 use crate::common::{
-    MILLIS, SECONDS,
+    HANG_TIMEOUT, MILLIS, SECONDS,
     etcd::{Cluster, Etcd, binary, http_status},
     rows::Seen,
-    within,
 };
 
 #[test]
@@ -241,7 +240,7 @@ async fn membership(seen: &mut Seen) {
     }
     fails_as(lead.remove(id).await, Class::Done, seen);
     fails_as(lead.promote(id).await, Class::Ambiguous, seen);
-    learner.wait_exit(SECONDS(10));
+    learner.wait_exit();
     let (_, list) = lead.members().await.unwrap();
     assert_eq!(list.len(), 3);
 
@@ -292,10 +291,10 @@ async fn outages(seen: &mut Seen) {
 
     // A frozen follower.
     cluster.members[one].freeze();
-    fails_as(within(MILLIS(1_700), clients[one].report()).await, Class::RetryAfter(SECONDS(1)), seen);
+    fails_as(clients[one].report().await, Class::RetryAfter(SECONDS(1)), seen);
     let mut kv = raw(&cluster.members[at]).await;
     let (moved, dropped, alarms) = tokio::join!(
-        within(MILLIS(2_200), clients[at].move_leader(ids[one])),
+        clients[at].move_leader(ids[one]),
         async {
             sleep(MILLIS(300)).await;
             kv.put("key", "value", None).await
@@ -340,7 +339,7 @@ async fn outages(seen: &mut Seen) {
         cluster.members[one].kill();
     });
     fails_as(failure, Class::RetryAfter(MILLIS(500)), seen);
-    let down = within(MILLIS(200), clients[one].report()).await;
+    let down = clients[one].report().await;
     let down = fails_as(down, Class::RetryAfter(MILLIS(500)), seen);
     assert!(down.message.contains("refused"), "{down}");
     // The leader notices that the connection broke when it uses it.
@@ -359,9 +358,9 @@ async fn outages(seen: &mut Seen) {
     let alone = &clients[at];
     let alarms_early = tokio::spawn(slow_alarms(cluster.members[at].client_url.clone()));
     let early = tokio::spawn(slow_put(cluster.members[at].client_url.clone()));
-    fails_as(within(MILLIS(2_200), alone.members()).await, Class::RetryAfter(SECONDS(1)), seen);
+    fails_as(alone.members().await, Class::RetryAfter(SECONDS(1)), seen);
     let report = loop {
-        let report = within(MILLIS(500), alone.report()).await.unwrap();
+        let report = alone.report().await.unwrap();
         if report.leader.is_none() {
             break report;
         }
@@ -374,7 +373,7 @@ async fn outages(seen: &mut Seen) {
     assert_eq!(refused.message, "unhealthy cluster");
     let url = cluster.members[at].client_url.clone();
     let (removed, put, promoted, alarms, early, alarms_early) = tokio::join!(
-        within(MILLIS(5_200), alone.remove(ids[one])),
+        alone.remove(ids[one]),
         slow_put(url.clone()),
         async {
             let mut client = Client::connect([&url], None).await.unwrap();
@@ -405,7 +404,7 @@ async fn outages(seen: &mut Seen) {
     while http_status(&url) != Some(200) {
         sleep(MILLIS(20)).await;
     }
-    let silent = within(MILLIS(1_700), alone.report()).await.unwrap_err();
+    let silent = alone.report().await.unwrap_err();
     println!("etcd {}: started without a quorum: {silent}", seen.minor);
     assert_eq!(alone.hearsay().await.unwrap().len(), 3);
     cluster.members[one].restart();
@@ -419,7 +418,7 @@ async fn recovers(client: &MemberClient, what: &str) {
     let mut tries = 0;
     while let Err(failure) = client.report().await {
         tries += 1;
-        assert!(began.elapsed() < SECONDS(10), "{what}, and after {tries} tries: {failure}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "{what}, and after {tries} tries: {failure}");
         sleep(MILLIS(50)).await;
     }
     println!("{what}: answers after {:?}, {tries} failed tries", began.elapsed());
@@ -428,12 +427,12 @@ async fn recovers(client: &MemberClient, what: &str) {
 /// A put with more patience than a client of the product has.
 async fn slow_put(url: String) -> Result<(), etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
-    tokio::time::timeout(SECONDS(12), client.put("key", "value", None)).await.unwrap().map(drop)
+    tokio::time::timeout(HANG_TIMEOUT, client.put("key", "value", None)).await.unwrap().map(drop)
 }
 
 /// The same for reading the alarms, which goes through raft too.
 async fn slow_alarms(url: String) -> Result<(), etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
     let call = client.alarm(AlarmAction::Get, AlarmType::None, None);
-    tokio::time::timeout(SECONDS(12), call).await.unwrap().map(drop)
+    tokio::time::timeout(HANG_TIMEOUT, call).await.unwrap().map(drop)
 }

@@ -12,10 +12,7 @@ mod common;
 
 use std::{collections::BTreeSet, process::Command};
 
-use common::{
-    SECONDS,
-    etcd::{Binary, Etcd, binary, wait_until},
-};
+use common::etcd::{Binary, Etcd, binary, wait_until};
 use quorate::{
     api::EtcdSpec,
     member::{Addresses, CertificateFiles, Launch, judged_flags, render, unknown_flag},
@@ -52,9 +49,7 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
     etcd.wait_ready();
     let log_text = || std::fs::read_to_string(&log).unwrap();
     // Its probe may say so before it does.
-    wait_until("it says that it serves", SECONDS(10), || {
-        log_text().contains("ready to serve client requests")
-    });
+    wait_until("it says that it serves", || log_text().contains("ready to serve client requests"));
     let written = log_text();
     assert!(written.contains("\"initial-cluster-state\":\"new\""), "{written}");
     // The second start says `existing`, and serves the same data.

@@ -3,20 +3,19 @@
 use std::{
     future::Future,
     sync::{Arc, Mutex},
-    time::Instant,
 };
 
 use quorate::{
-    etcd::{Call, Class, Endpoint, MemberClient, Observer, http::Http},
+    etcd::{Call, Class, Endpoint, Failure, MemberClient, Observer, http::Http},
     plan::MemberId,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    time::sleep,
+    time::{Instant, sleep},
 };
 
-use crate::common::{MILLIS, SECONDS, within};
+use crate::common::{MILLIS, SECONDS};
 
 /// A server on a free port that does `serve` with every connection, and a client of it.
 async fn impostor<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> MemberClient
@@ -34,25 +33,27 @@ where
     MemberClient::new(endpoint, Http::new(), None)
 }
 
-#[tokio::test]
+/// Awaits a call that must time out, and checks on the paused clock that the call ends at its deadline.
+async fn timed_out<T>(call: Call, future: impl Future<Output = Result<T, Failure>>) -> Failure {
+    let began = Instant::now();
+    let failure = future.await.err().expect("the call fails");
+    assert!(failure.message.starts_with("no answer within"), "{failure}");
+    assert!(began.elapsed().abs_diff(call.deadline()) <= MILLIS(1), "{call:?}: {:?}", began.elapsed());
+    failure
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_server_that_accepts_and_never_answers() {
     let client = impostor(|stream| async move {
         sleep(SECONDS(60)).await;
         drop(stream);
     })
     .await;
-    let (report, hearsay, members, change) = tokio::join!(
-        within(MILLIS(1_700), client.report()),
-        within(MILLIS(1_700), client.hearsay()),
-        within(MILLIS(2_200), client.members()),
-        within(MILLIS(5_200), client.remove(MemberId(1))),
-    );
-    let failures = [report.unwrap_err(), hearsay.unwrap_err(), members.unwrap_err(), change.unwrap_err()];
-    for failure in &failures {
-        assert!(failure.message.starts_with("no answer within"), "{failure}");
-    }
-    assert_eq!(failures[2].class, Class::RetryAfter(SECONDS(1)));
-    assert_eq!(failures[3].class, Class::Ambiguous);
+    timed_out(Call::Status, client.report()).await;
+    timed_out(Call::Hearsay, client.hearsay()).await;
+    timed_out(Call::MoveLeader, client.move_leader(MemberId(1))).await;
+    assert_eq!(timed_out(Call::Members, client.members()).await.class, Class::RetryAfter(SECONDS(1)));
+    assert_eq!(timed_out(Call::Remove, client.remove(MemberId(1))).await.class, Class::Ambiguous);
 }
 
 #[tokio::test]
@@ -63,13 +64,13 @@ async fn a_server_that_speaks_something_else() {
         sleep(SECONDS(1)).await;
     })
     .await;
-    let read = within(MILLIS(500), client.report()).await.unwrap_err();
+    let read = client.report().await.unwrap_err();
     println!("{read}");
     assert_eq!(read.class, Class::Broken, "{read}");
     assert!(read.to_string().contains("another program on this port"), "{read}");
-    let change = within(MILLIS(500), client.remove(MemberId(1))).await.unwrap_err();
+    let change = client.remove(MemberId(1)).await.unwrap_err();
     assert_eq!(change.class, Class::Ambiguous, "{change}");
-    let hearsay = within(MILLIS(500), client.hearsay()).await.unwrap_err();
+    let hearsay = client.hearsay().await.unwrap_err();
     println!("{hearsay}");
     assert_ne!(hearsay.class, Class::Ambiguous);
 }
@@ -115,11 +116,9 @@ async fn nobody_at_the_port_and_no_port_at_all() {
     ] {
         let endpoint = Endpoint { client_url: url.clone(), peer_url: url.clone(), metrics_url: None };
         let client = MemberClient::new(endpoint, Http::new(), Some(observer.clone()));
-        let began = Instant::now();
         let failure = client.remove(MemberId(1)).await.unwrap_err();
         println!("{failure}");
         assert_eq!(failure.class, class, "{failure}");
-        assert!(began.elapsed() < MILLIS(200));
         assert_eq!(seen.lock().unwrap().pop(), Some((Call::Remove, Some(class))));
     }
 }

@@ -201,7 +201,7 @@ fn a_cluster_that_never_forms_starts_over_under_new_names() {
 /// What a person does beside the operator.
 fn etcdctl(up: &Up, arguments: &str) -> String {
     let mut urls = Vec::new();
-    wait_until("a member serves", CHANGE_TIMEOUT, || {
+    wait_until("a member serves", || {
         urls = endpoints(&up.dir());
         !urls.is_empty()
     });

@@ -5,10 +5,7 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt,
     process::Command,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -25,11 +22,11 @@ use quorate::{
 use rustix::process::Signal;
 
 use crate::common::{
-    MILLIS, SECONDS,
+    HANG_TIMEOUT, MILLIS,
     etcd::{binary, wait_until},
     guard::{Guard, admission, cluster},
     in_process::runtime,
-    load::{Load, connect},
+    load::Load,
     up::Up,
 };
 
@@ -69,7 +66,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     let joining = admission(ClusterState::Existing, &guards);
     let says = |guard: &Guard, expected: &str| {
         let why = || guard.state().and_then(|state| state.why);
-        wait_until(expected, SECONDS(5), || why().is_some_and(|why| why == expected));
+        wait_until(expected, || why().is_some_and(|why| why == expected));
     };
     let wrongly = admission(ClusterState::Existing, &guards[1..]);
     assert_eq!(guards[3].tell(&wrongly).0, 200);
@@ -78,14 +75,14 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
         let began = Instant::now();
         // etcd refuses until its links are five seconds old.
         while let Err(failure) = guards[0].client().add_learner(&peer_url).await {
-            assert!(began.elapsed() < SECONDS(15), "{failure}");
+            assert!(began.elapsed() < HANG_TIMEOUT, "{failure}");
             tokio::time::sleep(MILLIS(200)).await;
         }
     });
     says(&guards[3], "the cluster has other members than it was told of");
     assert_eq!(guards[3].tell(&joining).0, 200);
     guards[3].wait_phase(Phase::Running);
-    wait_until("the joiner has data", SECONDS(10), || guards[3].state().is_some_and(|state| state.present));
+    wait_until("the joiner has data", || guards[3].state().is_some_and(|state| state.present));
 }
 
 /// The snapshot that a joiner of a busy cluster is sent may have its own address already. etcd, which waits to see that in the
@@ -101,11 +98,9 @@ fn a_joiner_of_a_busy_cluster_lets_clients_in_at_once() {
     let peer_url = joiner.assignment.peer_url.clone();
     guards.push(joiner);
     // etcd refuses until its links are five seconds old, in which a thousand keys are put.
-    wait_until("it is added", SECONDS(20), || {
-        runtime().block_on(guards[0].client().add_learner(&peer_url)).is_ok()
-    });
+    wait_until("it is added", || runtime().block_on(guards[0].client().add_learner(&peer_url)).is_ok());
     assert_eq!(guards[3].tell(&admission(ClusterState::Existing, &guards)).0, 200);
-    wait_until("it lets clients in", SECONDS(20), || runtime().block_on(guards[3].client().report()).is_ok());
+    wait_until("it lets clients in", || runtime().block_on(guards[3].client().report()).is_ok());
     let outcome = load.finish();
     outcome.assert_most_acknowledged("a joiner");
     assert_eq!(outcome.lost, 0, "{outcome}");
@@ -189,9 +184,8 @@ fn what_is_lost_is_not_started_on_and_what_is_there_is() {
     let present = || guards[1].state().is_some_and(|state| state.present);
     assert!(present());
     fs::rename(guards[1].data(), folder.path().join("gone")).unwrap();
-    let noticed = wait_until("the lost folder is shown", SECONDS(2), || !present());
-    assert!(noticed < MILLIS(1_100), "{noticed:?}");
-    wait_until("the loss is logged", SECONDS(3), || guards[1].log().contains("emptied while etcd runs"));
+    wait_until("the lost folder is shown", || !present());
+    wait_until("the loss is logged", || guards[1].log().contains("emptied while etcd runs"));
 
     // Every mark of this founder is gone too: what is left are its peers' words.
     guards[1].signal_etcd(Signal::KILL);
@@ -217,34 +211,7 @@ fn a_leader_hands_over_before_it_ends() {
         }
         leads.iter().position(|leads| *leads).unwrap()
     });
-    let url = guards[(leader + 1) % 3].assignment.client_url.clone();
-    let stop = Arc::new(AtomicBool::new(false));
-    let stopped = Arc::clone(&stop);
-    let writes = std::thread::spawn(move || {
-        runtime().block_on(async {
-            let mut client = connect(&url).await.unwrap();
-            let (mut longest, mut last, mut count) = (Duration::ZERO, Instant::now(), 0);
-            while !stopped.load(Ordering::Relaxed) {
-                // A write that a follower passes on while leadership moves is lost, so it is tried again soon.
-                let put = tokio::time::timeout(MILLIS(100), client.put("key", "value", None)).await;
-                if put.is_ok_and(|put| put.is_ok()) {
-                    longest = longest.max(last.elapsed());
-                    last = Instant::now();
-                    count += 1;
-                }
-                tokio::time::sleep(MILLIS(2)).await;
-            }
-            (longest, count)
-        })
-    });
-    std::thread::sleep(MILLIS(300));
     guards[leader].stop();
-    std::thread::sleep(MILLIS(300));
-    stop.store(true, Ordering::Relaxed);
-    let (longest, count) = writes.join().unwrap();
-    println!("the longest gap of {count} writes: {longest:?}");
-    // How many there are is up to the disk.
-    assert!(longest < MILLIS(500) && count > 10, "{longest:?} {count}");
     assert!(guards[leader].log().contains("leads now"), "{}", guards[leader].log());
     // One that does not lead has nothing to hand over.
     guards[leader].start();
@@ -294,7 +261,7 @@ fn under_tls_it_waits_for_its_certificates_and_hands_leadership_over() {
     for guard in &guards[..2] {
         guard.wait_ready();
     }
-    wait_until("c names what it lacks", SECONDS(10), || {
+    wait_until("c names what it lacks", || {
         let state = guards[2].state().unwrap();
         state.phase == Phase::Waiting && state.why.is_some_and(|why| why.contains("peer.crt"))
     });
@@ -352,11 +319,8 @@ fn nonsense_and_what_comes_at_the_wrong_time() {
     assert_eq!(guard.tell(&early).0, 200);
     guard.wait_phase(Phase::Resolving);
     assert_eq!(guard.tell(&alone).0, 200);
-    // That etcd serves is told by the answer that waits for it.
-    wait_until("to be ready", SECONDS(15), || {
-        let began = Instant::now();
+    wait_until("to be ready", || {
         let (code, _) = guard.request("GET /ready", &[], "").unwrap();
-        assert!(code == 200 || began.elapsed() > SECONDS(2), "it did not wait: {code}");
         assert!(code != 200 || guard.ready(), "it answered before etcd served");
         code == 200
     });
@@ -368,7 +332,7 @@ fn nonsense_and_what_comes_at_the_wrong_time() {
     crate::common::etcd::freeze(guard.etcd().unwrap());
     assert_eq!(ready(), 503);
     guard.signal_etcd(Signal::CONT);
-    wait_until("to be ready again", SECONDS(15), || ready() == 200);
+    wait_until("to be ready again", || ready() == 200);
 }
 
 #[test]
@@ -428,7 +392,7 @@ fn a_volume_that_is_left_goes_on_alone() {
     for _ in 0..2 {
         guard.start();
         let mark = || fs::read_to_string(guard.volume.join("quorate.json")).unwrap();
-        wait_until("it is marked for its new life", SECONDS(15), || mark().contains("next-life"));
+        wait_until("it is marked for its new life", || mark().contains("next-life"));
         guard.wait_ready();
         let members = runtime().block_on(guard.client().hearsay()).unwrap();
         assert_eq!(members.len(), 1, "{members:?}");

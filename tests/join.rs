@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use crate::common::{
     SECONDS,
-    etcd::{Cluster, Etcd, binary, wait_until, with_each_version},
+    etcd::{Cluster, Etcd, binary, wait_until},
     hosts::{assert_refused, succeeded},
     in_process::{Then, brisk, drive, runtime},
     load::{Load, connect, endpoints},
@@ -50,48 +50,40 @@ fn refused(up: &Up, words: &str) {
 fn undisturbed(load: Load) {
     let outcome = load.finish();
     println!("{outcome}");
-    assert_eq!((outcome.failed, outcome.lost), (0, 0), "{outcome}");
+    assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
 }
 
-#[test]
-fn clients_write_watch_and_hold_leases_all_the_time() {
-    with_each_version(|minor| {
-        let mut old = Cluster::start(&binary(minor), 3, &[]);
-        let (watcher, only_old) = (Watcher::start(Etcdctl::at(&old.binary, &urls(&old), "")), urls(&old));
-        let load = Load::at(Arc::new(move || only_old.clone()), RATE);
-        let up = join(&old, "");
-        let status = up.status();
-        assert!(status.is("Ready") && !status.is("Degraded") && status.ready == "5/5", "{status:#?}");
-        let told = String::from_utf8(command(&["inspect", &urls(&old)[0]], None).stdout).unwrap();
-        let sum = |column| {
-            let rows = told.lines().filter(|line| line.starts_with('m'));
-            rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap()).sum::<u32>()
-        };
-        let facts = [
-            "alarms      none",
-            "compacted   never",
-            "peers       in plain text",
-            "leases      1",
-            "\"load/\"",
-        ];
-        assert!(facts.iter().all(|fact| told.contains(fact)), "{told}");
-        assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {told}");
-        undisturbed(load);
-        watcher.finish();
+crate::test_each_version!(clients_write_watch_and_hold_leases_all_the_time);
 
-        let (load, watcher) = (
-            Load::start(&up.dir(), RATE),
-            Watcher::start(Etcdctl::at(&old.binary, &endpoints(&up.dir()), "")),
-        );
-        end(&up, "finish");
-        up.wait_ready(3);
-        undisturbed(load);
-        watcher.finish();
-        old.members.iter_mut().for_each(|one| _ = one.wait_exit(SECONDS(20)));
-        assert_eq!(up.status().cluster_id, status.cluster_id);
-        assert_refused(&up.command(&["join", "abandon"]), 3, "too late");
-        assert!(!up.succeed(&["explain"]).contains("auto-compaction"), "it keeps its history");
-    });
+fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
+    let mut old = Cluster::start(&binary(minor), 3, &[]);
+    let (watcher, only_old) = (Watcher::start(Etcdctl::at(&old.binary, &urls(&old), "")), urls(&old));
+    let load = Load::at(Arc::new(move || only_old.clone()), RATE);
+    let up = join(&old, "");
+    let status = up.status();
+    assert!(status.is("Ready") && !status.is("Degraded") && status.ready == "5/5", "{status:#?}");
+    let told = String::from_utf8(command(&["inspect", &urls(&old)[0]], None).stdout).unwrap();
+    let sum = |column| {
+        let rows = told.lines().filter(|line| line.starts_with('m'));
+        rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap()).sum::<u32>()
+    };
+    let facts =
+        ["alarms      none", "compacted   never", "peers       in plain text", "leases      1", "\"load/\""];
+    assert!(facts.iter().all(|fact| told.contains(fact)), "{told}");
+    assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {told}");
+    undisturbed(load);
+    watcher.finish();
+
+    let (load, watcher) =
+        (Load::start(&up.dir(), RATE), Watcher::start(Etcdctl::at(&old.binary, &endpoints(&up.dir()), "")));
+    end(&up, "finish");
+    up.wait_ready(3);
+    undisturbed(load);
+    watcher.finish();
+    old.members.iter_mut().for_each(|one| _ = one.wait_exit());
+    assert_eq!(up.status().cluster_id, status.cluster_id);
+    assert_refused(&up.command(&["join", "abandon"]), 3, "too late");
+    assert!(!up.succeed(&["explain"]).contains("auto-compaction"), "it keeps its history");
 }
 
 #[test]
@@ -159,7 +151,7 @@ fn what_cannot_be_joined_is_refused_and_left_alone() {
 
     let etcdctl = Etcdctl::at(&old.binary, &all, "");
     let mut added = String::new();
-    wait_until("etcd takes a learner", SECONDS(30), || {
+    wait_until("etcd takes a learner", || {
         let words = format!("member add late --learner --peer-urls=http://127.0.0.1:{}", free_port());
         added = String::from_utf8(etcdctl.command(&words).output().unwrap().stdout).unwrap();
         !added.is_empty()
@@ -264,9 +256,7 @@ fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
     let up = join(&old, "");
     root.run(&format!("member remove {}", up.member("m2").unwrap().id.unwrap()));
     // It may have led.
-    wait_until("there is a leader", SECONDS(30), || {
-        root.command("get none").output().unwrap().status.success()
-    });
+    wait_until("there is a leader", || root.command("get none").output().unwrap().status.success());
     let mut next = old.prepare("m3");
     let added = root.run(&format!("member add m3 --peer-urls={}", next.peer_url));
     let list =
@@ -279,7 +269,7 @@ fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
     });
     end(&up, "finish");
     up.wait_ready(3);
-    old.members.iter_mut().chain([&mut next]).for_each(|one| _ = one.wait_exit(SECONDS(20)));
+    old.members.iter_mut().chain([&mut next]).for_each(|one| _ = one.wait_exit());
     let new = Etcdctl::at(&old.binary, &endpoints(&up.dir()), "");
     assert!(new.run("user get app").ends_with("Roles: app") && new.run("role get app").contains("/app/"));
 }

@@ -11,7 +11,7 @@ use quorate::{
 };
 
 use crate::common::{
-    etcd::{binary, with_each_version},
+    etcd::binary,
     in_process::{Then, brisk, drive, runtime, settled},
     load::{Load, connect_with, endpoints},
     old::{Etcdctl, Watcher},
@@ -61,23 +61,22 @@ fn wait_for_writes(up: &Up) {
     ask(up, async |mut client| client.put("again", "yes", None).await.unwrap());
 }
 
-#[test]
-fn a_database_that_history_fills_takes_writes_again_by_itself() {
-    with_each_version(|minor| {
-        let fields = format!(
-            "auth: {{mode: Enabled}}, etcd: {{{SMALL}, autoCompactionMode: revision, autoCompactionRetention: '10'}}"
-        );
-        let mut up = start(minor, &fields);
-        let revision = fill(&up, |_| "same".into());
-        up.wait("one to be done", LIMIT, |status| {
-            status.members.iter().filter_map(|one| one.db_size).any(|size| size < 8 << 20)
-        });
-        up.kill();
-        up.run();
-        wait_for_writes(&up);
-        let oldest = etcd_client::GetOptions::new().with_revision(revision - 10);
-        assert_eq!(ask(&up, async |mut client| client.get("same", Some(oldest)).await.unwrap().count()), 1);
+crate::test_each_version!(a_database_that_history_fills_takes_writes_again_by_itself);
+
+fn a_database_that_history_fills_takes_writes_again_by_itself(minor: Minor) {
+    let fields = format!(
+        "auth: {{mode: Enabled}}, etcd: {{{SMALL}, autoCompactionMode: revision, autoCompactionRetention: '10'}}"
+    );
+    let mut up = start(minor, &fields);
+    let revision = fill(&up, |_| "same".into());
+    up.wait("one to be done", LIMIT, |status| {
+        status.members.iter().filter_map(|one| one.db_size).any(|size| size < 8 << 20)
     });
+    up.kill();
+    up.run();
+    wait_for_writes(&up);
+    let oldest = etcd_client::GetOptions::new().with_revision(revision - 10);
+    assert_eq!(ask(&up, async |mut client| client.get("same", Some(oldest)).await.unwrap().count()), 1);
 }
 
 #[test]
@@ -149,28 +148,27 @@ fn space_is_made_by_an_operator_that_ends_after_each_step() {
     watcher.finish();
 }
 
-#[test]
-fn a_cluster_wakes_as_it_was() {
-    with_each_version(|minor| {
-        let mut up = start(minor, "");
-        let names = up.names();
-        ask(&up, async |mut client| client.put("kept", "yes", None).await.unwrap());
-        up.apply("asleep: true", "");
-        up.wait("sleep", LIMIT, |status| status.is("Asleep") && !status.is("Degraded"));
-        up.kill();
-        assert_eq!(up.processes(), [0; 0]);
-        up.apply("tls: {client: {extraNames: [etcd.example.org, 'fd00:0::1']}}", "");
-        up.run();
-        up.wait_ready(3);
-        assert_eq!(up.names(), names);
-        assert_eq!(ask(&up, async |mut client| client.get("kept", None).await.unwrap().count()), 1);
-        let shown = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
-        let shown = Certificate::read(&shown).unwrap().names;
-        assert!(
-            ["etcd.example.org", "fd00::1"].iter().all(|name| shown.iter().any(|one| one == name)),
-            "{shown:?}"
-        );
-    });
+crate::test_each_version!(a_cluster_wakes_as_it_was);
+
+fn a_cluster_wakes_as_it_was(minor: Minor) {
+    let mut up = start(minor, "");
+    let names = up.names();
+    ask(&up, async |mut client| client.put("kept", "yes", None).await.unwrap());
+    up.apply("asleep: true", "");
+    up.wait("sleep", LIMIT, |status| status.is("Asleep") && !status.is("Degraded"));
+    up.kill();
+    assert_eq!(up.processes(), [0; 0]);
+    up.apply("tls: {client: {extraNames: [etcd.example.org, 'fd00:0::1']}}", "");
+    up.run();
+    up.wait_ready(3);
+    assert_eq!(up.names(), names);
+    assert_eq!(ask(&up, async |mut client| client.get("kept", None).await.unwrap().count()), 1);
+    let shown = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
+    let shown = Certificate::read(&shown).unwrap().names;
+    assert!(
+        ["etcd.example.org", "fd00::1"].iter().all(|name| shown.iter().any(|one| one == name)),
+        "{shown:?}"
+    );
 }
 
 #[test]

@@ -106,9 +106,7 @@ fn metrics_health_and_json_lines_of_a_cluster() {
         assert!(now.get(&sample).is_some_and(|value| *value >= 1.0), "{sample} in {now:#?}");
     }
     up.signal_member(&leader, Signal::STOP);
-    wait_until("the new leader to be counted", METRICS_TIMEOUT, || {
-        metrics()["quorate_leader_changes_total"] >= 1.0
-    });
+    wait_until("the new leader to be counted", || metrics()["quorate_leader_changes_total"] >= 1.0);
     let failed = |(name, count): (&String, &f64)| {
         name.starts_with("quorate_etcd_request_errors_total{call=") && *count > 0.0
     };
@@ -120,9 +118,7 @@ fn metrics_health_and_json_lines_of_a_cluster() {
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
-    wait_until("a failed pass to be counted", METRICS_TIMEOUT, || {
-        metrics()["quorate_failed_passes_total"] >= 1.0
-    });
+    wait_until("a failed pass to be counted", || metrics()["quorate_failed_passes_total"] >= 1.0);
     assert!(get(&address, "/healthz").0.starts_with("HTTP/1.1 200"));
     fs::write(&record, text).unwrap();
     up.wait_ready(3);

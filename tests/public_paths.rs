@@ -185,7 +185,7 @@ paths! {
     kubernetes::incarnation: Facts incarnation started;
     kubernetes::lease: DEADLINE Elector Lost Record TERM Verdict evaluate;
     kubernetes::store: Identity Key Store View;
-    kubernetes::tls: Certificate CertificateSpec LeafError SecretView Secrets;
+    kubernetes::tls: Certificate CertificateSpec LeafError SecretView Secrets TalkError;
     kubernetes::upkeep: Upkeep decide in_doubt time_to_bind;
     kubernetes::views: ClaimView ClusterView ContainerView Ended MemberEntry MemberView ObjectView PodView
         Readiness;

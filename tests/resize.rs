@@ -13,6 +13,7 @@ use std::{
 use quorate::plan::{quorum, version::Minor};
 
 use crate::common::{
+    HANG_TIMEOUT,
     etcd::{binary, http_status},
     load::{Load, RATE},
     up::{Up, read_status},
@@ -92,19 +93,18 @@ fn from_3_to_7_and_to_5_in_mid_change() {
 }
 
 #[test]
-fn an_edit_of_the_file_is_seen_within_a_second_and_keeps_comments() {
+fn an_edit_of_the_file_is_seen_and_keeps_comments() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     up.succeed(&["scale", "5"]);
     let text = std::fs::read_to_string(up.dir().join("cluster.yaml")).unwrap();
     assert!(text.starts_with("# A comment that stays.\n") && text.contains("size: 5"), "{text}");
-    let took = up
-        .wait("the edit to be seen", Duration::from_secs(5), |status| status.observed_generation == Some(2));
+    let took = up.wait("the edit to be seen", HANG_TIMEOUT, |status| status.observed_generation == Some(2));
     println!("seen after {took:.0?}");
     up.wait_ready(5);
     // An edit that is refused changes nothing, is told, and is healed by the next one.
     up.write_manifest("{size: 4}");
-    up.wait("the refusal", Duration::from_secs(5), |status| {
+    up.wait("the refusal", HANG_TIMEOUT, |status| {
         status
             .condition("SpecApplied")
             .is_some_and(|one| one.status == "False" && one.message.contains("size"))

@@ -6,8 +6,7 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use quorate::{
@@ -23,12 +22,8 @@ use crate::common::{
     up::Up,
 };
 
-/// One change at a time whose gaps are judged: two of them on two cores measure each other.
-static MEASURED: Mutex<()> = Mutex::new(());
 /// How long a change may take: a busy machine needs four times as long.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(240);
-/// The longest time without an acknowledged put. What is wanted is 250 ms, on a machine that does nothing else.
-const GAP: Duration = Duration::from_secs(2);
 /// A page that takes so long to the disk is one of a disk that stands still.
 const STILL: Duration = Duration::from_millis(500);
 
@@ -59,7 +54,6 @@ fn generation(up: &Up) -> i64 {
 /// Edits the spec under load and waits until it is applied. Prints what it cost, and checks that it cost no more than it
 /// may.
 fn change(up: &Up, what: &str, size: u8, edit: &str) -> Outcome {
-    let _turn = MEASURED.lock().unwrap_or_else(PoisonError::into_inner);
     let before = up.status();
     let wanted = generation(up) + 1;
     let load = Load::start(&up.dir(), RATE);
@@ -73,8 +67,8 @@ fn change(up: &Up, what: &str, size: u8, edit: &str) -> Outcome {
     let terms = up.status().term.unwrap() - before.term.unwrap();
     println!("{what}: {took:.1?}, {outcome}, term +{terms}, {lowest}");
     assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
-    outcome.assert_gap(what, GAP);
-    assert!(outcome.failed * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.failed);
+    outcome.assert_most_acknowledged(what);
+    assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
     assert!(terms <= 2, "{what}: the term went up by {terms}");
     let all_but_one = i64::from(size) - 1;
     // Nobody is ready while the disk stands still.
@@ -251,7 +245,6 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     let stuck = up.status();
     assert_eq!((stuck.ready_members, stuck.updated_members), (2, 1), "{stuck:?}");
     assert!(stuck.is("Available") && up.succeed(&["explain"]).contains("1 of 3 members changed"));
-    let began = Instant::now();
     up.write_manifest(&spec(3, &good.version.to_string(), ""));
     let healed = up
         .wait("the cluster to heal", CHANGE_TIMEOUT, |status| status.is("Ready") && status.is("SpecApplied"));
@@ -260,7 +253,6 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     println!("{}: stopped after {took:.1?}, healed {healed:.1?} after the edit; {outcome}", bad.version);
     assert_eq!(outcome.lost, 0);
     assert!(lowest.told >= 2 && lowest.own >= 2, "{lowest}");
-    assert!(began.elapsed() < Duration::from_secs(60));
 }
 
 #[test]

@@ -21,7 +21,6 @@ use quorate::{
 use crate::common::{
     SECONDS,
     etcd::binary,
-    etcd::with_each_version,
     in_process::runtime,
     load::{Load, RATE},
     readiness::Watch,
@@ -30,9 +29,6 @@ use crate::common::{
 
 /// How long a change of all members may take: a busy machine needs four times as long.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(240);
-/// The longest time without an acknowledged put. What is wanted is 250 ms, on a machine that does nothing else; here three
-/// clusters change at once, and a leader that is lost rather than handed over shows in the term.
-const GAP: Duration = Duration::from_secs(2);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 const SECURED: &str = "tls: {peer: {mode: Managed}, client: {mode: Managed}}";
@@ -86,8 +82,8 @@ fn under_load(up: &Up, what: &str, done: impl Fn(&ClusterStatus) -> bool, act: i
     let terms = up.status().term.unwrap() - before.term.unwrap();
     println!("{what}: {took:.1?}, {outcome}, term +{terms}, {lowest}");
     assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
-    outcome.assert_gap(what, GAP);
-    assert!(outcome.failed * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.failed);
+    outcome.assert_most_acknowledged(what);
+    assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
     assert!(terms <= 2, "{what}: the term went up by {terms}");
     assert!(lowest.told == 2 && lowest.own >= 2, "{what}: one at a time, {lowest}");
     let ids = |status: &ClusterStatus| status.members.iter().map(|one| one.id.clone()).collect::<Vec<_>>();

@@ -14,7 +14,7 @@ use quorate::{
 };
 
 use crate::common::{
-    etcd::{binary, wait_until, with_each_version},
+    etcd::{binary, wait_until},
     in_process::{brisk, engine, runtime},
     load::{Load, connect_with, endpoints},
     ports::free_port,
@@ -48,12 +48,9 @@ fn wait(up: &Up, generation: i64, reason: &str) {
     });
 }
 
-#[test]
-fn a_user_may_what_it_is_given_until_it_is_deleted() {
-    with_each_version(life_of_a_user);
-}
+crate::test_each_version!(a_user_may_what_it_is_given_until_it_is_deleted);
 
-fn life_of_a_user(minor: Minor) {
+fn a_user_may_what_it_is_given_until_it_is_deleted(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     let others = user("audit", "{prefix: '', may: Read}");
     let both = user("billing", ACCESS) + &others;
@@ -83,7 +80,7 @@ fn life_of_a_user(minor: Minor) {
     assert_eq!(tried.map(|words| may(&up, &billing, words)), [true, true, false, false, false, false]);
     assert_eq!(tried.map(|words| may(&up, &audit, words)), [false, true, false, true, false, false]);
     let outcome = load.finish();
-    assert_eq!((outcome.failed, outcome.lost), (0, 0), "{outcome}");
+    assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
 
     let mut watch = etcdctl(&up, &billing, "watch /billing/a --rev 1")
         .stdout(Stdio::piped())
@@ -118,33 +115,32 @@ fn life_of_a_user(minor: Minor) {
     assert_eq!(load.finish().lost, 0);
 }
 
-#[test]
-fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever() {
-    with_each_version(|minor| {
-        let mut up = Up::prepare(&binary(minor), 3);
-        let apply = |up: &Up, mode| {
-            up.apply(
-                &format!("auth: {{mode: Enabled}}, tls: {{client: {{mode: {mode}}}}}"),
-                &user("billing", ACCESS),
-            )
-        };
-        // One of them loses TLS while authentication is on.
-        let moves = minor == Minor::V3_6;
-        apply(&up, if moves { "Managed" } else { "Disabled" });
-        up.run();
-        wait(&up, 1, "Enabled");
-        apply(&up, "Disabled");
-        wait(&up, 1 + i64::from(moves), "Enabled");
-        up.succeed(&["replace", &up.leader(), "--wait", "--timeout=100"]);
-        let billing = up.dir().join("users/billing");
-        let may = |words| etcdctl(&up, &billing, words).output().unwrap().status.success();
-        assert_eq!(["put /billing/a 1", "put /other 1"].map(may), [true, false]);
-        let store = up.dir().join("store").display().to_string();
-        assert!(up.succeed(&["backup", "--to", &store]).contains("verified  yes"));
-        for folder in [billing, up.dir().join("login")] {
-            assert!(!up.log().contains(&fs::read_to_string(folder.join("password")).unwrap()));
-        }
-    });
+crate::test_each_version!(in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever);
+
+fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever(minor: Minor) {
+    let mut up = Up::prepare(&binary(minor), 3);
+    let apply = |up: &Up, mode| {
+        up.apply(
+            &format!("auth: {{mode: Enabled}}, tls: {{client: {{mode: {mode}}}}}"),
+            &user("billing", ACCESS),
+        )
+    };
+    // One of them loses TLS while authentication is on.
+    let moves = minor == Minor::V3_6;
+    apply(&up, if moves { "Managed" } else { "Disabled" });
+    up.run();
+    wait(&up, 1, "Enabled");
+    apply(&up, "Disabled");
+    wait(&up, 1 + i64::from(moves), "Enabled");
+    up.succeed(&["replace", &up.leader(), "--wait", "--timeout=100"]);
+    let billing = up.dir().join("users/billing");
+    let may = |words| etcdctl(&up, &billing, words).output().unwrap().status.success();
+    assert_eq!(["put /billing/a 1", "put /other 1"].map(may), [true, false]);
+    let store = up.dir().join("store").display().to_string();
+    assert!(up.succeed(&["backup", "--to", &store]).contains("verified  yes"));
+    for folder in [billing, up.dir().join("login")] {
+        assert!(!up.log().contains(&fs::read_to_string(folder.join("password")).unwrap()));
+    }
 }
 
 /// Kubernetes' own client, which keeps transactions, watches and leases below a prefix.
@@ -152,9 +148,7 @@ fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever() 
 fn an_api_server_keeps_its_objects_as_a_user() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let program = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");
-    if !program.exists() {
-        return eprintln!("left out: there is no {}", program.display());
-    }
+    assert!(program.exists(), "this test needs {}", program.display());
     let kubernetes =
         user("kubernetes", "{prefix: /registry/, may: ReadWrite}, {prefix: compact_rev_key, may: ReadWrite}");
     up.apply("auth: {mode: Enabled}", &kubernetes);
@@ -182,7 +176,7 @@ fn an_api_server_keeps_its_objects_as_a_user() {
         let flags = format!(
             "--kubeconfig=/dev/null --cache-dir=own -s https://127.0.0.1:{port} --insecure-skip-tls-verify --token=token {words}"
         );
-        wait_until(words, LIMIT, || {
+        wait_until(words, || {
             std::thread::sleep(Duration::from_millis(500));
             Command::new(program.with_file_name("kubectl"))
                 .current_dir(&folder)

@@ -48,7 +48,7 @@ fn main() {
 }
 
 fn measure(report: &mut Report) -> Option<()> {
-    let hosts = Hosts::prepare(5)?;
+    let hosts = Hosts::prepare(5);
     report.say("### Hosts");
     let began = Instant::now();
     succeeded(hosts.try_up("size: 3", 3, 60));
@@ -68,7 +68,7 @@ fn measure(report: &mut Report) -> Option<()> {
 
     let (mut bare, mut taken_in) = (Vec::new(), Vec::new());
     for run in 0..=RUNS {
-        let hosts = Hosts::prepare(3)?;
+        let hosts = Hosts::prepare(3);
         hosts.start_by_hand(&[1, 2, 3]);
         if run < RUNS {
             let leader = (1..=3)

@@ -56,7 +56,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     ));
     let folder = tempfile::tempdir().unwrap();
     let away = tempfile::tempdir_in(place).unwrap();
-    let cloud = Cloud::versitygw(LOOPBACK, away.path()).expect("scripts/tool gets versitygw");
+    let cloud = Cloud::versitygw(LOOPBACK, away.path());
     let mut up = prepare(binary);
     up.environment = cloud.settings();
     up.run();
@@ -253,7 +253,7 @@ fn guard_memory(binary: &Binary, store: &Path) -> u64 {
         Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
     guard.start();
     guard.tell(&admission(ClusterState::New, std::slice::from_ref(&guard)));
-    wait_until("the member serves", SECONDS(600), || guard.ready());
+    wait_until("the member serves", || guard.ready());
     peak_kib(guard.pid())
 }
 
@@ -263,9 +263,7 @@ fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
     let [mut first, mut others @ ..] = ["a", "b", "c"].map(|name| Etcd::prepare(binary, name, folder.path()));
     let flags = ["--unsafe-no-fsync=false", &format!("--quota-backend-bytes={QUOTA}")];
     let serves = |one: &Etcd| {
-        wait_until("it serves", SECONDS(600), || {
-            http_status(&format!("{}/readyz", one.metrics_url)) == Some(200)
-        });
+        wait_until("it serves", || http_status(&format!("{}/readyz", one.metrics_url)) == Some(200));
     };
     let began = Instant::now();
     let mut command = Command::new(binary.path.with_file_name("etcdutl"));
@@ -291,7 +289,7 @@ fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
     let mut client = runtime.block_on(Client::connect([&first.client_url], None)).unwrap();
     for one in &mut others {
         let mut id = None;
-        wait_until("it is added", SECONDS(60), || {
+        wait_until("it is added", || {
             let added =
                 client.member_add([one.peer_url.clone()], Some(MemberAddOptions::new().with_is_learner()));
             id = runtime.block_on(added).ok().map(|added| added.member().unwrap().id());
@@ -299,7 +297,7 @@ fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
         });
         peers.push(one.peer());
         one.start("existing", &peers, &flags);
-        wait_until("it votes", SECONDS(600), || runtime.block_on(client.member_promote(id.unwrap())).is_ok());
+        wait_until("it votes", || runtime.block_on(client.member_promote(id.unwrap())).is_ok());
         serves(one);
     }
     began.elapsed()

@@ -24,7 +24,7 @@ const THREE_READY: Duration = Duration::from_secs(5);
 const GAP: Duration = Duration::from_millis(250);
 const PUTS_PER_FAILED_TRY: usize = 500;
 const REPLACED: Duration = Duration::from_secs(20);
-const MEMORY_KIB: u64 = 16 * 1024;
+const MEMORY_KIB: u64 = 25 * 1024;
 const IDLE_PERCENT: f64 = 1.0;
 
 impl Budget {

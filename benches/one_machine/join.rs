@@ -62,7 +62,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let (etcdctl, mut learner, mut id) =
         (Etcdctl::at(binary, &urls, ""), old.prepare("learner"), String::new());
     let until_done = |words: String| {
-        wait_until(&words, LIMIT, || {
+        wait_until(&words, || {
             sleep(Duration::from_millis(500));
             etcdctl.command(&words).output().unwrap().status.success()
         })
@@ -79,7 +79,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
             &Vec::from_iter(old.members.iter().chain([&learner]).map(Etcd::peer)),
             &FLAGS,
         );
-        wait_until("it answers", LIMIT, || http_status(&format!("{}/version", learner.client_url)).is_some());
+        wait_until("it answers", || http_status(&format!("{}/version", learner.client_url)).is_some());
         until_done(format!("member promote {id}"));
     });
     until_done(format!("member remove {id}"));
@@ -114,7 +114,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 fn with_defaults(mut old: Cluster) -> (Cluster, Vec<String>) {
     let peers = Vec::from_iter(old.members.iter().map(Etcd::peer));
     old.members.iter_mut().for_each(|one| one.start("existing", &peers, &FLAGS));
-    wait_until("all serve", LIMIT, || {
+    wait_until("all serve", || {
         old.members.iter().all(|one| http_status(&format!("{}/health", one.client_url)) == Some(200))
     });
     let urls = old.members.iter().map(|one| one.client_url.clone()).collect();

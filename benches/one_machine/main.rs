@@ -22,8 +22,7 @@
 //! * A member that joins takes 0.3 s, or a second or two when the leader sends it a snapshot: etcd then keeps its port for
 //!   clients closed for 7 s, and opens it at once when it is started again.
 //! * All members and the load share one machine, so a new member takes CPU and disk from the others.
-//! * cargo builds benchmarks with the features that tests ask of shared dependencies. The program is 6 % larger than that of
-//!   `cargo build --release`, so the memory shown is rather too high.
+//! * cargo builds benchmarks without LTO. For the memory of the published binary, set `QUORATE_BENCH_PROGRAM`.
 
 #![allow(
     clippy::unwrap_used,

@@ -31,7 +31,6 @@ use stage::{
 };
 
 const PREFIX: &str = "/registrator/";
-const LONG: Duration = Duration::from_secs(60);
 
 struct Bench {
     // First, so that it ends before the folder with its log goes.
@@ -65,7 +64,7 @@ impl Bench {
             let found = self.registry.client.kv_client().get(PREFIX, Some(options)).await.unwrap();
             found.count() == containers as i64
         };
-        eventually("all keys", LONG, there).await;
+        eventually("all keys", there).await;
         let took = began.elapsed();
         // The events have to be subscribed to; the second look after that is part of a start.
         tokio::time::sleep(Duration::from_secs(1)).await;

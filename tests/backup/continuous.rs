@@ -45,9 +45,7 @@ pub fn log(store: &Path) -> Vec<SegmentName> {
 }
 
 fn wait_recorded(store: &Path, revision: i64) {
-    wait_until("it is recorded", Duration::from_secs(40), || {
-        log(store).iter().any(|segment| segment.last >= revision)
-    });
+    wait_until("it is recorded", || log(store).iter().any(|segment| segment.last >= revision));
 }
 
 /// Whatever etcd writes into one revision: several keys, a range, and soon all keys of a lease that runs out. Gives the
@@ -91,16 +89,14 @@ fn any_moment(minor: Minor) {
     let options = GetOptions::new().with_prefix().with_revision(early);
     let with_lease = ask(&up, async |client| client.get("", Some(options)).await.unwrap());
     let with_lease: Vec<keys::Key> = with_lease.kvs().iter().map(Into::into).collect();
-    wait_until("the lease runs out", Duration::from_secs(20), || now(&up).1 > early);
+    wait_until("the lease runs out", || now(&up).1 > early);
     // The member that is watched ends, whichever of the two it is, and the next one tells what came since.
     for follower in up.followers() {
         let process = up.member_pid(&follower);
         up.signal_member(&follower, Signal::KILL);
-        up.wait("it is started again", Duration::from_secs(20), |_| up.member_pid(&follower) != process);
+        up.wait("it is started again", crate::common::HANG_TIMEOUT, |_| up.member_pid(&follower) != process);
         let url = up.member(&follower).unwrap().client_url;
-        wait_until("it serves", Duration::from_secs(60), || {
-            http_status(&format!("{url}/readyz")) == Some(200)
-        });
+        wait_until("it serves", || http_status(&format!("{url}/readyz")) == Some(200));
         up.wait_ready(3);
         put(&up, &follower);
     }

@@ -12,17 +12,13 @@ use crate::{
     formats::keys,
 };
 
-/// A cluster with some keys and a backup of them; `None` where strace can't run.
-fn backed_up(store: &Path) -> Option<(Up, Place)> {
-    if !Command::new("strace").arg("true").output().is_ok_and(|output| output.status.success()) {
-        println!("not checked: strace does not run here");
-        return None;
-    }
+/// A cluster with some keys and a backup of them.
+fn backed_up(store: &Path) -> (Up, Place) {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
     up.succeed(&["backup", "--to", store.to_str().unwrap()]);
-    Some((up, manifests(store).remove(0).0))
+    (up, manifests(store).remove(0).0)
 }
 
 /// Kills a command instead of its first system call whose name fits, or the first of them on a path.
@@ -44,7 +40,7 @@ fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
 #[test]
 fn what_a_killed_backup_leaves_is_no_backup_and_goes_after_a_day() {
     let store = tempfile::tempdir().unwrap();
-    let Some((up, first)) = backed_up(store.path()) else { return };
+    let (up, first) = backed_up(store.path());
     let back_up = ["backup", "--to", store.path().to_str().unwrap()];
     let folders = || files::names(first.life().as_ref()).unwrap();
     let newest = || Place::of_folder(&format!("{}/{}", first.life(), folders().pop().unwrap())).unwrap();
@@ -66,7 +62,7 @@ fn what_a_killed_backup_leaves_is_no_backup_and_goes_after_a_day() {
 #[test]
 fn a_killed_restore_leaves_the_old_data_or_the_new() {
     let store = tempfile::tempdir().unwrap();
-    let Some((mut up, place)) = backed_up(store.path()) else { return };
+    let (mut up, place) = backed_up(store.path());
     let new = ask(&up, keys::all);
     put(&up, "later");
     let old = ask(&up, keys::all);

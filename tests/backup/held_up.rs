@@ -27,9 +27,7 @@ use crate::common::{
 fn member(folder: &Path, flags: &[&str]) -> (Etcd, MemberClient) {
     let mut etcd = Etcd::prepare(&binary(Minor::V3_6), "a", folder);
     etcd.start("new", &[etcd.peer()], flags);
-    wait_until("it serves", SECONDS(30), || {
-        http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200)
-    });
+    wait_until("it serves", || http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200));
     let client = MemberClient::new(Endpoint::at(&etcd.client_url), Http::new(), None);
     (etcd, client)
 }
@@ -109,7 +107,7 @@ fn a_revision_of_half_a_million_deletes_is_done_again() {
     replay(4, vec![change(0, Some(Vec::new()))]);
     thread::scope(|scope| {
         scope.spawn(|| {
-            wait_until("etcd works on it", SECONDS(60), || has_proposal(&etcd));
+            wait_until("etcd works on it", || has_proposal(&etcd));
             etcd.freeze();
             thread::sleep(SECONDS(8));
             etcd.thaw();

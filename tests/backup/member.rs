@@ -1,13 +1,10 @@
 //! The first member of a cluster in a Pod that begins with a backup: its guard makes the data, whatever comes in between.
 
-use std::time::Duration;
-
 use etcd_client::Client;
 use quorate::{
     backup::Source,
     plan::{ClusterState, version::Minor},
 };
-use rustix::process::Signal;
 
 use super::fill;
 use crate::{
@@ -47,21 +44,19 @@ fn a_member_begins_with_a_backup() {
     assert_eq!(guard.tell(&forming).0, 200);
     let says = |guard: &Guard, words: &str| {
         let why = || guard.state().and_then(|state| state.why).unwrap_or_default();
-        wait_until(words, Duration::from_secs(20), || why().contains(words));
+        wait_until(words, || why().contains(words));
     };
     says(&guard, "there is no backup in it; it is tried again");
-    guard.signal(Signal::KILL);
-    guard.wait_exit();
+    guard.kill();
 
     // Killed in the middle, it begins anew.
     up.succeed(&["backup", "--to", &url]);
     guard.start();
-    wait_until("data is made", Duration::from_secs(20), || guard.volume.join(".restore/data").exists());
+    wait_until("data is made", || guard.volume.join(".restore/data").exists());
     assert!(!guard.data().exists(), "half of it is nowhere that etcd looks");
-    guard.signal(Signal::KILL);
-    guard.wait_exit();
+    guard.kill();
     guard.start();
-    wait_until("the member serves", Duration::from_secs(60), || guard.ready());
+    wait_until("the member serves", || guard.ready());
     let held = |guard: &Guard| {
         let url = guard.assignment.client_url.clone();
         runtime().block_on(async {

@@ -32,7 +32,7 @@ use crate::{
 
 #[test]
 fn object_stores_keep_backups() {
-    let Some(cloud) = Cloud::moto(&[]) else { return };
+    let cloud = Cloud::moto(&[]);
     let azure = Cloud::azurite();
     let buckets = tempfile::tempdir().unwrap();
     let versity = Cloud::versitygw(LOOPBACK, buckets.path());
@@ -48,10 +48,12 @@ fn object_stores_keep_backups() {
         client.delete("large", None).await.unwrap();
         keys::all(&mut client).await
     });
-    let mut stores =
-        vec![(&cloud, "s3://backups/a/b", "s3://nowhere"), (&cloud, "gs://backups/c", "gs://nowhere")];
-    stores.extend(azure.as_ref().map(|azure| (azure, "az://backups/d", "az://nowhere")));
-    stores.extend(versity.as_ref().map(|versity| (versity, "s3://backups/e", "s3://nowhere")));
+    let stores = [
+        (&cloud, "s3://backups/a/b", "s3://nowhere"),
+        (&cloud, "gs://backups/c", "gs://nowhere"),
+        (&azure, "az://backups/d", "az://nowhere"),
+        (&versity, "s3://backups/e", "s3://nowhere"),
+    ];
     for (cloud, url, missing) in stores {
         up.environment = cloud.settings();
         let said = up.succeed(&["backup", "--to", url]);
@@ -99,7 +101,7 @@ fn trickle(mut from: &TcpStream, mut to: &TcpStream) {
 #[test]
 fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
     let buckets = tempfile::tempdir().unwrap();
-    let Some(cloud) = Cloud::versitygw(LOOPBACK, buckets.path()) else { return };
+    let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
@@ -128,7 +130,7 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
     says(&ends(&up.command(&["backup", "--to", "s3://backups"]), 0), &["uploading (100 %)", "verifying"]);
     let place = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap().place;
     let outcome = load.finish();
-    assert_eq!((outcome.failed, outcome.lost, lives(&up)), (0, 0, members));
+    assert_eq!((outcome.rejected, outcome.lost, lives(&up)), (0, 0, members));
     up.environment = cloud.settings();
     assert!(restored(&up, &format!("{place}/snapshot.db"), "latest").0.len() >= 90);
 }
@@ -137,7 +139,7 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
 #[test]
 fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     let (buckets, keys) = (tempfile::tempdir().unwrap(), certificates("IP:127.0.0.1"));
-    let Some(cloud) = Cloud::versitygw_under_tls(buckets.path(), keys.path()) else { return };
+    let cloud = Cloud::versitygw_under_tls(buckets.path(), keys.path());
     let (_, agent) = endpoint(|mut client| {
         let mut request = [0; 8192];
         let _ = client.read(&mut request);
@@ -170,7 +172,7 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
 #[test]
 fn a_wrong_key_is_told_as_such() {
     // From the first call on, moto looks for keys that it made.
-    let Some(cloud) = Cloud::moto(&[("INITIAL_NO_AUTH_ACTION_COUNT", "1")]) else { return };
+    let cloud = Cloud::moto(&[("INITIAL_NO_AUTH_ACTION_COUNT", "1")]);
     let store = Store::open("s3://backups", &cloud.settings()).unwrap();
     let error = runtime().block_on(store.list()).unwrap_err().to_string();
     says(&error, &["listing s3://backups", "Access Key Id you provided does not exist"]);
@@ -180,7 +182,7 @@ fn a_wrong_key_is_told_as_such() {
 #[test]
 fn a_full_bucket_is_read_to_its_end() {
     let buckets = tempfile::tempdir().unwrap();
-    let Some(cloud) = Cloud::versitygw(LOOPBACK, buckets.path()) else { return };
+    let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let clusters = ["a/demo", "b/demo"];
     for (number, cluster) in (0..5_000).zip(clusters.iter().cycle()) {
         let time = Timestamp::from_second(1_766_000_000 + number).unwrap().strftime("%Y-%m-%dT%H-%M-%S.000Z");
@@ -219,14 +221,13 @@ fn a_folder_that_is_full_read_only_or_damaged_is_told() {
     ask(&up, fill);
     let store = tempfile::tempdir().unwrap();
     let url = store.path().display().to_string();
-    if let Some(mounted) = Mounted::new(store.path(), "size=16k") {
-        says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "No space left on device"]);
-        assert!(manifests(store.path()).is_empty(), "there is no backup");
-        drop(mounted);
-        let mounted = Mounted::new(store.path(), "ro").unwrap();
-        says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "Read-only file system"]);
-        drop(mounted);
-    }
+    let mounted = Mounted::new(store.path(), "size=16k");
+    says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "No space left on device"]);
+    assert!(manifests(store.path()).is_empty(), "there is no backup");
+    drop(mounted);
+    let mounted = Mounted::new(store.path(), "ro");
+    says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "Read-only file system"]);
+    drop(mounted);
     up.succeed(&["backup", "--to", &url, "--skip-verification"]);
     let (place, manifest) = manifests(store.path()).remove(0);
     assert_eq!(manifest.verified, None);

@@ -27,7 +27,7 @@ fn fill(path: &Path) {
 fn a_full_disk_is_told_and_lived_through() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     // A member takes 128 MiB for its first two write-ahead log files at once.
-    let Some(_mounted) = Mounted::new(&up.dir(), "size=480m") else { return };
+    let _mounted = Mounted::new(&up.dir(), "size=480m");
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);

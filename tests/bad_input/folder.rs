@@ -110,7 +110,7 @@ fn a_read_only_folder_is_named_with_what_to_do() {
     let dir = folder.path().join("cluster");
     fs::write(&file, manifest_of("demo", "{size: 3}")).unwrap();
     fs::create_dir(&dir).unwrap();
-    let Some(mounted) = Mounted::new(&dir, "ro,size=1m") else { return };
+    let mounted = Mounted::new(&dir, "ro,size=1m");
     let below = dir.join("deeper");
     let said = [&dir, &below].map(|dir| command(&["up", "-f", &file.display().to_string()], Some(dir)));
     drop(mounted);

@@ -23,14 +23,10 @@ use crate::common::{in_process::folders, up::Up};
 pub struct Mounted(PathBuf);
 
 impl Mounted {
-    /// `None` where that is not allowed, as to root in most containers; it is said that the test checks nothing then.
-    pub fn new(path: &Path, options: &str) -> Option<Self> {
+    pub fn new(path: &Path, options: &str) -> Self {
         let done = Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(path).status();
-        if !done.is_ok_and(|status| status.success()) {
-            eprintln!("not checked: a small file system can't be mounted here");
-            return None;
-        }
-        Some(Self(path.to_owned()))
+        assert!(done.is_ok_and(|status| status.success()), "this test needs permission to mount a tmpfs");
+        Self(path.to_owned())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::common::tree::{path, read, run, said, tool};
+use crate::common::tree::{path, read, run, said};
 
 fn files(folder: &Path, below: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(folder).unwrap() {
@@ -16,9 +16,6 @@ fn files(folder: &Path, below: &Path, found: &mut Vec<String>) {
 
 #[test]
 fn what_is_generated_is_what_is_checked_in() {
-    if tool("helm").is_none() || tool("helm-docs").is_none() {
-        return;
-    }
     let made = tempfile::tempdir().unwrap();
     said(&run(&path("scripts/chart"), &[made.path().to_str().unwrap()])).unwrap();
     let mut names = Vec::new();

@@ -3,7 +3,10 @@
 use quorate::api;
 use serde_json::{Value, json};
 
-use crate::common::tree::{Objects, objects, only, path, read, run, said};
+use crate::common::{
+    kubectl,
+    tree::{Objects, objects, only, path, read, run, said},
+};
 
 #[test]
 fn the_definitions_are_those_of_the_types_in_a_file_of_their_own() {
@@ -33,24 +36,15 @@ fn the_definitions_are_those_of_the_types_in_a_file_of_their_own() {
     assert_eq!(kinds, expected);
 }
 
-/// What an overlay makes; `None`, with a word about it, where there is no kubectl.
-fn overlay(name: &str) -> Option<Objects> {
-    let cached = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin/kubectl");
-    let programs = ["kubectl".into(), cached];
-    let found = programs.iter().find(|program| {
-        std::process::Command::new(program).arg("help").output().is_ok_and(|output| output.status.success())
-    });
-    let Some(kubectl) = found else {
-        println!("not checked: there is no kubectl here, whose kustomize makes {name}");
-        return None;
-    };
+/// What an overlay makes.
+fn overlay(name: &str) -> Objects {
     let folder = path(&format!("deploy/overlays/{name}"));
-    Some(objects(&said(&run(kubectl, &["kustomize", folder.to_str().unwrap()])).unwrap()))
+    objects(&said(&run(&kubectl::program(), &["kustomize", folder.to_str().unwrap()])).unwrap())
 }
 
 #[test]
 fn the_default_overlay_makes_the_operator_and_takes_no_definition_along_when_it_is_deleted() {
-    let Some(made) = overlay("default") else { return };
+    let made = overlay("default");
     let manifest = objects(&read("deploy/quorate.yaml"));
     assert_eq!(made.keys().collect::<Vec<_>>(), manifest.keys().collect::<Vec<_>>());
     for (key, object) in &manifest {
@@ -60,7 +54,7 @@ fn the_default_overlay_makes_the_operator_and_takes_no_definition_along_when_it_
 
 #[test]
 fn the_namespaced_overlay_binds_the_rights_in_one_namespace() {
-    let Some(made) = overlay("namespaced") else { return };
+    let made = overlay("namespaced");
     let bindings: Vec<_> = made.keys().filter(|(kind, ..)| kind.ends_with("Binding")).collect();
     let wanted = [
         ("ClusterRoleBinding", "", "quorate-reads"),
@@ -82,7 +76,7 @@ fn the_namespaced_overlay_binds_the_rights_in_one_namespace() {
 
 #[test]
 fn the_high_availability_overlay_keeps_replicas_apart() {
-    let Some(made) = overlay("high-availability") else { return };
+    let made = overlay("high-availability");
     let spec = &only(&made, "Deployment")["spec"];
     assert_eq!(spec["replicas"], 3);
     let pod = &spec["template"]["spec"];

@@ -17,13 +17,13 @@ fn render(helm: &Path, values: &[&str]) -> Result<Objects, String> {
 
 #[test]
 fn lint_has_nothing_to_say() {
-    let Some(helm) = tool("helm") else { return };
+    let helm = tool("helm");
     said(&run(&helm, &["lint", "--strict", "charts/quorate"])).unwrap();
 }
 
 #[test]
 fn the_definitions_are_kept_and_otherwise_those_of_the_types() {
-    let Some(helm) = tool("helm") else { return };
+    let helm = tool("helm");
     let all = render(&helm, &[]).unwrap();
     for definition in api::crds::definitions().unwrap() {
         let name = definition.metadata.name.clone().unwrap();
@@ -36,7 +36,7 @@ fn the_definitions_are_kept_and_otherwise_those_of_the_types() {
 
 #[test]
 fn alerts_and_dashboard_are_the_files_to_the_letter() {
-    let Some(helm) = tool("helm") else { return };
+    let helm = tool("helm");
     let on = ["metrics.prometheusRule.enabled=true", "metrics.dashboard.enabled=true"];
     let all = render(&helm, &on).unwrap();
     let rules: Value = yaml::from_str(&read("charts/quorate/files/rules.yaml")).unwrap();
@@ -54,7 +54,7 @@ fn alerts_and_dashboard_are_the_files_to_the_letter() {
 
 #[test]
 fn releases_share_no_object_wherever_they_are_installed() {
-    let Some(helm) = tool("helm") else { return };
+    let helm = tool("helm");
     let releases = [
         ("quorate", "quorate-system"),
         ("quorate", "quorate-other"),
@@ -87,7 +87,7 @@ fn releases_share_no_object_wherever_they_are_installed() {
 
 #[test]
 fn the_notes_tell_the_next_steps() {
-    let Some(helm) = tool("helm") else { return };
+    let helm = tool("helm");
     let notes = |more: &[&str]| {
         let install = ["install", "demo", "charts/quorate", "--dry-run=client", "--namespace", "etcd"];
         said(&run(&helm, &[&install[..], more].concat())).unwrap()
@@ -110,7 +110,7 @@ fn the_notes_tell_the_next_steps() {
 
 #[test]
 fn values_that_do_not_fit_are_refused_with_their_name() {
-    let Some(helm) = tool("helm") else { return };
+    let helm = tool("helm");
     let refused = [
         ("replica=3", "replica"),
         ("image.repo=quorate", "repo"),

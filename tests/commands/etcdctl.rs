@@ -8,10 +8,6 @@ use crate::common::{etcd::binary, load::endpoints, up::Up};
 
 pub fn lists_are_alike(up: &Up) {
     let etcdctl = up.binary.path.with_file_name("etcdctl");
-    if !etcdctl.is_file() {
-        eprintln!("not checked: there is no {}", etcdctl.display());
-        return;
-    }
     let tls = up.dir().join("tls");
     let theirs = |format: &str| {
         let output = Command::new(&etcdctl)

@@ -3,7 +3,6 @@
 use std::{
     path::Path,
     process::{Command, Output},
-    time::Duration,
 };
 
 use quorate::plan::version::Minor;
@@ -35,8 +34,7 @@ impl Terminal<'_> {
 
     fn wait(&self, what: &str, done: impl Fn(&str) -> bool) -> String {
         let mut screen = String::new();
-        let limit = Duration::from_secs(60);
-        wait_until(what, limit, || {
+        wait_until(what, || {
             screen = self.screen();
             done(&screen)
         });
@@ -52,10 +50,6 @@ impl Drop for Terminal<'_> {
 
 #[test]
 fn a_terminal_shows_the_members_and_is_left_in_order() {
-    if Command::new("tmux").arg("-V").output().is_err() {
-        eprintln!("not checked: tmux is not installed");
-        return;
-    }
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let socket = up.dir().with_file_name("tmux");
     let terminal = Terminal { socket: &socket };

@@ -17,13 +17,14 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A right clock; `None` where the library is missing.
-    pub fn find() -> Option<Self> {
+    /// A clock that shows the right time.
+    pub fn find() -> Self {
         let library =
-            FOLDERS.iter().map(|folder| PathBuf::from(folder).join(LIBRARY)).find(|one| one.exists())?;
+            FOLDERS.iter().map(|folder| PathBuf::from(folder).join(LIBRARY)).find(|one| one.exists());
+        let library = library.expect("this test needs libfaketime (Debian: faketime)");
         let clock = Self { library, folder: tempfile::tempdir().unwrap() };
         clock.set(0);
-        Some(clock)
+        clock
     }
 
     /// Sets it this many seconds ahead of the right one, or behind.

@@ -6,7 +6,6 @@ use std::{
     net::TcpStream,
     path::Path,
     process::{Child, Command, Stdio},
-    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
@@ -27,9 +26,8 @@ pub struct Cloud {
 }
 
 impl Cloud {
-    /// `None` where its program can't be had; it is said that the test checks nothing then.
-    fn start(name: &str, host: &str, flags: &[&str], environment: &[(&str, &str)]) -> Option<Self> {
-        let program = tool(name)?;
+    fn start(name: &str, host: &str, flags: &[&str], environment: &[(&str, &str)]) -> Self {
+        let program = tool(name);
         let port = free_port();
         let flags = flags.iter().map(|flag| flag.replace("PORT", &port.to_string()));
         let child = Command::new(program)
@@ -41,32 +39,32 @@ impl Cloud {
             .unwrap();
         let cloud = Self { child, url: format!("http://{host}:{port}") };
         let serves = || TcpStream::connect((host, port)).is_ok();
-        wait_until(&format!("{name} serves"), Duration::from_secs(60), serves);
-        Some(cloud)
+        wait_until(&format!("{name} serves"), serves);
+        cloud
     }
 
     /// That of Amazon and of Google.
-    pub fn moto(environment: &[(&str, &str)]) -> Option<Self> {
-        let cloud = Self::start("moto_server", LOOPBACK, &["-H", LOOPBACK, "-p", "PORT"], environment)?;
+    pub fn moto(environment: &[(&str, &str)]) -> Self {
+        let cloud = Self::start("moto_server", LOOPBACK, &["-H", LOOPBACK, "-p", "PORT"], environment);
         cloud.put("/backups", "");
-        Some(cloud)
+        cloud
     }
 
     /// That of Amazon for those who sign what they ask, with the buckets of a folder.
-    pub fn versitygw(host: &str, folder: &Path) -> Option<Self> {
+    pub fn versitygw(host: &str, folder: &Path) -> Self {
         Self::versitygw_with(host, folder, &[])
     }
 
     /// The same under TLS, with tls.crt and tls.key of a folder.
-    pub fn versitygw_under_tls(folder: &Path, keys: &Path) -> Option<Self> {
+    pub fn versitygw_under_tls(folder: &Path, keys: &Path) -> Self {
         let [certificate, key] = [("cert", "crt"), ("key", "key")]
             .map(|(flag, kind)| format!("--{flag}={}/tls.{kind}", keys.display()));
-        let mut cloud = Self::versitygw_with(LOOPBACK, folder, &[&certificate, &key])?;
+        let mut cloud = Self::versitygw_with(LOOPBACK, folder, &[&certificate, &key]);
         cloud.url = cloud.url.replace("http", "https");
-        Some(cloud)
+        cloud
     }
 
-    fn versitygw_with(host: &str, folder: &Path, more: &[&str]) -> Option<Self> {
+    fn versitygw_with(host: &str, folder: &Path, more: &[&str]) -> Self {
         fs::create_dir_all(folder.join("backups")).unwrap();
         let port = format!("{host}:PORT");
         let flags = [more, &["--port", &port, "posix", folder.to_str().unwrap()]].concat();
@@ -78,11 +76,11 @@ impl Cloud {
         )
     }
 
-    pub fn azurite() -> Option<Self> {
+    pub fn azurite() -> Self {
         // It would tell its makers who uses it.
         let flags = ["--inMemoryPersistence", "--skipApiVersionCheck", "--disableTelemetry"];
         let cloud =
-            Self::start("azurite-blob", LOOPBACK, &[&["--blobPort", "PORT"], &flags[..]].concat(), &[])?;
+            Self::start("azurite-blob", LOOPBACK, &[&["--blobPort", "PORT"], &flags[..]].concat(), &[]);
         let time = Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
         let headers = format!("x-ms-date:{time}\nx-ms-version:2021-08-06\n");
         let signed =
@@ -95,7 +93,7 @@ impl Cloud {
                 "x-ms-date: {time}\r\nx-ms-version: 2021-08-06\r\nAuthorization: SharedKey {ACCOUNT}:{signature}\r\n"
             ),
         );
-        Some(cloud)
+        cloud
     }
 
     fn put(&self, path: &str, headers: &str) {

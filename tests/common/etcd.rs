@@ -14,7 +14,7 @@ use quorate::plan::{EtcdVersion, version::Minor};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::ports::free_port;
+use super::{HANG_TIMEOUT, ports::free_port};
 
 /// An etcd program.
 #[derive(Debug, Clone)]
@@ -68,11 +68,11 @@ fn version_of(path: &Path) -> EtcdVersion {
         .unwrap_or_else(|| panic!("{} says {text:?}", path.display()))
 }
 
-/// Waits for something to become true, with a deadline; says how long it took.
-pub fn wait_until(what: &str, limit: Duration, mut done: impl FnMut() -> bool) -> Duration {
+/// Waits for something to become true, and returns how long that took.
+pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) -> Duration {
     let began = Instant::now();
     while !done() {
-        assert!(began.elapsed() < limit, "{what}: not within {limit:?}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "{what}: not within {HANG_TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(20));
     }
     began.elapsed()
@@ -97,7 +97,7 @@ pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
 /// Stops a process, and waits until it stands still: the signal is delivered a moment later, to one thread after the other.
 pub fn freeze(pid: i32) {
     kill_process(Pid::from_raw(pid).expect("a process"), Signal::STOP).expect("the signal is sent");
-    wait_until("all threads stop", Duration::from_secs(5), || {
+    wait_until("all threads stop", || {
         let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).expect("its threads").flatten();
         tasks.map(|task| std::fs::read_to_string(task.path().join("stat"))).all(|stat| {
             stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
@@ -197,7 +197,7 @@ impl Etcd {
                 return began.elapsed();
             }
             let ended = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
-            if ended.is_some() || began.elapsed() > Duration::from_secs(20) {
+            if ended.is_some() || began.elapsed() > HANG_TIMEOUT {
                 panic!(
                     "{} is not ready, its process ended: {ended:?}; it wrote:\n{}",
                     self.name,
@@ -209,10 +209,10 @@ impl Etcd {
     }
 
     /// Waits until its process ends by itself.
-    pub fn wait_exit(&mut self, limit: Duration) -> ExitStatus {
+    pub fn wait_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("a process");
         let mut status = None;
-        wait_until("the process ends", limit, || {
+        wait_until("the process ends", || {
             status = child.try_wait().ok().flatten();
             status.is_some()
         });
@@ -290,12 +290,18 @@ impl Cluster {
     }
 }
 
-/// The same check with each version, all at once: they wait most of the time.
-pub fn with_each_version(check: fn(Minor)) {
-    std::thread::scope(|scope| {
-        let checks = Minor::ALL.map(|minor| (minor, scope.spawn(move || check(minor))));
-        let failed: Vec<_> =
-            checks.into_iter().filter_map(|(minor, check)| check.join().is_err().then_some(minor)).collect();
-        assert!(failed.is_empty(), "failed with {failed:?}");
-    });
+/// Defines the tests `name::v3_5`, `name::v3_6` and `name::v3_7`, which call the function `name` with a minor version.
+#[macro_export]
+macro_rules! test_each_version {
+    ($name:ident) => {
+        $crate::test_each_version!($name: v3_5 V3_5, v3_6 V3_6, v3_7 V3_7);
+    };
+    ($name:ident: $($test:ident $minor:ident),*) => {
+        mod $name {
+            $(#[test]
+            fn $test() {
+                super::$name(quorate::plan::version::Minor::$minor);
+            })*
+        }
+    };
 }

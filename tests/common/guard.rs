@@ -89,9 +89,7 @@ impl Guard {
             .spawn()
             .unwrap();
         // One whose etcd refuses its flags may have ended before it is asked.
-        wait_until("the guard answers", SECONDS(5), || {
-            self.state().is_some() || child.try_wait().unwrap().is_some()
-        });
+        wait_until("the guard answers", || self.state().is_some() || child.try_wait().unwrap().is_some());
         self.child = Some(child);
     }
 
@@ -120,7 +118,7 @@ impl Guard {
     pub fn wait_phase(&self, phase: Phase) -> GuardState {
         let mut state = None;
         let what = format!("{} to be {phase:?}", self.assignment.name);
-        wait_until(&what, SECONDS(10), || {
+        wait_until(&what, || {
             state = self.state();
             state.as_ref().is_some_and(|state| state.phase == phase)
         });
@@ -134,7 +132,7 @@ impl Guard {
 
     /// Waits until etcd is ready as a voter.
     pub fn wait_ready(&self) {
-        wait_until(&format!("{} to be ready", self.assignment.name), SECONDS(15), || self.ready());
+        wait_until(&format!("{} to be ready", self.assignment.name), || self.ready());
     }
 
     /// Asks the guard; the status and the body.
@@ -185,12 +183,22 @@ impl Guard {
     pub fn wait_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let mut status = None;
-        wait_until(&format!("the guard of {} to end", self.assignment.name), SECONDS(10), || {
+        wait_until(&format!("the guard of {} to end", self.assignment.name), || {
             status = child.try_wait().unwrap();
             status.is_some()
         });
         assert_eq!(self.etcd(), None, "etcd ends before its guard");
         status.unwrap()
+    }
+
+    /// Kills the guard and the processes that it started, as the end of its container does.
+    pub fn kill(&mut self) {
+        self.signal(Signal::KILL);
+        self.child.take().unwrap().wait().unwrap();
+        wait_until("its processes are gone", || {
+            // A process may have exited since it was listed.
+            self.etcd().and_then(Pid::from_raw).map(|pid| kill_process(pid, Signal::KILL)).is_none()
+        });
     }
 
     /// Stops the guard and with it etcd, as Kubernetes does.

@@ -1,4 +1,4 @@
-//! A cluster over hosts that are namespaces of this machine, made by the script `three-hosts`. Each has a network of its own.
+//! A cluster on test hosts, which `scripts/hosts` creates from namespaces of this machine. Each test has its own network.
 
 use std::{
     cell::RefCell,
@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     thread::{JoinHandle, sleep},
@@ -27,18 +27,15 @@ use super::{
     etcd::{Binary, binaries, binary},
     in_process::runtime,
     load::{Load, Outcome},
+    tree,
     up::{command, program},
 };
 
 pub const MEMBERS: &str = "/var/lib/quorate/members";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The script installs packages the first time.
-static SETTING_UP: Mutex<()> = Mutex::new(());
-
 /// Hosts 1 to n, and the folder of their admin.
 pub struct Hosts {
-    script: PathBuf,
     net: String,
     _net_lock: fs::File,
     count: usize,
@@ -52,14 +49,9 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Hosts with nothing on them; `None` where none can be made. `QUORATE_THREE_HOSTS` names the script.
-    pub fn bare(count: usize) -> Option<Self> {
-        let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/hosts/three-hosts");
-        let script = std::env::var_os("QUORATE_THREE_HOSTS").map_or(beside, PathBuf::from);
-        if !script.exists() || !rustix::process::geteuid().is_root() {
-            eprintln!("left out: hosts are made by {}, as root", script.display());
-            return None;
-        }
+    /// Hosts with nothing installed.
+    pub fn bare(count: usize) -> Self {
+        assert!(rustix::process::geteuid().is_root(), "test hosts need root");
         let free = |third| {
             let lock = fs::File::create(format!("/run/quorate-test-net-{third}.lock")).unwrap();
             lock.try_lock().ok().map(|()| (format!("10.9.{third}"), lock))
@@ -67,20 +59,18 @@ impl Hosts {
         let (net, _net_lock) = (140..200).find_map(free).unwrap();
         let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
         let (shown, stop, load) = Default::default();
-        let mut hosts =
-            Self { script, net, _net_lock, count, binary, folder, shown, stop, follower: None, load };
-        let _alone = SETTING_UP.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hosts = Self { net, _net_lock, count, binary, folder, shown, stop, follower: None, load };
         // Of a test that was killed.
         hosts.script(&["down"]);
         hosts.script(&["up", &count.to_string()]);
         let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.shown), Arc::clone(&hosts.stop));
         hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &shown, &stop))));
-        Some(hosts)
+        hosts
     }
 
     /// Hosts that have the programs already, as far as they see the folders in which those were built.
-    pub fn prepare(count: usize) -> Option<Self> {
-        let hosts = Self::bare(count)?;
+    pub fn prepare(count: usize) -> Self {
+        let hosts = Self::bare(count);
         let link = |from: &Path, to: String| format!("[ ! -e {0} ] || ln -s {0} {to}\n", from.display());
         let mut script = link(&program(), "/usr/local/bin/quorate".into());
         for Binary { path, version } in binaries() {
@@ -91,14 +81,14 @@ impl Hosts {
             );
         }
         (1..=count).for_each(|host| _ = hosts.sh(host, &script));
-        Some(hosts)
+        hosts
     }
 
     /// A cluster of three on so many hosts.
-    pub fn start(count: usize) -> Option<Self> {
-        let hosts = Self::prepare(count)?;
+    pub fn start(count: usize) -> Self {
+        let hosts = Self::prepare(count);
         hosts.up("size: 3", count);
-        Some(hosts)
+        hosts
     }
 
     /// Writes a manifest with the first so many hosts, and gives its path.
@@ -180,7 +170,7 @@ impl Hosts {
     }
 
     fn try_script(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(&self.script);
+        let mut command = Command::new(tree::path("scripts/hosts"));
         command
             .args(arguments)
             .env("NET", &self.net)
@@ -195,7 +185,7 @@ impl Hosts {
         succeeded(self.try_script(arguments))
     }
 
-    /// `off`, `on`, `cut` or `mend`.
+    /// `off`, `on`, `cut` or `reconnect`.
     pub fn turn(&self, verb: &str, hosts: &[usize]) {
         hosts.iter().for_each(|host| _ = self.script(&[verb, &host.to_string()]));
     }

@@ -1,7 +1,5 @@
 //! Making a chosen member of a cluster its leader, since whom a change meets depends on who leads.
 
-use std::time::Duration;
-
 use quorate::{
     etcd::{Endpoint, MemberClient, http::Http},
     plan::MemberId,
@@ -45,7 +43,5 @@ pub fn lead(up: &Up, name: &str) {
         let client = MemberClient::new(endpoint, Http::new(), None);
         client.move_leader(MemberId(u64::from_str_radix(&id, 16).unwrap())).await.unwrap();
     });
-    up.wait("the chosen one to lead", Duration::from_secs(10), |status| {
-        status.leader.as_deref() == Some(name)
-    });
+    up.wait("the chosen one to lead", super::HANG_TIMEOUT, |status| status.leader.as_deref() == Some(name));
 }

@@ -54,6 +54,8 @@ struct Target {
     /// The folder with ca.crt, client.crt and client.key, for URLs under TLS, and with the name that servers have to show, if
     /// it is not that of the URL. Read at each new connection.
     tls: PathBuf,
+    /// The puts that the cluster has acknowledged so far.
+    acknowledged: AtomicUsize,
 }
 
 /// Where clients are told to go, asked again and again.
@@ -68,6 +70,8 @@ pub struct Outcome {
     pub first_failed: usize,
     /// Puts that failed after one retry at another endpoint.
     pub failed: usize,
+    /// The failed puts that got an error on both tries. A timeout is not counted, since it depends on the machine's speed.
+    pub rejected: usize,
     /// Acknowledged puts: key number and when.
     acked: BTreeMap<usize, Instant>,
     /// When the first put was to be begun, and when the last.
@@ -111,31 +115,10 @@ impl Outcome {
         self.gaps().first().copied().unwrap_or_default()
     }
 
-    /// For how long there was no acknowledged put at the end.
-    pub fn silent_at_the_end(&self) -> Duration {
-        let last = self.acked_in_time().max().or(self.began);
-        last.zip(self.ended).map(|(last, ended)| ended.saturating_duration_since(last)).unwrap_or_default()
-    }
-
     /// Fails unless most puts were acknowledged: a load that was hardly ever let in has nothing to lose.
     pub fn assert_most_acknowledged(&self, what: &str) {
         let (puts, acknowledged) = (self.puts, self.acknowledged());
         assert!(acknowledged * 2 > puts, "{what}: of {puts} puts only {acknowledged} were acknowledged");
-    }
-
-    /// Fails if there was no acknowledged put for longer than `bound`, and that was not the machine.
-    ///
-    /// The load shares the machine with the cluster and with other tests. What is not begun can't be acknowledged, and
-    /// whoever held the load up may have held the members up just before or after: so the longest time in which the load
-    /// itself stood still is granted on top of the bound, and so is the longest time in which the disk did. On a machine that
-    /// has time for all of them that is a few milliseconds.
-    pub fn assert_gap(&self, what: &str, bound: Duration) {
-        let (gap, held_up, disk) = (self.longest_gap(), self.held_up, self.disk);
-        assert!(
-            gap <= bound + held_up.max(disk),
-            "{what}: no put was acknowledged for {gap:.0?}; {bound:?} is allowed, and the load itself was held up for \
-             {held_up:.0?} at the most, the disk for {disk:.0?}"
-        );
     }
 }
 
@@ -146,7 +129,7 @@ impl fmt::Display for Outcome {
         write!(
             f,
             "{} puts, {} acknowledged, gap {} ms from {}, the load itself held up for {} ms, the disk for {} ms, first tries \
-             failed {}, after a retry {}, lost {}",
+             failed {}, after a retry {} ({} rejected), lost {}",
             self.puts,
             self.acknowledged(),
             self.longest_gap().as_millis(),
@@ -155,6 +138,7 @@ impl fmt::Display for Outcome {
             self.disk.as_millis(),
             self.first_failed,
             self.failed,
+            self.rejected,
             self.lost
         )
     }
@@ -176,7 +160,7 @@ impl Load {
     /// The same under TLS, where a URL says so; `tls` is a folder with ca.crt, client.crt and client.key, and with the name
     /// that servers have to show in `name`, if that is not the one in the URL.
     pub fn secured(endpoints: Endpoints, tls: PathBuf, rate: u32) -> Self {
-        let target = Arc::new(Target { endpoints, tls });
+        let target = Arc::new(Target { endpoints, tls, acknowledged: AtomicUsize::new(0) });
         let stop = Arc::new(AtomicBool::new(false));
         // Several programs may load one cluster.
         let number = LOADS.fetch_add(1, Ordering::Relaxed);
@@ -190,6 +174,13 @@ impl Load {
             std::thread::spawn(move || slowest_page(&stop))
         };
         Self { stop, thread, disk, target, prefix }
+    }
+
+    /// Waits until the cluster acknowledges another put.
+    pub fn wait_for_write(&self) {
+        let acknowledged = || self.target.acknowledged.load(Ordering::Relaxed);
+        let before = acknowledged();
+        super::etcd::wait_until("a put is acknowledged", || acknowledged() > before);
     }
 
     /// Ends it.
@@ -328,20 +319,28 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
 async fn put(shared: Arc<Shared>, number: usize) {
     shared.outcome.lock().unwrap().puts += 1;
     let turn = shared.turn.fetch_add(1, Ordering::Relaxed);
+    let mut timed_out = false;
     for attempt in 0..2 {
         let url = {
             let endpoints = shared.endpoints.lock().unwrap();
             endpoints.get((turn + attempt) % endpoints.len().max(1)).cloned().unwrap_or_default()
         };
+        let began = Instant::now();
         let acked = tokio::time::timeout(PUT_TIMEOUT, put_at(&shared, &url, number)).await.unwrap_or(false);
+        // The client reports its own timeout as an error.
+        timed_out |= began.elapsed() >= PUT_TIMEOUT;
         let mut outcome = shared.outcome.lock().unwrap();
         match (acked, attempt) {
             (true, _) => {
                 outcome.acked.insert(number, Instant::now());
+                shared.target.acknowledged.fetch_add(1, Ordering::Relaxed);
                 return;
             }
             (false, 0) => outcome.first_failed += 1,
-            (false, _) => outcome.failed += 1,
+            (false, _) => {
+                outcome.failed += 1;
+                outcome.rejected += usize::from(!timed_out);
+            }
         }
     }
 }

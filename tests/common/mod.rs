@@ -33,15 +33,10 @@ pub mod up;
 pub mod users;
 pub mod volumes;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 pub const MILLIS: fn(u64) -> Duration = Duration::from_millis;
 
-/// A call that has to end within a time.
-pub async fn within<T>(limit: Duration, call: impl Future<Output = T>) -> T {
-    let began = Instant::now();
-    let result = call.await;
-    assert!(began.elapsed() <= limit, "it took {:?}, not {limit:?}", began.elapsed());
-    result
-}
+/// Ends a wait for something that takes a few seconds. It detects a hang, and says nothing about speed.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(90);

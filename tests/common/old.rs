@@ -10,7 +10,6 @@ use quorate::plan::status::ClusterStatus;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::{
-    SECONDS,
     etcd::{Binary, wait_until},
     hosts::succeeded,
 };
@@ -100,7 +99,7 @@ impl Watcher {
     pub fn finish(self) {
         assert_eq!(self.etcdctl.run("get leased --print-value-only"), "yes");
         let keys = self.etcdctl.run("get --prefix load/ --keys-only");
-        wait_until("the watch has seen all", SECONDS(20), || {
+        wait_until("the watch has seen all", || {
             let seen = fs::read_to_string(self.events.path()).unwrap();
             let seen: std::collections::BTreeSet<_> = seen.lines().collect();
             keys.split_whitespace().all(|key| seen.contains(key))

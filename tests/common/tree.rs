@@ -37,15 +37,10 @@ pub fn said(output: &Output) -> Result<String, String> {
     }
 }
 
-/// A developer tool; `None`, with a word about what is left out, where it can't be had.
-pub fn tool(name: &str) -> Option<PathBuf> {
-    match said(&run(&path("scripts/tool"), &[name])) {
-        Ok(found) => Some(PathBuf::from(found.trim())),
-        Err(error) => {
-            println!("not checked: there is no {name} here: {}", error.trim());
-            None
-        }
-    }
+/// The path of a developer tool, which `scripts/tool` installs if necessary.
+pub fn tool(name: &str) -> PathBuf {
+    let found = said(&run(&path("scripts/tool"), &[name]));
+    PathBuf::from(found.unwrap_or_else(|error| panic!("this test needs {name}: {error}")).trim())
 }
 
 /// The objects of a manifest, each of which must be there once.

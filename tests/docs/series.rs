@@ -182,7 +182,7 @@ pub fn of_etcd(binary: &Binary) -> Families {
     let address = cluster.members[0].metrics_url.strip_prefix("http://").unwrap().to_owned();
     let mut page = String::new();
     // Round trips to peers are measured once the links are there.
-    crate::common::etcd::wait_until("round trips are measured", Duration::from_secs(60), || {
+    crate::common::etcd::wait_until("round trips are measured", || {
         let mut stream = TcpStream::connect(&address).unwrap();
         write!(stream, "GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
         page.clear();

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{ResourceExt, api::ListParams};
 
 use crate::{
-    common::{SECONDS, load::connect},
+    common::{HANG_TIMEOUT, SECONDS, load::connect},
     namespace::TestNamespace,
     tls::{DISABLED, MOVED},
 };
@@ -24,7 +24,7 @@ pub fn etcdctl(namespace: &TestNamespace, args: &[&str]) -> String {
 }
 
 /// Looks again and again until it sees what it is to see, and answers that.
-pub fn until<T: Debug>(what: &str, limit: Duration, look: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
+pub fn until<T: Debug>(what: &str, look: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
     let start = Instant::now();
     loop {
         let seen = look();
@@ -32,7 +32,7 @@ pub fn until<T: Debug>(what: &str, limit: Duration, look: impl Fn() -> T, done: 
             println!("{what} after {:.1} s", start.elapsed().as_secs_f64());
             return seen;
         }
-        assert!(start.elapsed() < limit, "{what}: not within {limit:?}, there is {seen:?}");
+        assert!(start.elapsed() < HANG_TIMEOUT, "{what}: not within {HANG_TIMEOUT:?}, there is {seen:?}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -41,14 +41,14 @@ pub fn until<T: Debug>(what: &str, limit: Duration, look: impl Fn() -> T, done: 
 fn has(namespace: &TestNamespace, key: &str) -> bool {
     let urls = namespace.endpoints("demo");
     let ask = || namespace.wait_for(async { connect(urls().first()?).await?.get(key, None).await.ok() });
-    let answer = until("a member answered", SECONDS(20), ask, Option::is_some);
+    let answer = until("a member answered", ask, Option::is_some);
     answer.is_some_and(|answer| !answer.kvs().is_empty())
 }
 
 fn delete(namespace: &TestNamespace) {
     namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");
-    until("the Pods were gone", SECONDS(60), || namespace.pods(), Vec::is_empty);
-    until("the members were gone", SECONDS(60), || namespace.members(), Vec::is_empty);
+    until("the Pods were gone", || namespace.pods(), Vec::is_empty);
+    until("the members were gone", || namespace.members(), Vec::is_empty);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn what_is_edited_by_hand_is_put_back() {
     };
     let put_back = |kind: &str, name: &str, path: &str, value: &str| {
         let what = format!("{kind} {name}: {path} was {value} again");
-        until(&what, SECONDS(15), || field(kind, name, path), |now| now == value);
+        until(&what, || field(kind, name, path), |now| now == value);
     };
     patch("pdb", "demo", r#"{"spec":{"minAvailable":0}}"#);
     put_back("pdb", "demo", "spec.minAvailable", "2");
@@ -129,7 +129,7 @@ fn what_is_edited_by_hand_is_put_back() {
     patch("service", "demo", r#"{"spec":{"sessionAffinity":"ClientIP"}}"#);
     namespace.kubectl.must(&["delete", "pdb", "demo"], "");
     let budget = || namespace.kubectl.run(&["get", "pdb", "demo"], "").ok;
-    until("the PodDisruptionBudget was made again", SECONDS(15), budget, |there| *there);
+    until("the PodDisruptionBudget was made again", budget, |there| *there);
     assert_eq!(field("service", "demo", "spec.sessionAffinity"), "ClientIP", "what it says nothing of stays");
     assert_eq!(namespace.pod_uids(), pods);
 }
@@ -147,7 +147,7 @@ fn volumes_go_with_the_cluster_or_stay_as_the_policy_says_at_last() {
         namespace.wait("demo", policy, SECONDS(10), |status| owned() == expected && status.is("SpecApplied"));
     }
     delete(&namespace);
-    until("the claims were gone", SECONDS(60), || namespace.claims(), Vec::is_empty);
+    until("the claims were gone", || namespace.claims(), Vec::is_empty);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn evictions_never_take_the_quorum() {
     let namespace = TestNamespace::with_cluster("quorate-evict", 3);
     let names = namespace.names();
     // Kubernetes counts the healthy Pods a moment after they are.
-    until("an eviction was granted", SECONDS(20), || namespace.evict(&names[0]).ok, |granted| *granted);
+    until("an eviction was granted", || namespace.evict(&names[0]).ok, |granted| *granted);
     let second = namespace.evict(&names[1]);
     assert!(!second.ok && second.err.contains("disruption budget"), "{}", second.err);
     namespace.wait_ready("demo", 3);

@@ -64,7 +64,7 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let place = format!("/backups/{}/demo/", kubectl.name());
     assert!(said.contains("verified  yes") && said.contains(&place), "{said}");
     let log = || kubectl.run(&["logs", "--selector=quorate.dev/records=demo", "--container=backup"], "").out;
-    until("changes are recorded", SECONDS(120), log, |log| log.contains("recording: everything"));
+    until("changes are recorded", log, |log| log.contains("recording: everything"));
     assert_eq!(etcdctl(&namespace, &["put", "before", "between"]), "OK");
     let found = etcdctl(&namespace, &["get", "before", "--write-out=json"]);
     let revision = serde_json::from_str::<Value>(&found).unwrap()["header"]["revision"].clone();
@@ -125,7 +125,7 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
         let proven = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.verified);
         all.iter().any(|one| one.labels().contains_key("quorate.dev/scheduled") && proven(one))
     };
-    until("the schedule made a backup that was proven", SECONDS(240), all, proven);
+    until("the schedule made a backup that was proven", all, proven);
     assert!(all().iter().filter(|one| one.name_any().starts_with("unfit")).count() <= 3);
     namespace.wait("demo", "backed up and recorded", SECONDS(60), |status| {
         status.is("BackedUp") && status.is("Recording") && status.backup.is_some()
@@ -133,9 +133,9 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
 
     namespace.apply_spec("demo", "size: 3");
     let recorders = || kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "");
-    until("the recorder is gone", SECONDS(120), recorders, String::is_empty);
+    until("the recorder is gone", recorders, String::is_empty);
     let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
-    until("no backup runs", SECONDS(120), all, |all| all.iter().all(over));
+    until("no backup runs", all, |all| all.iter().all(over));
     kubectl.must(&["apply", "--filename", "-"], AWAY);
     namespace.wait("demo", "a store that is away is told", SECONDS(60), |status| !status.is("BackedUp"));
     let status = namespace.status("demo");
@@ -152,9 +152,7 @@ fn a_backup_in_s3_comes_back_in_another_namespace() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect((home.address(&home.leader()), 2379)).unwrap();
     let buckets = tempfile::tempdir().unwrap();
-    let Some(cloud) = Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), buckets.path()) else {
-        return;
-    };
+    let cloud = Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), buckets.path());
     let settings = Value::from_iter(cloud.settings());
     let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: s3}}\nstringData: {settings}\n");
     let store = "store: {url: s3://backups/etcd, secretName: s3}";

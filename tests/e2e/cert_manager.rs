@@ -52,7 +52,7 @@ fn authorities_are_made_anew_under_load() {
     };
     let before = signs(&namespace.status("demo"));
     // Two times of two minutes, for clients to fetch what they are to trust and to show; the other loads don't wait so long.
-    let load = namespace.load_beside(20);
+    let load = namespace.load(20);
     let now = format!("quorate.dev/rotateCertificates={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
     let (swapped, process, asked) = (Cell::new(None), RefCell::default(), Cell::new(Instant::now()));

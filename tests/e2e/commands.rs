@@ -4,7 +4,6 @@ use std::{
     os::unix::fs::symlink,
     path::Path,
     process::{Command, Output},
-    time::Duration,
 };
 
 use quorate::plan::status::ClusterStatus;
@@ -170,8 +169,6 @@ fn errors(namespace: &str, own: &dyn Fn(&[&str]) -> Output) {
     let server = "apiVersion: v1\nkind: Config\ncurrent-context: c\nclusters: [{name: c, cluster: {server: 'http://127.0.0.1:9'}}]\n\
                   contexts: [{name: c, context: {cluster: c, user: u}}]\nusers: [{name: u, user: {}}]\n";
     std::fs::write(nobody.path(), server).unwrap();
-    let start = std::time::Instant::now();
     let output = own(&["status", "--kubeconfig", &nobody.path().display().to_string()]);
     refused(&output, 1, &["no answer from http://127.0.0.1:9", "refused"]);
-    assert!(start.elapsed() < Duration::from_secs(10));
 }

@@ -56,7 +56,7 @@ impl Served {
     pub fn wait_for(&self, addresses: usize) {
         let start = std::time::Instant::now();
         while self.0.lock().unwrap().urls().len() != addresses {
-            assert!(start.elapsed() < SECONDS(20), "{:#?}", self.0.lock().unwrap());
+            assert!(start.elapsed() < crate::common::HANG_TIMEOUT, "{:#?}", self.0.lock().unwrap());
             std::thread::sleep(Duration::from_millis(50));
         }
     }

@@ -155,7 +155,7 @@ fn certificates_in_secrets_are_used_looked_after_and_replaced() {
     assert_eq!(restarts(&namespace), before);
 
     // The way it goes: both; then the new one alone. It takes long, and other loads do not wait for it.
-    let load = namespace.load_beside(20);
+    let load = namespace.load(20);
     let both = format!("{}{}", old.certificate(), new.certificate());
     let (peer, server) = (leaf(&namespace, &new, "peer"), leaf(&namespace, &new, "client"));
     keep(&namespace, "my-peer", &both, &peer);

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::{adoption::until, common::SECONDS, namespace::TestNamespace};
+use crate::{adoption::until, namespace::TestNamespace};
 
 /// A Node of the test's own, which bears the name of the namespace and takes only Pods that tolerate it.
 struct FreeNode<'a>(&'a TestNamespace);
@@ -64,7 +64,7 @@ fn a_member_that_is_replaced_goes_to_a_free_node() {
         free.renew();
         namespace.kubectl.must(&["get", "node", node, "--output=jsonpath={.spec.taints[*].key}"], "")
     };
-    until("the free node took Pods", SECONDS(60), taints, |keys| keys == node);
+    until("the free node took Pods", taints, |keys| keys == node);
     let (crowded, names) = (namespace.follower(), namespace.names());
     let replace = ["replace", &crowded, "--namespace", node];
     let replaced = Command::new(env!("CARGO_BIN_EXE_quorate")).args(replace).output().unwrap();
@@ -79,6 +79,6 @@ fn a_member_that_is_replaced_goes_to_a_free_node() {
             .collect()
     };
     let scheduled = |nodes: &Vec<String>| nodes.iter().any(|node| !node.is_empty());
-    assert_eq!(until("the new Pod had a node", SECONDS(60), placed, scheduled), [node]);
+    assert_eq!(until("the new Pod had a node", placed, scheduled), [node]);
     assert!(namespace.status("demo").is("Available"), "the others serve meanwhile");
 }

@@ -8,10 +8,11 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::ConfigMap, events::v1::Event};
 use kube::{
     Api, Client, Resource,
-    api::{Patch, PatchParams, PostParams},
+    api::{Patch, PatchParams, PostParams, WatchEvent, WatchParams},
 };
 use quorate::{
     kubernetes::{
@@ -24,7 +25,7 @@ use quorate::{
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::namespace::TestNamespace;
+use crate::{common::HANG_TIMEOUT, namespace::TestNamespace};
 
 /// A client that counts its calls, as the operator's does.
 async fn connected() -> (Client, Arc<Metrics>) {
@@ -43,7 +44,7 @@ async fn hand_over(namespace: &str) {
     let leases: Api<Lease> = Api::namespaced(client.clone(), namespace);
     let elector = |name| Elector::new(client.clone(), namespace, "quorate", name, Arc::clone(&metrics));
     let (mut first, mut second) = (elector("a"), elector("b"));
-    timeout(Duration::from_secs(5), first.acquire()).await.unwrap();
+    timeout(HANG_TIMEOUT, first.acquire()).await.unwrap();
     let waiting = tokio::spawn(async move {
         second.acquire().await;
         second
@@ -54,10 +55,9 @@ async fn hand_over(namespace: &str) {
     assert_eq!((spec.holder_identity.as_deref(), spec.lease_duration_seconds), (Some("a"), Some(15)));
     assert!(spec.renew_time > spec.acquire_time, "{spec:?}");
 
-    let start = Instant::now();
     first.release().await;
     let mut second = waiting.await.unwrap();
-    assert!(start.elapsed() <= Duration::from_secs(2), "{:?}", start.elapsed());
+    assert_released(&leases, &held).await;
     let spec = leases.get("quorate").await.unwrap().spec.unwrap();
     assert_eq!((spec.holder_identity.as_deref(), spec.lease_transitions), (Some("b"), Some(1)));
 
@@ -70,12 +70,26 @@ async fn hand_over(namespace: &str) {
     // Whoever is written into it by hand, leads no more.
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
-    let lost = timeout(Duration::from_secs(4), second.hold()).await.unwrap();
+    let lost = timeout(HANG_TIMEOUT, second.hold()).await.unwrap();
     assert!(matches!(&lost, Lost::Taken { by, .. } if by == "somebody"), "{lost}");
 
     let text = metrics.render().unwrap();
     for part in [r#"verb="patch",kind="leases",code="200""#, r#"verb="patch",kind="leases",code="409""#] {
         assert!(text.contains(part), "{part} is not in\n{text}");
+    }
+}
+
+/// Checks that the holder of `held` released the Lease, so that the next holder did not have to wait for it to expire.
+async fn assert_released(leases: &Api<Lease>, held: &Lease) {
+    let holder = |lease: &Lease| lease.spec.as_ref().unwrap().holder_identity.clone().unwrap_or_default();
+    let version = held.metadata.resource_version.as_deref().unwrap();
+    let mut changes = leases.watch(&WatchParams::default(), version).await.unwrap().boxed();
+    loop {
+        if let WatchEvent::Modified(lease) = changes.try_next().await.unwrap().expect("the holder changes")
+            && holder(&lease) != holder(held)
+        {
+            return assert_eq!(holder(&lease), "");
+        }
     }
 }
 
@@ -113,19 +127,22 @@ impl Operator {
         text
     }
 
-    async fn until(&self, path: &str, words: &str, within: Duration) {
+    async fn until(&self, path: &str, words: &str) {
         let start = Instant::now();
         loop {
             let said = self.get(path);
             if said.contains(words) {
                 return;
             }
-            assert!(start.elapsed() < within, "{path} has no {words:?} after {within:?}:\n{said}");
+            assert!(
+                start.elapsed() < HANG_TIMEOUT,
+                "{path} has no {words:?} after {HANG_TIMEOUT:?}:\n{said}"
+            );
             sleep(Duration::from_millis(20)).await;
         }
     }
 
-    async fn ended(&mut self, within: Duration) -> (ExitStatus, String) {
+    async fn ended(&mut self) -> (ExitStatus, String) {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
@@ -133,7 +150,7 @@ impl Operator {
                 self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
                 return (status, said);
             }
-            assert!(start.elapsed() < within, "it runs on after {within:?}");
+            assert!(start.elapsed() < HANG_TIMEOUT, "it runs on after {HANG_TIMEOUT:?}");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -146,28 +163,27 @@ fn of_two_operators_one_leads_and_the_other_takes_over() {
 }
 
 async fn take_over(namespace: &str) {
-    let soon = Duration::from_secs(10);
     let mut first = Operator::start(namespace, "first");
-    first.until("/metrics", "\nquorate_leader 1\n", soon).await;
+    first.until("/metrics", "\nquorate_leader 1\n").await;
     let mut second = Operator::start(namespace, "second");
     // Who stands by is ready: a roll-out would never end otherwise.
-    second.until("/readyz", "200 OK", soon).await;
-    second.until("/healthz", "200 OK", soon).await;
+    second.until("/readyz", "200 OK").await;
+    second.until("/healthz", "200 OK").await;
     sleep(Duration::from_secs(3)).await;
-    second.until("/metrics", "\nquorate_leader 0\n", soon).await;
-
-    let start = Instant::now();
-    let pid = rustix::process::Pid::from_child(&first.child);
-    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-    let (status, said) = first.ended(Duration::from_secs(2)).await;
-    assert_eq!(status.code(), Some(0), "{said}");
-    second.until("/metrics", "\nquorate_leader 1\n", soon).await;
-    assert!(start.elapsed() <= Duration::from_secs(2), "{:?}", start.elapsed());
+    second.until("/metrics", "\nquorate_leader 0\n").await;
 
     let leases: Api<Lease> = Api::namespaced(connected().await.0, namespace);
+    let held = leases.get("quorate").await.unwrap();
+    let pid = rustix::process::Pid::from_child(&first.child);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+    let (status, said) = first.ended().await;
+    assert_eq!(status.code(), Some(0), "{said}");
+    second.until("/metrics", "\nquorate_leader 1\n").await;
+    assert_released(&leases, &held).await;
+
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
-    let (status, said) = second.ended(Duration::from_secs(5)).await;
+    let (status, said) = second.ended().await;
     assert_eq!(status.code(), Some(1), "{said}");
     assert!(said.contains("is held by \"somebody\""), "{said}");
 }

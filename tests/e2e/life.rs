@@ -85,6 +85,8 @@ fn drain(namespace: &TestNamespace) -> usize {
             assert!(start.elapsed() < SECONDS(60), "the eviction of {name} is never granted");
             std::thread::sleep(Duration::from_millis(200));
         }
+        let ready = namespace.pods().iter().filter(|pod| namespace.pod_ready(pod)).count();
+        assert!(ready >= 2, "only {ready} Pods are ready after the eviction of {name}");
     }
     refused
 }
@@ -105,7 +107,5 @@ fn a_drain_while_members_change_never_takes_the_quorum() {
         let outcome = load.finish();
         let what = format!("{what}, every Pod evicted meanwhile, {refused} times refused");
         unplanned(&what, start.elapsed(), &outcome);
-        // Without a quorum it is longer.
-        outcome.assert_gap(&what, SECONDS(3));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{SECONDS, load::Outcome};
+use crate::common::load::{Load, Outcome};
 
 /// Prints what a load met while something was lost or taken; whatever that was, no acknowledged write may be gone.
 pub fn unplanned(what: &str, took: Duration, outcome: &Outcome) {
@@ -11,16 +11,12 @@ pub fn unplanned(what: &str, took: Duration, outcome: &Outcome) {
     outcome.assert_most_acknowledged(what);
 }
 
-/// The same for what takes all members away for longer than the rest of the load lasts: it has to be let in again.
-pub fn interrupted(what: &str, took: Duration, outcome: &Outcome) {
+/// The same for a failure of all members. The load must be served again.
+pub fn interrupted(what: &str, took: Duration, load: Load) {
+    load.wait_for_write();
+    let outcome = load.finish();
     println!("{what}: {:.1} s, {outcome}", took.as_secs_f64());
-    nothing_lost(what, outcome);
-    let silent = outcome.silent_at_the_end();
-    assert!(outcome.acknowledged() > 0, "{what}: no put was acknowledged");
-    assert!(
-        silent <= SECONDS(2) + outcome.held_up,
-        "{what}: no put was acknowledged in the last {silent:.1?}"
-    );
+    nothing_lost(what, &outcome);
 }
 
 /// The same for a planned change, in which no put fails after a retry where the machine has time: one in 500 may. The
@@ -29,7 +25,7 @@ pub fn planned(what: &str, outcome: &Outcome) {
     println!("{what}: {outcome}");
     nothing_lost(what, outcome);
     outcome.assert_most_acknowledged(what);
-    assert!(outcome.failed <= outcome.puts / 500, "{what}: {} puts failed after a retry", outcome.failed);
+    assert!(outcome.rejected <= outcome.puts / 500, "{what}: {} puts failed after a retry", outcome.rejected);
 }
 
 fn nothing_lost(what: &str, outcome: &Outcome) {

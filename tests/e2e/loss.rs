@@ -118,8 +118,7 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
     }
     let took = namespace.wait("demo", "not available", SECONDS(20), |status| !status.is("Ready"));
     let took = took + namespace.wait_ready("demo", 3);
-    std::thread::sleep(SECONDS(1));
-    interrupted("all Pods deleted", took, &load.finish());
+    interrupted("all Pods deleted", took, load);
     assert_one_state(&namespace, "all Pods deleted");
     assert_eq!(namespace.names(), before, "nobody was replaced");
 }

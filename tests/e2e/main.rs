@@ -9,6 +9,7 @@
 )]
 
 mod adoption;
+mod api_calls;
 mod authority;
 mod backup;
 mod cert_manager;
@@ -20,7 +21,6 @@ mod consistency;
 mod documentation;
 mod endpoints;
 mod external_certificates;
-mod figures;
 mod free_node;
 mod invalid_specs;
 mod join;

@@ -3,7 +3,7 @@
 use std::{
     path::PathBuf,
     process::Command,
-    sync::{Arc, Condvar, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -18,14 +18,14 @@ use quorate::{
 };
 
 use crate::common::{
+    HANG_TIMEOUT,
     kubectl::{Namespace, Said},
-    load::{Endpoints, Load, Outcome},
+    load::{Endpoints, Load},
 };
 
 /// How often the status is looked at. Every look is a call to an API server that has little of the processor.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// What is promised holds on a machine that has time for it. A test fails only after this multiple; what it took is
-/// printed.
+/// A wait is given its usual duration on an idle machine, and counts as a hang after this multiple of it.
 const TIMEOUT_FACTOR: u32 = 4;
 
 /// TLS has tests of its own; the others compare plain figures, and need no certificates for that.
@@ -33,44 +33,6 @@ pub const IN_PLAIN_TEXT: &str = "tls: {peer: {mode: Disabled}, client: {mode: Di
 
 /// Dozens of etcd processes share the machine. Each that keeps to one processor takes a fifth less of it.
 const ONE_PROCESSOR: &str = "extraEnv: {GOMAXPROCS: \"1\"}";
-
-/// How many loads run at once: more of them measure how the machine shares its disk.
-const LOADS: usize = 2;
-/// How many run now.
-static LOADED: Mutex<usize> = Mutex::new(0);
-static LOAD_ENDED: Condvar = Condvar::new();
-
-/// The turn of a load.
-struct Turn;
-
-impl Turn {
-    fn begin() -> Self {
-        let loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
-        let free = LOAD_ENDED.wait_while(loaded, |loaded| *loaded >= LOADS);
-        *free.unwrap_or_else(PoisonError::into_inner) += 1;
-        Self
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        *LOADED.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
-        LOAD_ENDED.notify_one();
-    }
-}
-
-/// A load, and its turn.
-pub struct Loaded {
-    load: Load,
-    _turn: Turn,
-}
-
-impl Loaded {
-    /// Ends it, and reads every acknowledged key back.
-    pub fn finish(self) -> Outcome {
-        self.load.finish()
-    }
-}
 
 /// A namespace, and a client for it.
 pub struct TestNamespace {
@@ -168,12 +130,9 @@ impl TestNamespace {
             let status = self.status(name);
             let took = start.elapsed();
             if done(&status) {
-                if took > limit {
-                    println!("{what}: {took:.1?}, and {limit:?} is promised where the machine has time");
-                }
                 return took;
             }
-            let limit = limit * TIMEOUT_FACTOR;
+            let limit = HANG_TIMEOUT.max(limit * TIMEOUT_FACTOR);
             assert!(took < limit, "{what}: not within {limit:?}\n{}", self.picture(name, &status));
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -253,28 +212,6 @@ impl TestNamespace {
     /// The UIDs of the Pods of the members, in the order of their names.
     pub fn pod_uids(&self) -> Vec<Option<String>> {
         self.names().iter().map(|name| self.pod_uid(name)).collect()
-    }
-
-    /// Waits until a Pod that is being deleted is gone and there is another one, and answers how long there was none.
-    pub fn absence(&self, name: &str) -> Duration {
-        use futures::{StreamExt, TryStreamExt};
-
-        let config = watcher::Config::default().fields(&format!("metadata.name={name}"));
-        self.wait_for(async {
-            let mut events = watcher(self.api::<Pod>(), config).boxed();
-            let mut gone = None;
-            loop {
-                match events.try_next().await.expect("a watch that is not cut") {
-                    Some(watcher::Event::Delete(_)) => gone = Some(Instant::now()),
-                    Some(watcher::Event::Apply(_)) => {
-                        if let Some(gone) = gone {
-                            return gone.elapsed();
-                        }
-                    }
-                    _ => {}
-                }
-            }
-        })
     }
 
     /// Whether Kubernetes calls a Pod ready.
@@ -370,13 +307,7 @@ impl TestNamespace {
     }
 
     /// Begins to put `rate` keys a second through the addresses of the client Service.
-    pub fn load(&self, rate: u32) -> Loaded {
-        let turn = Turn::begin();
-        Loaded { load: self.load_beside(rate), _turn: turn }
-    }
-
-    /// A load of a few puts a second, which does not wait for its turn.
-    pub fn load_beside(&self, rate: u32) -> Load {
+    pub fn load(&self, rate: u32) -> Load {
         self.load_at(self.endpoints("demo"), PathBuf::new(), rate)
     }
 
@@ -384,7 +315,7 @@ impl TestNamespace {
     pub fn load_at(&self, endpoints: Endpoints, tls: PathBuf, rate: u32) -> Load {
         let start = Instant::now();
         while endpoints().len() < 3 {
-            assert!(start.elapsed() < Duration::from_secs(20), "the client Service has {:?}", endpoints());
+            assert!(start.elapsed() < HANG_TIMEOUT, "the client Service has {:?}", endpoints());
             std::thread::sleep(POLL_INTERVAL);
         }
         Load::secured(endpoints, tls, rate_or(rate))

@@ -1,8 +1,8 @@
-//! The operator's own process on this node: what it counts, and what it uses.
+//! The counters of the operator's leading replica.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command};
+use std::collections::BTreeMap;
 
-use crate::common::kubectl::{Namespace, program};
+use crate::common::kubectl::Namespace;
 
 /// The namespace of the operator.
 const SYSTEM: &str = "quorate-system";
@@ -55,18 +55,6 @@ pub fn mutating(calls: &BTreeMap<(String, String), u64>) -> u64 {
     calls.iter().filter(|((verb, kind), _)| changes(verb) && kind != "leases").map(|(_, count)| count).sum()
 }
 
-/// Starts all replicas anew, and waits until they are there.
-pub fn restart() {
-    let kubectl = |args: &[&str]| {
-        let output = Command::new(program()).args(["--namespace", SYSTEM]).args(args).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    };
-    kubectl(&["rollout", "restart", "deployment/quorate"]);
-    kubectl(&["rollout", "status", "deployment/quorate", "--timeout=120s"]);
-    // The Pods that were replaced have a while to end.
-    kubectl(&["wait", "--for=jsonpath={.status.replicas}=2", "--timeout=60s", "deployment/quorate"]);
-}
-
 /// The metrics of the replica that leads.
 pub fn metrics(kubectl: &Namespace) -> String {
     let pods = kubectl.must(
@@ -82,35 +70,4 @@ pub fn metrics(kubectl: &Namespace) -> String {
         }
     }
     panic!("no replica of the operator leads: {pods}");
-}
-
-/// What a process of the operator used.
-#[derive(Debug, Clone, Copy)]
-pub struct Used {
-    /// The most memory it ever had, in KiB.
-    pub peak: u64,
-    /// Processor time since its start, in hundredths of a second.
-    pub ticks: u64,
-}
-
-/// What the busiest of the operator's processes on this machine used: that of the replica that leads.
-pub fn used() -> Used {
-    let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| Some(entry.ok()?.path()));
-    let all = processes.filter_map(|process| of(&process));
-    all.max_by_key(|used| used.ticks).expect("the operator runs on this machine")
-}
-
-fn of(process: &Path) -> Option<Used> {
-    let command = fs::read(process.join("cmdline")).ok()?;
-    if !command.starts_with(b"/quorate\0operator") {
-        return None;
-    }
-    let status = fs::read_to_string(process.join("status")).ok()?;
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let stat = fs::read_to_string(process.join("stat")).ok()?;
-    let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
-    Some(Used {
-        peak: peak.trim().trim_end_matches(" kB").trim().parse().ok()?,
-        ticks: fields[11].parse::<u64>().ok()? + fields[12].parse::<u64>().ok()?,
-    })
 }

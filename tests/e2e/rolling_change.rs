@@ -50,7 +50,7 @@ impl Rolled<'_> {
     ) {
         let namespace = self.namespace;
         // It takes long, and other loads do not wait for it.
-        let load = namespace.load_beside(50);
+        let load = namespace.load(50);
         let before = term(namespace);
         self.served.wait_for(3);
         self.served.fewest();

@@ -1,9 +1,6 @@
 //! The definitions on a real API server.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
 use hyper::{Request, header::CONTENT_TYPE};
@@ -25,24 +22,9 @@ const PAUSED: &str = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetad
     spec: {size: 3, paused: true, tls: {peer: {mode: Disabled}, client: {mode: Disabled}}}\n";
 const DEMO: &str = include_str!("../../examples/demo.yaml");
 
-/// Installs the definition, and makes a namespace to use it in.
-fn installed(prefix: &str) -> Namespace {
-    // The tests run side by side, and on a fresh server each would try to create the definition.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let namespace = Namespace::create(prefix);
-    let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    namespace.must(&["apply", "--filename", DEFINITION], "");
-    drop(alone);
-    namespace
-        .must(&["wait", "--for=condition=Established", "--timeout=30s", "crd/etcdclusters.quorate.dev"], "");
-    // The definition is established some time before discovery lists it.
-    namespace.eventually(&["get", "etcd"], Duration::from_secs(30));
-    namespace
-}
-
 #[test]
 fn the_server_gives_every_verdict_of_the_table() {
-    let namespace = installed("quorate-e2e-rules");
+    let namespace = Namespace::create("quorate-e2e-rules");
     let wrong: Vec<_> = runtime().block_on(async {
         let client = Client::try_default().await.expect("KUBECONFIG names a cluster");
         let judged = cases::all()
@@ -169,7 +151,7 @@ fn a_cluster_keeps_a_version_that_nobody_may_choose() {
 
 #[test]
 fn scaling_follows_the_rules() {
-    let namespace = installed("quorate-e2e-scale");
+    let namespace = Namespace::create("quorate-e2e-scale");
     namespace.must(&["apply", "--filename", "-"], DEMO);
     namespace.must(&["scale", "etcd", "demo", "--replicas=5"], "");
     let size = ["get", "etcd", "demo", "--output", "jsonpath={.spec.size}"];
@@ -181,7 +163,7 @@ fn scaling_follows_the_rules() {
 
 #[test]
 fn people_see_the_status_and_the_fields() {
-    let namespace = installed("quorate-e2e-columns");
+    let namespace = Namespace::create("quorate-e2e-columns");
     namespace.must(&["apply", "--filename", "-"], PAUSED);
     // The operator shows once that it touches nothing, and then no more.
     namespace.must(&["wait", "--for=condition=Paused", "etcd/demo", "--timeout=30s"], "");
@@ -229,7 +211,7 @@ fn people_see_the_status_and_the_fields() {
 
 #[test]
 fn a_status_of_quorate_is_kept_as_it_is() {
-    let namespace = installed("quorate-e2e-status");
+    let namespace = Namespace::create("quorate-e2e-status");
     namespace.must(&["apply", "--filename", "-"], PAUSED);
     let status = quorate::plan::status::ClusterStatus {
         observed_generation: Some(1),

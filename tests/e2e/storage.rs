@@ -96,10 +96,7 @@ fn a_full_volume_is_named_and_its_member_kept() {
     let small = folders[0].to_str().unwrap();
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", "size=192m,mode=777", "tmpfs", small]).status();
-    if !mounted.is_ok_and(|status| status.success()) {
-        println!("not checked: a full volume needs the right to mount one");
-        return;
-    }
+    assert!(mounted.is_ok_and(|status| status.success()), "this test needs permission to mount a tmpfs");
     namespace.apply("demo", &volumes.spec());
     namespace.wait_ready("demo", 3);
     let (member, names) = (volumes.holder(0), namespace.names());
@@ -189,7 +186,7 @@ fn a_member_on_a_node_that_is_gone_for_good_is_replaced() {
 
 /// Waits until a member is replaced by another one after its Pod was deleted.
 fn replaced(namespace: &TestNamespace, lost: &str, what: &str) {
-    let load = namespace.load_beside(50);
+    let load = namespace.load(50);
     namespace.delete_pod(lost);
     let took = namespace.wait("demo", what, SECONDS(60), |status| {
         status.is("Ready") && status.ready_members == 3 && status.members.iter().all(|one| one.name != lost)

@@ -1,17 +1,13 @@
 //! Authentication and EtcdUsers.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Duration};
 
 use crate::{
     common::{
         load::connect_with,
-        users::{many, refused, user},
+        users::{refused, user},
     },
     namespace::TestNamespace,
-    operator,
     tls::{secret, soon},
 };
 
@@ -88,31 +84,4 @@ fn users_get_their_keys_and_lose_them_while_the_cluster_is_upgraded() {
         "no member keeps the role that its snapshot took: {}",
         member.err
     );
-}
-
-#[test]
-#[ignore = "it measures, for minutes"]
-fn figures_of_a_thousand_users() {
-    let home = TestNamespace::new("quorate-thousand");
-    let spec = "size: 3\ntls: {}\nauth: {mode: Enabled}";
-    home.apply("demo", spec);
-    home.wait_ready("demo", 3);
-    let before = operator::used();
-    home.apply("demo", &format!("{spec}\npaused: true"));
-    home.kubectl.must(&["create", "--filename", "-"], &many(1000));
-    let began = Instant::now();
-    home.apply("demo", spec);
-    home.wait("demo", "etcd has them", LIMIT, |status| {
-        status.is("AuthReady") && status.observed_generation == Some(3)
-    });
-    let in_etcd = began.elapsed();
-    while reasons(&home).matches("Granted").count() < 1000 {
-        assert!(began.elapsed() < LIMIT);
-        std::thread::sleep(Duration::from_secs(3));
-    }
-    println!("in etcd after {in_etcd:.1?}, all Secrets after {:.1?}", began.elapsed());
-    let calls = operator::calls(&home.kubectl);
-    std::thread::sleep(Duration::from_secs(30));
-    println!("idle for 30 s: {:?}", operator::between(&calls, &operator::calls(&home.kubectl)));
-    println!("the operator before: {before:?}, after: {:?}", operator::used());
 }

@@ -2,6 +2,8 @@
 //!
 //! A proxy in this process stands between the two: it kills the operator at a chosen write, loses answers, makes up
 //! errors, cuts watches and gives out old lists. What there is in the end is looked at past it.
+//!
+//! Each test starts its own operator, so `scripts/test` scales the installed operator to zero meanwhile.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +17,6 @@
 mod common;
 mod connection;
 mod crash_loop;
-mod exclusive;
 mod kills;
 mod manual_changes;
 #[path = "../e2e/namespace.rs"]

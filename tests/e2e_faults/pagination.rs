@@ -7,7 +7,6 @@ use quorate::api::EtcdCluster;
 
 use crate::{
     common::SECONDS,
-    exclusive::Turn,
     namespace::{IN_PLAIN_TEXT, TestNamespace},
     proxy::Proxy,
     script::Script,
@@ -28,7 +27,6 @@ fn told(namespace: &TestNamespace) -> usize {
 
 #[test]
 fn what_is_on_later_pages_is_looked_after() {
-    let _turn = Turn::begin();
     let namespace = TestNamespace::new("quorate-pages");
     let mut manifest = String::new();
     for n in 0..CLUSTERS {

@@ -10,8 +10,8 @@ use etcd_client::{Client, GetOptions};
 use kube::ResourceExt;
 
 use crate::{
-    common::load::connect, exclusive::Turn, namespace::TestNamespace, observation::Observation,
-    operator::Operator, proxy::Proxy, script::Script,
+    common::load::connect, namespace::TestNamespace, observation::Observation, operator::Operator,
+    proxy::Proxy, script::Script,
 };
 
 /// How often everything is looked at.
@@ -37,8 +37,6 @@ pub struct Scenario {
     pub proxy: Proxy,
     seen: Mutex<Seen>,
     began: Instant,
-    // Last, so that the installed operator comes back when the rest is gone.
-    _turn: Turn,
 }
 
 impl Scenario {
@@ -53,10 +51,9 @@ impl Scenario {
     }
 
     fn of(prefix: &str, spec: &str) -> Self {
-        let turn = Turn::begin();
         let namespace = TestNamespace::new(prefix);
         namespace.apply("demo", spec);
-        Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), began: Instant::now(), _turn: turn }
+        Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), began: Instant::now() }
     }
 
     /// An operator process without an election.

@@ -49,7 +49,9 @@ fn old_lists_take_nothing_away() {
     scenario.write();
     // Lists of a cluster of three that is ready.
     let operator = scenario.operator(Script::default());
-    scenario.until("its lists are answered", SECONDS(20), |_| operator.connection.recorded().len() >= 6);
+    scenario.until("its lists are answered", crate::common::HANG_TIMEOUT, |_| {
+        operator.connection.recorded().len() >= 6
+    });
     let young = operator.connection.recorded();
     scenario.tell(&format!("recorded {:?}", young.keys().collect::<Vec<_>>()));
 
@@ -66,7 +68,9 @@ fn old_lists_take_nothing_away() {
 
     // And the other way: what it believes in was taken away by the process before.
     let operator = scenario.operator(Script::default());
-    scenario.until("its lists are answered", SECONDS(20), |_| operator.connection.recorded().len() >= 6);
+    scenario.until("its lists are answered", crate::common::HANG_TIMEOUT, |_| {
+        operator.connection.recorded().len() >= 6
+    });
     let large = operator.connection.recorded();
     scenario.namespace.scale(3);
     scenario.settled(3, SECONDS(120));

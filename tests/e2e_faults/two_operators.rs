@@ -2,9 +2,14 @@
 
 use std::time::Instant;
 
-use quorate::{kubernetes::leader_election::DEADLINE, plan::status::ClusterStatus};
+use quorate::plan::status::ClusterStatus;
 
-use crate::{common::SECONDS, namespace::TestNamespace, scenario::Scenario, script::Script};
+use crate::{
+    common::{HANG_TIMEOUT, SECONDS},
+    namespace::TestNamespace,
+    scenario::Scenario,
+    script::Script,
+};
 
 #[test]
 fn two_without_an_election_do_no_harm() {
@@ -61,7 +66,7 @@ fn only_the_elected_one_writes_in_both_namespaces_and_what_can_not_be_read_holds
     first.connection.cut_off();
     let cut = Instant::now();
     while first.ended().is_none() {
-        assert!(cut.elapsed() < DEADLINE + SECONDS(2), "who is cut off leads on:\n{}", first.log());
+        assert!(cut.elapsed() < HANG_TIMEOUT, "who is cut off leads on:\n{}", first.log());
         std::thread::sleep(SECONDS(1) / 10);
     }
     scenario.tell(&format!("who led is cut off, and ended after {:.1} s", cut.elapsed().as_secs_f64()));

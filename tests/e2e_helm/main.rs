@@ -1,7 +1,5 @@
 //! The chart on a real Kubernetes, with the real helm: installed, upgraded, uninstalled and installed again under a cluster
-//! that serves all the while, first from an earlier build. `make e2e` runs it last, since the operator of `deploy/quorate.yaml` has to go meanwhile.
-//!
-//! Where helm can't be had, nothing is checked, and the test says so.
+//! that serves all the while, first from an earlier build. The operator of `deploy/quorate.yaml` is removed meanwhile.
 
 #![allow(
     clippy::unwrap_used,
@@ -58,7 +56,7 @@ fn is_outdated(namespace: &Namespace) -> bool {
 
 #[test]
 fn a_release_comes_and_goes_and_the_cluster_stays() {
-    let Some(helm) = release::helm() else { return };
+    let helm = release::helm();
     volumes::keep_open();
     let start = Instant::now();
     let done = |what: &str| println!("{:5.1} s  {what}", start.elapsed().as_secs_f64());

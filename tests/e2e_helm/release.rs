@@ -12,15 +12,9 @@ fn said(command: &mut Command) -> Result<String, String> {
     }
 }
 
-/// helm; `None`, with a word about it, where it can't be had.
-pub fn helm() -> Option<PathBuf> {
-    match said(Command::new("scripts/tool").arg("helm")) {
-        Ok(path) => Some(PathBuf::from(path.trim())),
-        Err(error) => {
-            println!("not checked: there is no helm here: {}", error.trim());
-            None
-        }
-    }
+/// The path of helm.
+pub fn helm() -> PathBuf {
+    PathBuf::from(said(Command::new("scripts/tool").arg("helm")).expect("this test needs helm").trim())
 }
 
 /// What is upgraded to the chart of this tree.
@@ -31,25 +25,12 @@ pub struct Older {
 }
 
 impl Older {
-    /// The build that `QUORATE_RELEASED` names, with the image `quorate:BUILD`, which the nodes have to have. Without it, the
-    /// chart and the image of this tree, with a word about what is not checked then. The definition of EtcdCluster is
-    /// another one in any case.
+    /// The build that `QUORATE_RELEASED` names, with an altered EtcdCluster CRD. The nodes need its image, `quorate:BUILD`.
     pub fn find() -> Self {
-        let released =
-            std::env::var_os("QUORATE_RELEASED").filter(|value| !value.is_empty()).map(PathBuf::from);
-        let (tree, values) = match &released {
-            Some(folder) => {
-                let build =
-                    folder.file_name().and_then(|name| name.to_str()).expect("scripts/released made it");
-                (folder.join("source"), format!("--set=image.tag={build}"))
-            }
-            None => {
-                println!(
-                    "not upgraded from an earlier build: QUORATE_RELEASED does not name what scripts/released makes"
-                );
-                (PathBuf::from(env!("CARGO_MANIFEST_DIR")), "--set=image.tag=".to_owned())
-            }
-        };
+        let released = std::env::var_os("QUORATE_RELEASED");
+        let folder = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/released"));
+        let build = folder.file_name().and_then(|name| name.to_str()).expect("scripts/released made it");
+        let (tree, values) = (folder.join("source"), format!("--set=image.tag={build}"));
         let chart = tempfile::tempdir().unwrap();
         let from = tree.join("charts/quorate/.");
         said(Command::new("cp").arg("-RL").arg(from).arg(chart.path())).unwrap();

@@ -1,6 +1,6 @@
 //! The operator's rights are those that it uses: what it did in all tests before, by the API server's audit log.
 //!
-//! Without `QUORATE_AUDIT_LOG`, the path of that log, there is nothing to check.
+//! `QUORATE_AUDIT_LOG` is the path of that log.
 
 #![allow(
     clippy::unwrap_used,
@@ -67,12 +67,16 @@ fn used(event: &Value) -> Vec<(Right, String)> {
     verbs.iter().map(|verb| (right(verb), text(&object["namespace"]))).collect()
 }
 
-#[test]
-fn what_is_granted_is_used_and_what_is_used_is_granted() {
-    let Some(path) = std::env::var_os("QUORATE_AUDIT_LOG") else {
-        println!("not checked: QUORATE_AUDIT_LOG names no audit log of the API server");
-        return;
-    };
+/// The permissions that the operator has used, by the audit log.
+struct Requests {
+    own_namespace: BTreeSet<Right>,
+    elsewhere: BTreeSet<Right>,
+    refused: BTreeSet<Right>,
+}
+
+fn requests() -> Requests {
+    let path =
+        std::env::var_os("QUORATE_AUDIT_LOG").expect("set QUORATE_AUDIT_LOG to the API server's audit log");
     let log = std::fs::read_to_string(&path).unwrap();
     let (mut own, mut wide, mut refused) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for line in log.lines() {
@@ -87,28 +91,33 @@ fn what_is_granted_is_used_and_what_is_used_is_granted() {
             };
         }
     }
-    println!(
-        "{} lines; rights used in its own namespace {}, elsewhere {}",
-        log.lines().count(),
-        own.len(),
-        wide.len()
-    );
+    Requests { own_namespace: own, elsewhere: wide, refused }
+}
+
+#[test]
+fn every_permission_that_is_used_is_granted() {
+    let Requests { own_namespace, elsewhere, refused } = requests();
     assert!(refused.is_empty(), "the operator asked for what it may not do: {refused:#?}");
-    // It tells of the election in its own namespace, with the right to do so anywhere.
-    let (leases, rest): (BTreeSet<_>, BTreeSet<_>) =
-        own.into_iter().partition(|(_, resource, _)| resource == "leases");
-    assert_eq!(leases, granted("Role"), "in its own namespace");
-    assert!(rest.iter().all(|(group, ..)| group == "events.k8s.io"), "in its own namespace: {rest:#?}");
+    assert!(!elsewhere.is_empty(), "the audit log has no request of the operator");
+    // Events about the election go to its own namespace, with the cluster-wide permission.
+    let role = granted("Role");
+    let beyond: Vec<_> =
+        own_namespace.difference(&role).filter(|(group, ..)| group != "events.k8s.io").collect();
+    assert!(beyond.is_empty(), "in its own namespace: {beyond:#?}");
     let all = granted("ClusterRole");
+    assert!(elsewhere.is_subset(&all), "not allowed by the manifest: {:#?}", elsewhere.difference(&all));
+}
+
+/// This holds only after every test in `tests/e2e` has run on the same cluster.
+#[test]
+fn every_permission_that_is_granted_is_used() {
+    let Requests { own_namespace, elsewhere, .. } = requests();
+    assert!(granted("Role").is_subset(&own_namespace), "used in its own namespace: {own_namespace:#?}");
     // OwnerReferencesPermissionEnforcement asks for these two where an owner waits for an object; no request shows it.
     let asked_about = |(_, resource, _): &&Right| {
         ["etcdclusters/finalizers", "etcdmembers/finalizers"].contains(&resource.as_str())
     };
-    let missing: Vec<_> = all.difference(&wide).filter(|right| !asked_about(right)).collect();
-    assert!(missing.is_empty(), "granted and never used in any test: {missing:#?}");
-    assert!(
-        wide.is_subset(&all),
-        "allowed by something else than the manifest: {:#?}",
-        wide.difference(&all)
-    );
+    let all = granted("ClusterRole");
+    let unused: Vec<_> = all.difference(&elsewhere).filter(|right| !asked_about(right)).collect();
+    assert!(unused.is_empty(), "granted and never used in any test: {unused:#?}");
 }

@@ -11,11 +11,7 @@ mod running;
 
 use std::{env, path::PathBuf};
 
-/// The programs of the earlier build; nothing, with a word about it, where nobody made them.
-fn released() -> Option<PathBuf> {
-    let folder = env::var_os("QUORATE_RELEASED").filter(|value| !value.is_empty());
-    if folder.is_none() {
-        println!("not checked: QUORATE_RELEASED does not name what scripts/released makes");
-    }
-    folder.map(PathBuf::from)
+/// The directory with the binaries of 38b947e.
+fn released() -> PathBuf {
+    env::var_os("QUORATE_RELEASED").expect("set QUORATE_RELEASED to the output of scripts/released").into()
 }

@@ -101,18 +101,18 @@ async fn keys_of_38b947e_stay_untouched_and_go_with_their_containers() {
 
     host.engine.stop_container(&id_of("plain"));
     let of_plain = |key: &String| key.contains("plain");
-    eventually("its keys go", SECONDS(20), async || !host.keys().await.keys().any(of_plain)).await;
+    eventually("its keys go", async || !host.keys().await.keys().any(of_plain)).await;
     assert!(host.keys().await.keys().any(|key| key.contains("shop")));
-    assert!(program.terminate().1.success());
+    assert!(program.terminate().success());
     assert_eq!(host.keys().await, BTreeMap::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fixture_is_what_38b947e_writes() {
-    let Some(released) = released() else { return };
+    let released = released();
     let host = Host::new().await;
     let _program = host.run(released.join("quorate-registrator").to_str().unwrap());
-    eventually("all is written", SECONDS(20), async || {
+    eventually("all is written", async || {
         let keys = host.keys().await;
         ["/registrator/", "traefik/", SIGNATURES]
             .iter()

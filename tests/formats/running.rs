@@ -23,7 +23,7 @@ impl Drop for Earlier {
 
 #[test]
 fn members_under_38b947e_run_on_under_the_next_up() {
-    let Some(released) = released() else { return };
+    let released = released();
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     up.write_spec(&format!(
         "{{size: 3, version: {}, etcd: {{snapshotCount: 5000, extraArgs: {{max-txn-ops: \"256\"}}}}}}",
@@ -54,7 +54,7 @@ fn members_under_38b947e_run_on_under_the_next_up() {
     assert_eq!(processes(&up), before, "nobody was restarted or replaced");
     assert_eq!(self::stored(&up), stored, "what is recorded stays as it was");
     let outcome = load.finish();
-    assert_eq!((outcome.lost, outcome.failed), (0, 0));
+    assert_eq!((outcome.lost, outcome.rejected), (0, 0));
 }
 
 /// The ID and the process of each member, by its name.

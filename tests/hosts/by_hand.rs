@@ -13,7 +13,7 @@ use crate::common::{
 
 #[test]
 fn they_are_taken_in_one_member_at_a_time() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     let adopt = "size: 3, bootstrap: {adopt: true}";
     assert_refused(&hosts.try_up(adopt, 3, 60), 3, "no etcd answers");
     hosts.start_by_hand(&[1, 2, 3]);
@@ -38,7 +38,7 @@ fn they_are_taken_in_one_member_at_a_time() {
 
 #[test]
 fn they_are_joined_from_other_hosts_and_serve_on_while_those_are_cut_off() {
-    let Some(hosts) = Hosts::prepare(6) else { return };
+    let hosts = Hosts::prepare(6);
     let urls = |numbers: [usize; 3]| numbers.map(|n| format!("http://{}:2379", hosts.address(n))).to_vec();
     let (old, new) = (urls([4, 5, 6]), urls([1, 2, 3]));
     let spec = format!("size: 3, bootstrap: {{join: {{endpoints: {old:?}}}}}");
@@ -54,15 +54,15 @@ fn they_are_joined_from_other_hosts_and_serve_on_while_those_are_cut_off() {
     assert_eq!(by_hand.run("member list"), members);
     hosts.sh(6, "nft delete table ip closed");
     hosts.succeed(&["down", "--wipe", "--yes"]);
-    wait_until("the engine's lease ends", SECONDS(120), || by_hand.run("get /quorate/leader").is_empty());
+    wait_until("the engine's lease ends", || by_hand.run("get /quorate/leader").is_empty());
 
     hosts.up(&spec, 3);
     hosts.turn("cut", &[1, 2, 3]);
     sleep(SECONDS(60));
-    hosts.turn("mend", &[1, 2, 3]);
+    hosts.turn("reconnect", &[1, 2, 3]);
     hosts.wait("both serve again", at("BothServe"));
     let outcome = load.finish();
-    assert_eq!((outcome.failed, outcome.lost), (0, 0), "{outcome}");
+    assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
     watcher.finish();
 
     hosts.begin_load(RATE);

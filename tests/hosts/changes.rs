@@ -5,7 +5,7 @@ use crate::common::hosts::{Hosts, MEMBERS, assert_refused};
 
 #[test]
 fn a_fourth_joins_a_member_moves_and_an_address_changes() {
-    let Some(hosts) = Hosts::prepare(4) else { return };
+    let hosts = Hosts::prepare(4);
     hosts.up("size: 3", 3);
     hosts.begin_load(RATE);
     let wrong = hosts.command(&["host", "add", &format!("host2={}", hosts.address(4))]);
@@ -42,7 +42,7 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
 
 #[test]
 fn authorities_are_replaced() {
-    let Some(hosts) = Hosts::start(3) else { return };
+    let hosts = Hosts::start(3);
     let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
     let before = keys(1);
     hosts.begin_load(RATE);
@@ -63,7 +63,7 @@ fn authorities_are_replaced() {
 /// As in a container, where etcd ends with its agent, and `up` finds an agent that runs.
 #[test]
 fn agents_that_take_their_members_along_wait_for_their_turn() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     let start = |host| {
         hosts.sh(
             host,

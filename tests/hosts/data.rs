@@ -5,7 +5,7 @@ use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded};
 
 #[test]
 fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
     hosts.wait("the engine's host records", |status| status.is("Recording") && status.is("BackedUp"));
     let store = hosts.folder.path().join("store").display().to_string();
@@ -43,7 +43,7 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() 
 
 #[test]
 fn the_last_host_goes_on_and_the_others_come_back_as_new_members() {
-    let Some(hosts) = Hosts::start(3) else { return };
+    let hosts = Hosts::start(3);
     let members = hosts.wait_well();
     hosts.begin_load(RATE);
     assert_refused(&hosts.command(&["recover", "--yes"]), 3, "serves");

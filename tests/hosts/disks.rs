@@ -7,7 +7,7 @@ const KILL: &str = "pkill -KILL -x etcd";
 
 #[test]
 fn a_member_whose_data_is_gone_is_replaced() {
-    let Some(hosts) = Hosts::start(3) else { return };
+    let hosts = Hosts::start(3);
     hosts.begin_load(RATE);
     let replaced = |old: &str| {
         hosts.wait("it is replaced", |status| {
@@ -32,7 +32,7 @@ fn a_member_whose_data_is_gone_is_replaced() {
 
 #[test]
 fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     let mount = format!("mount --bind /srv/disk {MEMBERS}");
     hosts.sh(1, &format!("mkdir -p /srv/disk {MEMBERS}; {mount}"));
     hosts.sh(2, "mkdir /var/lib/quorate; mount -t tmpfs -o size=300m disk /var/lib/quorate");

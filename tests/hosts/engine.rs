@@ -48,7 +48,7 @@ fn die_after(
 
 #[test]
 fn its_host_dies_in_each_step_of_a_scale() {
-    let Some(hosts) = Hosts::start(5) else { return };
+    let hosts = Hosts::start(5);
     hosts.begin_load(RATE);
     for (size, steps) in [
         (5, &["Reserve", "AddLearner", "Admit", "Start", "Promote"][..]),
@@ -68,7 +68,7 @@ fn its_host_dies_in_each_step_of_a_scale() {
 
 #[test]
 fn its_host_dies_in_each_step_of_an_upgrade() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     hosts.up(&format!("size: 3, version: {}", binary(Minor::V3_5).version), 3);
     let members = hosts.wait_well();
     hosts.begin_load(RATE);
@@ -93,12 +93,12 @@ fn its_host_dies_in_each_step_of_an_upgrade() {
 
 #[test]
 fn clients_delete_all_keys_change_them_and_fill_the_database() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     hosts.up("size: 3, etcd: {quotaBackendBytes: 16777216}", 3);
     let members = hosts.wait_well();
     let get = |key| hosts.etcdctl(&["get", key, "--print-value-only"]);
     let back = || {
-        wait_until("the keys are back", SECONDS(60), || {
+        wait_until("the keys are back", || {
             get("/quorate/register").contains("\"size\":3") && get("/quorate/leader").starts_with("host")
         })
     };

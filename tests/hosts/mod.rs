@@ -16,5 +16,5 @@ const RATE: u32 = 20;
 /// Ends the load of planned changes, in which no put may fail after its retry.
 fn end_planned(hosts: &Hosts, what: &str) {
     let outcome = hosts.end_load(what);
-    assert_eq!(outcome.failed, 0, "{what}: {outcome}");
+    assert_eq!(outcome.rejected, 0, "{what}: {outcome}");
 }

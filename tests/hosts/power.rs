@@ -10,7 +10,7 @@ use crate::common::{
 
 #[test]
 fn a_host_is_off_for_a_minute_and_another_for_good() {
-    let Some(hosts) = Hosts::start(4) else { return };
+    let hosts = Hosts::start(4);
     let (members, leader) = (hosts.wait_well(), hosts.leader());
     hosts.begin_load(RATE);
     let off = Instant::now();
@@ -39,13 +39,13 @@ fn a_host_is_off_for_a_minute_and_another_for_good() {
 
 #[test]
 fn the_engines_host_is_cut_off_and_hosts_reboot_together() {
-    let Some(hosts) = Hosts::start(3) else { return };
+    let hosts = Hosts::start(3);
     let (members, engine) = (hosts.wait_well(), hosts.engine());
     hosts.begin_load(RATE);
     hosts.turn("cut", &[engine]);
     hosts.wait_told(&format!("the agent of host{engine} does not answer"));
     hosts.sh(engine, "grep 'runs the engine' /var/log/quorate.log | tail -n 1 | grep -q 'no more'");
-    hosts.turn("mend", &[engine]);
+    hosts.turn("reconnect", &[engine]);
     assert_eq!(hosts.wait_well(), members);
 
     hosts.turn("off", &[1, 2, 3]);

@@ -10,7 +10,7 @@ use crate::common::{
 
 #[test]
 fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
-    let Some(hosts) = Hosts::bare(3) else { return };
+    let hosts = Hosts::bare(3);
     assert!(hosts.up("size: 3", 3).contains(&format!("https://{}:2379", hosts.address(1))));
     let members = hosts.wait_well();
     assert!(hosts.succeed(&["explain"]).contains("--listen-peer-urls=https://0.0.0.0:2380"));
@@ -56,7 +56,7 @@ fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
 
 #[test]
 fn what_stands_in_the_way_is_said_before_anything_is_formed() {
-    let Some(hosts) = Hosts::prepare(3) else { return };
+    let hosts = Hosts::prepare(3);
     let refused = |code, causes: &[&str]| {
         let output = hosts.try_up("size: 3", 3, 60);
         causes.iter().for_each(|cause| assert_refused(&output, code, cause));

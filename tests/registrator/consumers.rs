@@ -1,6 +1,4 @@
 //! Values read by those they are written for: a real CoreDNS, and the resolver of etcd's Go client.
-//!
-//! Where a program is missing, its part is not checked, and the test says so.
 
 use std::{
     net::UdpSocket,
@@ -12,7 +10,7 @@ use std::{
 use crate::{
     common::ports::free_port,
     registrator::{
-        life::{EVENTUALLY_TIMEOUT, PREFIX, Stage},
+        life::{PREFIX, Stage},
         stage::{
             engine::{Run, id_of},
             eventually,
@@ -77,10 +75,7 @@ fn ask(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn coredns_answers_with_addresses_and_ports() {
-    let Some(coredns) = find("coredns") else {
-        println!("not checked: there is no coredns here");
-        return;
-    };
+    let coredns = find("coredns").expect("this test needs coredns");
     let mut stage = Stage::set().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("web2", 8081).env("SERVICE_NAME=Team/Shop_Front"));
@@ -105,7 +100,7 @@ async fn coredns_answers_with_addresses_and_ports() {
         tokio::task::spawn_blocking(move || ask(port, name, kind).unwrap_or_default()).await.unwrap()
     };
     let there = async || asked("web.cluster.local", A).await == [(A, vec![10, 9, 17, 201])];
-    eventually("an address", EVENTUALLY_TIMEOUT, there).await;
+    eventually("an address", there).await;
     let srv = asked("web.cluster.local", SRV).await;
     assert_eq!(srv.len(), 1, "{srv:?}");
     let (kind, data) = &srv[0];
@@ -115,17 +110,13 @@ async fn coredns_answers_with_addresses_and_ports() {
     let srv = asked("team-shop-front.cluster.local", SRV).await;
     assert_eq!(srv[0].1[4..6], 8081_u16.to_be_bytes());
     stage.engine.die(&id_of("web"), 0);
-    eventually("no address", EVENTUALLY_TIMEOUT, async || asked("web.cluster.local", A).await.is_empty())
-        .await;
+    eventually("no address", async || asked("web.cluster.local", A).await.is_empty()).await;
     assert_eq!(stage.keys().await.len(), 1, "{PREFIX}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_resolver_of_etcds_go_client_finds_all_instances() {
-    let Some(go) = find("go") else {
-        println!("not checked: there is no go here");
-        return;
-    };
+    let go = find("go").expect("this test needs go");
     let mut stage = Stage::set().await;
     stage.engine.put(&Run::new("a", 8080));
     stage.engine.put(&Run::new("b", 8081).env("SERVICE_REGION=eu"));
@@ -135,11 +126,7 @@ async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     let mut build = Command::new(go);
     build.args(["build", "-o"]).arg(&program).arg(".").current_dir(source);
     let built = tokio::task::spawn_blocking(move || build.output().unwrap()).await.unwrap();
-    if !built.status.success() {
-        // Its modules may be neither in the cache nor to be had.
-        println!("not checked: the resolver can't be compiled: {}", String::from_utf8_lossy(&built.stderr));
-        return;
-    }
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let mut ask = Command::new(program);
     ask.args([&stage.etcd.members[0].client_url, "etcd:///grpc/web", "2"]);
     let found = tokio::task::spawn_blocking(move || ask.output().unwrap()).await.unwrap();

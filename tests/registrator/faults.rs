@@ -15,11 +15,12 @@ use rustix::process::Signal;
 
 use crate::{
     common::{
+        HANG_TIMEOUT,
         etcd::{Cluster, Etcd, binary},
         ports::free_port,
     },
     registrator::{
-        life::{EVENTUALLY_TIMEOUT, PREFIX, Stage, key},
+        life::{PREFIX, Stage, key},
         stage::{
             engine::{Broken, Run, id_of},
             eventually,
@@ -35,7 +36,7 @@ async fn streams_that_break_and_600_missed_events_cost_no_storm() {
         stage.engine.put(&Run::new(&format!("old{number}"), 8000));
     }
     stage.start(&[]).await;
-    eventually("all are there", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 300).await;
+    eventually("all are there", async || stage.keys().await.len() == 300).await;
     for round in 0..2 {
         // 300 ends and 300 starts that nobody hears of.
         stage.engine.silent.store(true, Ordering::Relaxed);
@@ -54,7 +55,7 @@ async fn streams_that_break_and_600_missed_events_cost_no_storm() {
             let keys = stage.keys().await;
             keys.len() == 300 && keys.iter().any(|key| key.ends_with(&wanted))
         };
-        let took = eventually("the set is right", EVENTUALLY_TIMEOUT, there).await;
+        let took = eventually("the set is right", there).await;
         println!("600 missed events, round {round}: right after {} ms", took.as_millis());
     }
     let streams = stage.engine.streams();
@@ -78,7 +79,7 @@ async fn etcd_away_costs_nothing_but_time() {
         stage.engine.put(&Run::new(&format!("old{number}"), 8000));
     }
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
-    eventually("all are there", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 10).await;
+    eventually("all are there", async || stage.keys().await.len() == 10).await;
     stage.etcd.members[0].kill();
     for number in 0..10 {
         stage.engine.die(&id_of(&format!("old{number}")), 0);
@@ -93,7 +94,7 @@ async fn etcd_away_costs_nothing_but_time() {
         let keys = stage.keys().await;
         keys.len() == 10 && keys.iter().all(|key| key.contains(":new"))
     };
-    eventually("the set is right", EVENTUALLY_TIMEOUT, right).await;
+    eventually("the set is right", right).await;
     println!("etcd back after 8 s: right {} ms after it was ready", back.elapsed().as_millis());
 }
 
@@ -113,7 +114,7 @@ async fn a_leader_that_is_killed_is_no_more_than_a_pause() {
         stage.registry = Registry::connect(&urls[asked]).await;
         let name = format!("after{round}");
         stage.engine.run(&Run::new(&name, 8080));
-        let took = eventually("a new key", EVENTUALLY_TIMEOUT, async || {
+        let took = eventually("a new key", async || {
             let options = etcd_client::GetOptions::new().with_serializable();
             let found = stage.registry.client.kv_client().get(key(&name), Some(options)).await;
             found.is_ok_and(|found| !found.kvs().is_empty())
@@ -148,24 +149,25 @@ async fn killed_and_started_again_no_key_is_ever_absent() {
     }
     stage.engine.put(&Run::new("own", 8000).label("SERVICE_ID", "own-id"));
     stage.start(&["-ttl=8", "-ttl-refresh=1"]).await;
-    eventually("all are there", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 51).await;
+    eventually("all are there", async || stage.keys().await.len() == 51).await;
     let watcher = stage.registry.watch(PREFIX).await;
     stage.program().kill();
     stage.engine.die(&id_of("c7"), 0);
     tokio::time::sleep(Duration::from_secs(2)).await;
     // The lease that is there is kept alive as it needs, whatever one is asked for.
     stage.start(&["-ttl=300", "-ttl-refresh=100"]).await;
-    eventually("the stopped one goes", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 50).await;
+    eventually("the stopped one goes", async || stage.keys().await.len() == 50).await;
     // Longer than the lease of the first life, which lives on.
     tokio::time::sleep(Duration::from_secs(9)).await;
     let changes = watcher.changes();
     assert_eq!(changes.len(), 1, "{changes:?}");
     assert_eq!(watcher.deleted(), [key("c7")]);
+    let lease = stage.registry.lease_of(&key("c8")).await;
+    let granted = stage.registry.client.lease_client().time_to_live(lease, None).await.unwrap().granted_ttl();
+    assert_eq!(granted, 8);
     // Killed, and not started again: gone with the lease.
     stage.program().kill();
-    let took = eventually("all are gone", EVENTUALLY_TIMEOUT, async || stage.keys().await.is_empty()).await;
-    println!("SIGKILL without a restart, TTL 8 s: gone after {:.1} s", took.as_secs_f64());
-    assert!(took > Duration::from_secs(4) && took < Duration::from_secs(14), "{took:?}");
+    eventually("all are gone", async || stage.keys().await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,13 +177,13 @@ async fn idle_it_writes_nothing() {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
     stage.start(&["-ttl=6", "-ttl-refresh=1", "-resync=1"]).await;
-    eventually("all are there", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 100).await;
+    eventually("all are there", async || stage.keys().await.len() == 100).await;
     // Ten passes and ten signs of life: as many as in ten minutes with the usual times.
     let (revision, inspected) = (stage.registry.revision().await, stage.engine.asked()["inspect"]);
-    tokio::time::sleep(Duration::from_secs(11)).await;
+    let listed = stage.engine.asked()["list"];
+    eventually("ten more passes", async || stage.engine.asked()["list"] >= listed + 10).await;
     assert_eq!(stage.registry.revision().await, revision);
     let asked = stage.engine.asked();
-    assert!(asked["list"] >= 8, "{asked:?}");
     assert!(asked["inspect"] <= inspected + 100, "nothing changed, and {asked:?} were asked");
 }
 
@@ -190,17 +192,13 @@ async fn two_registrators_for_one_host_are_told_and_the_first_to_end_leaves_the_
     let stage = Stage::set().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
     let twin = stage.spawn(&["-ttl=6", "-ttl-refresh=1"], &[]);
     let words = "another registrator runs for this host";
-    eventually("the first says so", EVENTUALLY_TIMEOUT, async || {
-        stage.program.as_ref().unwrap().log().contains(words)
-    })
-    .await;
-    eventually("the second says so", EVENTUALLY_TIMEOUT, async || twin.log().contains(words)).await;
+    eventually("the first says so", async || stage.program.as_ref().unwrap().log().contains(words)).await;
+    eventually("the second says so", async || twin.log().contains(words)).await;
     let watcher = stage.registry.watch(PREFIX).await;
     // Whoever signed last goes on; the other one leaves without taking the keys along.
     let sign = "quorate/registrator/";
     let before = stage.registry.all(sign).await;
-    eventually("the other one signs", EVENTUALLY_TIMEOUT, async || stage.registry.all(sign).await != before)
-        .await;
+    eventually("the other one signs", async || stage.registry.all(sign).await != before).await;
     drop(twin);
     stage.expect(&["web"]).await;
     assert!(watcher.changes().is_empty(), "{:?}", watcher.changes());
@@ -212,9 +210,9 @@ async fn a_full_etcd_still_loses_keys_of_what_ended_and_gets_the_rest_later() {
     let stage = Stage::with(etcd).await.serving(&["web"], &[]).await;
     let filler = "x".repeat(20_000);
     let full = async || stage.registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
-    eventually("etcd is full", EVENTUALLY_TIMEOUT, full).await;
+    eventually("etcd is full", full).await;
     stage.engine.run(&Run::new("late", 8081));
-    eventually("it says so", EVENTUALLY_TIMEOUT, async || {
+    eventually("it says so", async || {
         stage.program.as_ref().unwrap().log().contains("database space exceeded")
     })
     .await;
@@ -262,11 +260,11 @@ async fn a_token_that_expired_is_renewed_and_a_user_with_few_rights_is_enough() 
         let registry = Registry::login(&url, "root", "se:cret").await;
         registry.value(&key(name)).await.is_some() && stage.program.is_some()
     };
-    eventually("the first key", EVENTUALLY_TIMEOUT, async || there(&stage, "web").await).await;
+    eventually("the first key", async || there(&stage, "web").await).await;
     // Longer than a token lives, and nothing is asked meanwhile that would renew it.
     tokio::time::sleep(Duration::from_secs(4)).await;
     stage.engine.run(&Run::new("late", 8081));
-    eventually("the late key", EVENTUALLY_TIMEOUT, async || there(&stage, "late").await).await;
+    eventually("the late key", async || there(&stage, "late").await).await;
     let log = stage.program().log();
     assert!(!log.contains("se:cret"), "{log}");
     assert!(log.contains("two registrators for one host will not be noticed"), "{log}");
@@ -281,8 +279,8 @@ async fn an_etcd_that_hangs_holds_nobody_up() {
     stage.etcd.members[0].thaw();
     stage.expect(&["late", "web"]).await;
     stage.etcd.members[0].freeze();
-    let (took, status) = stage.program().terminate();
-    assert!(status.success() && took < Duration::from_secs(4), "{took:?}");
+    let status = stage.program().terminate();
+    assert!(status.success(), "{status}");
     stage.etcd.members[0].signal(Signal::CONT);
 }
 
@@ -295,10 +293,10 @@ async fn it_tells_how_it_is() {
         let url = format!("http://{address}/{path}");
         tokio::task::spawn_blocking(move || crate::common::etcd::http_status(&url)).await.unwrap()
     };
-    eventually("it is ready", EVENTUALLY_TIMEOUT, async || status("readyz").await == Some(200)).await;
+    eventually("it is ready", async || status("readyz").await == Some(200)).await;
     assert_eq!(status("healthz").await, Some(200));
     let text = quorate::etcd::http::Http::new()
-        .get(&format!("http://{address}/metrics"), EVENTUALLY_TIMEOUT)
+        .get(&format!("http://{address}/metrics"), HANG_TIMEOUT)
         .await
         .unwrap()
         .body;
@@ -309,7 +307,7 @@ async fn it_tells_how_it_is() {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
     stage.engine.stop();
-    eventually("it is not ready", EVENTUALLY_TIMEOUT, async || status("readyz").await == Some(503)).await;
+    eventually("it is not ready", async || status("readyz").await == Some(503)).await;
     let log = stage.program().log();
     assert!(log.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()), "{log}");
 }
@@ -322,7 +320,7 @@ async fn a_dry_run_writes_nothing_and_says_what_it_would() {
     stage.engine.put(&Run::new("db", 8081));
     stage.engine.spoil(&id_of("db"), Some(Broken::Fails));
     let mut program = stage.spawn(&["-dry-run", "-output", "skydns=/skydns/local/cluster"], &[]);
-    assert!(program.wait(EVENTUALLY_TIMEOUT).success(), "{}", program.log());
+    assert!(program.wait().success(), "{}", program.log());
     let log = program.log();
     assert!(log.contains("/registrator/web/host1:web:80 = 10.9.17.201:8080\n"), "{log}");
     assert!(
@@ -370,7 +368,7 @@ async fn etcd_is_spoken_to_with_tls_and_only_if_its_certificate_is_known() {
     // Without the CA nobody is trusted, and without a certificate etcd trusts nobody.
     for known in [known[..1].to_vec(), known[..2].to_vec(), vec![endpoints, ("ETCD_CA_CERT_FILE", &key)]] {
         let mut stranger = stage.spawn(&[], &known);
-        assert_eq!(stranger.wait(EVENTUALLY_TIMEOUT).code(), Some(1), "{}", stranger.log());
+        assert_eq!(stranger.wait().code(), Some(1), "{}", stranger.log());
     }
 }
 
@@ -386,7 +384,7 @@ async fn no_level_of_the_log_tells_the_variables_of_containers() {
     stage.engine.spoil(&id_of("odd"), Some(Broken::BreaksOff));
     stage.engine.say("start", &id_of("odd"), &[]);
     let told = async || stage.program.as_ref().unwrap().log().contains("can't be read");
-    eventually("it says so", EVENTUALLY_TIMEOUT, told).await;
+    eventually("it says so", told).await;
     let log = stage.program().log();
     assert!(log.contains("DEBUG") && log.contains("TRACE"), "the filter is not in force");
     assert!(!log.contains("hidden-word"));

@@ -1,7 +1,7 @@
 //! What a host has beside its containers: its engine and the socket, its addresses, and registrators of the same name or
 //! before this one.
 
-use std::{net::UdpSocket, os::fd::AsRawFd, time::Duration};
+use std::{net::UdpSocket, os::fd::AsRawFd};
 
 use etcd_client::LeaseGrantOptions;
 use quorate::registrator::{
@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::registrator::{
     address::container,
     cases::settings,
-    life::{EVENTUALLY_TIMEOUT, PREFIX, Stage, key},
+    life::{PREFIX, Stage, key},
     stage::{
         engine::{Broken, Engine, Run, id_of},
         eventually,
@@ -41,7 +41,7 @@ async fn a_name_belongs_to_one_host_and_engine_as_long_as_its_registrator_lives(
     let watcher = stage.registry.watch(PREFIX).await;
     for (kind, address) in [("", "-ip=10.9.17.202"), ("Podman Engine", "-ip=10.9.17.201")] {
         let (_engine, mut program) = second(&stage, kind, address);
-        assert_eq!(program.wait(EVENTUALLY_TIMEOUT).code(), Some(1), "{}", program.log());
+        assert_eq!(program.wait().code(), Some(1), "{}", program.log());
         let log = program.log();
         assert!(log.contains("host1 10.9.17.201 Docker") && log.contains(&address[4..]), "{log}");
         assert!(log.contains("-host-name"), "{log}");
@@ -65,11 +65,11 @@ async fn a_socket_that_was_made_anew_elsewhere_ends_the_program() {
     stage.expect(&["web"]).await;
     stage.engine.stop();
     stage.engine.serve();
-    assert_eq!(stage.program().wait(EVENTUALLY_TIMEOUT).code(), Some(1));
+    assert_eq!(stage.program().wait().code(), Some(1));
     let log = stage.program().log();
     assert!(log.contains("is not the engine's any more"), "{log}");
     let mut again = stage.spawn(&["-retry-attempts=-1"], &[("DOCKER_HOST", &host)]);
-    assert_eq!(again.wait(EVENTUALLY_TIMEOUT).code(), Some(1), "no try would help");
+    assert_eq!(again.wait().code(), Some(1), "no try would help");
     // One with the new socket finds the keys where they were.
     assert_eq!(stage.keys().await, [key("web")]);
 }
@@ -77,10 +77,8 @@ async fn a_socket_that_was_made_anew_elsewhere_ends_the_program() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_address_of_a_container_is_not_taken_for_the_hosts() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    if socket.connect("192.0.2.1:9").is_err() {
-        println!("not checked: no address of this machine leads outside");
-        return;
-    }
+    // Connecting a UDP socket selects a route and sends nothing.
+    socket.connect("192.0.2.1:9").expect("this test needs a default route");
     let mut stage = Stage::set().await;
     // This registrator's own container, without --net=host.
     let mut own = Run::new("registrator", 8080);
@@ -89,15 +87,15 @@ async fn the_address_of_a_container_is_not_taken_for_the_hosts() {
     // Its name leads to the loopback.
     let arguments = ["-ip=", "-host-name=localhost", "-internal"];
     let mut refused = stage.spawn(&arguments[..2], &[]);
-    assert_eq!(refused.wait(EVENTUALLY_TIMEOUT).code(), Some(1), "{}", refused.log());
+    assert_eq!(refused.wait().code(), Some(1), "{}", refused.log());
     assert!(refused.log().contains("give the host's address with -ip"), "{}", refused.log());
     // Nobody needs it for ports inside of the containers.
     stage.start(&arguments).await;
     let its_key = ["/registrator/web/localhost:registrator:80"];
-    eventually("its key", EVENTUALLY_TIMEOUT, async || stage.keys().await == its_key).await;
+    eventually("its key", async || stage.keys().await == its_key).await;
     // Labels may give all of them; a port without one is told.
     let mut labelled = stage.spawn(&[arguments[0], arguments[1], "-useIpFromLabel=ip", "-dry-run"], &[]);
-    assert!(labelled.wait(EVENTUALLY_TIMEOUT).success(), "{}", labelled.log());
+    assert!(labelled.wait().success(), "{}", labelled.log());
     assert!(labelled.log().contains("port 80: there is no address"), "{}", labelled.log());
 }
 
@@ -127,7 +125,7 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_end() {
     stage.start(&[]).await;
     for key in [&*key("web"), &own_id, &old_port] {
         let taken = async || !granted.contains(&stage.registry.lease_of(key).await);
-        eventually("it is on the lease of the host", EVENTUALLY_TIMEOUT, taken).await;
+        eventually("it is on the lease of the host", taken).await;
     }
     assert_eq!(stage.registry.value(&theirs).await.as_deref(), Some("10.9.17.202:8083"));
     for lease in granted {
@@ -135,7 +133,7 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_end() {
     }
     // What another host held is free once its lease has ended.
     let free = async || stage.registry.value(&theirs).await.as_deref() == Some("10.9.17.201:8083");
-    eventually("it is registered", EVENTUALLY_TIMEOUT, free).await;
+    eventually("it is registered", free).await;
     assert_eq!(watcher.deleted(), [theirs]);
     for (key, value) in [(&*key("web"), "10.9.17.201:8080"), (&old_port, "10.9.17.201:8082")] {
         assert_eq!(stage.registry.value(key).await.as_deref(), Some(value));
@@ -153,7 +151,7 @@ async fn podmans_words_and_lists_cost_no_key() {
     let watcher = stage.registry.watch(PREFIX).await;
     let listed = stage.engine.asked()["list"];
     let again = async || stage.engine.asked()["list"] > listed + 2;
-    eventually("all is looked at again", Duration::from_secs(10), again).await;
+    eventually("all is looked at again", again).await;
     stage.engine.run(&Run::new("web", 8083));
     stage.expect(&["odd", "paused", "web"]).await;
     assert_eq!(watcher.deleted(), Vec::<String>::new());

@@ -1,9 +1,7 @@
 //! Containers that can't be inspected, for a while or for good, and those that use their network.
 
-use std::time::Duration;
-
 use crate::registrator::{
-    life::{EVENTUALLY_TIMEOUT, PREFIX, Stage, key},
+    life::{PREFIX, Stage, key},
     stage::{
         engine::{Broken, Run, id_of},
         eventually,
@@ -19,7 +17,7 @@ async fn a_container_that_cannot_be_inspected_at_the_start_keeps_its_key() {
     stage.engine.put(&Run::new("new", 8082));
     stage.start(&[]).await;
     let complains = async || stage.program.as_ref().unwrap().log().contains("cannot inspect the container");
-    eventually("it complains", EVENTUALLY_TIMEOUT, complains).await;
+    eventually("it complains", complains).await;
     stage.engine.spoil(&id_of("db"), None);
     stage.expect(&["db", "new", "web"]).await;
     assert_eq!(watcher.deleted(), Vec::<String>::new());
@@ -41,7 +39,7 @@ async fn an_engine_that_inspects_nobody_at_the_start_costs_no_key() {
     spoil(Some(Broken::Fails));
     stage.program = Some(stage.spawn(&[], &[]));
     let tried = async || stage.engine.asked()["inspect"] >= inspected + 2 * 3;
-    eventually("both were asked for three times", EVENTUALLY_TIMEOUT, tried).await;
+    eventually("both were asked for three times", tried).await;
     // One that is known is not enough either, before the others were asked for again.
     spoil(None);
     stage.engine.run(&Run::new("new", 8082));
@@ -56,7 +54,7 @@ async fn a_container_that_cannot_be_inspected_is_told_once() {
     stage.engine.spoil(&id_of("db"), Some(Broken::Fails));
     stage.engine.run(&Run::new("db", 8081));
     let tried = async || stage.engine.asked()["inspect"] >= inspected + 4;
-    eventually("it is asked for again and again", EVENTUALLY_TIMEOUT, tried).await;
+    eventually("it is asked for again and again", tried).await;
     let log = stage.program.as_ref().unwrap().log();
     assert_eq!(log.matches("cannot inspect the container").count(), 1, "{log}");
     assert!(!log.contains("the engine answers again"), "{log}");
@@ -80,7 +78,7 @@ async fn a_container_in_the_network_of_another_one_is_judged_by_it_at_the_start(
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
     stage.start(&[]).await;
-    eventually("all are there", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 32).await;
+    eventually("all are there", async || stage.keys().await.len() == 32).await;
     assert_eq!(stage.registry.value(&key("guest")).await.as_deref(), Some("10.9.17.201:8080"));
     let log = stage.program().log();
     assert!(!log.contains("can't be inspected"), "{log}");
@@ -93,19 +91,18 @@ async fn an_owner_that_cannot_be_inspected_is_not_asked_for_with_every_event() {
     stage.engine.spoil(&id_of("owner"), Some(Broken::Fails));
     stage.engine.run(&guest("guest", &id_of("owner")));
     let complains = async || stage.program.as_ref().unwrap().log().contains("cannot inspect the container");
-    eventually("it complains", EVENTUALLY_TIMEOUT, complains).await;
+    eventually("it complains", complains).await;
     let inspected = stage.engine.asked()["inspect"];
     for number in 0..20 {
         let name = format!("c{number}");
         stage.engine.run(&Run::new(&name, 8000));
-        eventually("its key", EVENTUALLY_TIMEOUT, async || stage.keys().await.contains(&key(&name))).await;
+        eventually("its key", async || stage.keys().await.contains(&key(&name))).await;
     }
     let inspected = stage.engine.asked()["inspect"] - inspected;
     // Each of the 20 is asked for once, and the owner only a few times.
     assert!(inspected < 40, "{inspected} questions for 20 events");
     stage.engine.spoil(&id_of("owner"), None);
-    eventually("the guest's key", EVENTUALLY_TIMEOUT, async || stage.keys().await.contains(&key("guest")))
-        .await;
+    eventually("the guest's key", async || stage.keys().await.contains(&key("guest"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,9 +111,9 @@ async fn a_container_whose_inspection_hangs_holds_the_others_up_for_seconds_only
     stage.engine.spoil(&id_of("stuck"), Some(Broken::Hangs));
     let inspected = stage.engine.asked()["inspect"];
     stage.engine.say("update", &id_of("stuck"), &[]);
-    eventually("it is asked for", EVENTUALLY_TIMEOUT, async || stage.engine.asked()["inspect"] > inspected)
-        .await;
+    eventually("it is asked for", async || stage.engine.asked()["inspect"] > inspected).await;
     stage.engine.run(&Run::new("web", 8081));
-    let took = stage.expect(&["stuck", "web"]).await;
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    stage.expect(&["stuck", "web"]).await;
+    let gave_up = async || stage.program.as_ref().unwrap().log().contains("no answer within 5 s");
+    eventually("the inspection is given up", gave_up).await;
 }

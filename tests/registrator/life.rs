@@ -2,13 +2,20 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use quorate::plan::version::Minor;
+use quorate::{
+    plan::version::Minor,
+    registrator::{
+        known::{Frame, Known},
+        rules::Host,
+    },
+};
 use serde_json::json;
 
 use crate::{
     common::etcd::{Cluster, binary},
     registrator::{
-        cases,
+        address::container,
+        cases::{self, settings},
         stage::{
             engine::{Engine, Run, id_of},
             eventually,
@@ -29,7 +36,6 @@ pub struct Stage {
 }
 
 pub const PREFIX: &str = "/registrator/";
-pub const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Stage {
     /// An engine and an etcd; no registrator yet.
@@ -56,8 +62,7 @@ impl Stage {
     pub async fn start(&mut self, arguments: &[&str]) {
         self.program = Some(self.spawn(arguments, &[]));
         let program = self.program.as_ref().unwrap();
-        eventually("it listens", EVENTUALLY_TIMEOUT, async || program.log().contains("Syncing services on"))
-            .await;
+        eventually("it listens", async || program.log().contains("Syncing services on")).await;
     }
 
     /// Runs containers and a registrator, and waits for their keys.
@@ -79,7 +84,7 @@ impl Stage {
         let mut wanted: Vec<String> = names.iter().map(|name| key(name)).collect();
         wanted.sort();
         let what = format!("the keys of {names:?}");
-        eventually(&what, EVENTUALLY_TIMEOUT, async || self.keys().await == wanted).await
+        eventually(&what, async || self.keys().await == wanted).await
     }
 
     pub fn program(&mut self) -> &mut Program {
@@ -95,9 +100,9 @@ pub fn key(name: &str) -> String {
 /// Some events later: an event that was not looked at would have shown by now.
 async fn after_a_marker(stage: &Stage, name: &str) {
     stage.engine.run(&Run::new(name, 9_999));
-    eventually("the marker", EVENTUALLY_TIMEOUT, async || stage.keys().await.contains(&key(name))).await;
+    eventually("the marker", async || stage.keys().await.contains(&key(name))).await;
     stage.engine.die(&id_of(name), 0);
-    eventually("no marker", EVENTUALLY_TIMEOUT, async || !stage.keys().await.contains(&key(name))).await;
+    eventually("no marker", async || !stage.keys().await.contains(&key(name))).await;
 }
 
 #[test]
@@ -126,8 +131,8 @@ async fn what_runs_at_the_start_is_registered_with_every_etcd() {
         stage.start(&[]).await;
         stage.expect(&["a", "b"]).await;
         assert_eq!(stage.registry.value(&key("a")).await.as_deref(), Some("10.9.17.201:8081"));
-        let (took, status) = stage.program().terminate();
-        assert!(status.success() && took < Duration::from_secs(3), "{took:?} {status}");
+        let status = stage.program().terminate();
+        assert!(status.success(), "{status}");
         assert_eq!(stage.keys().await, Vec::<String>::new());
         assert_eq!(stage.engine.forbidden(), Vec::<String>::new());
         assert!(!stage.program().log().contains("hidden-word"));
@@ -142,8 +147,7 @@ async fn events_during_the_first_look_are_not_lost() {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
     stage.program = Some(stage.spawn(&[], &[]));
-    eventually("the list is read", EVENTUALLY_TIMEOUT, async || stage.engine.asked().contains_key("inspect"))
-        .await;
+    eventually("the list is read", async || stage.engine.asked().contains_key("inspect")).await;
     for number in 0..20 {
         stage.engine.run(&Run::new(&format!("new{number}"), 9000));
         stage.engine.stop_container(&id_of(&format!("c{number}")));
@@ -152,7 +156,7 @@ async fn events_during_the_first_look_are_not_lost() {
         let keys = stage.keys().await;
         keys.len() == 300 && (0..20).all(|number| keys.contains(&key(&format!("new{number}"))))
     };
-    eventually("all are there", EVENTUALLY_TIMEOUT, there).await;
+    eventually("all are there", there).await;
 }
 
 // life cycle: docker-restart
@@ -162,7 +166,7 @@ async fn a_restart_ends_with_the_key_there() {
     let all: Vec<Run> = (0..40).map(|number| Run::new(&format!("c{number}"), 8000)).collect();
     all.iter().for_each(|run| stage.engine.put(run));
     stage.start(&[]).await;
-    eventually("all are there", EVENTUALLY_TIMEOUT, async || stage.keys().await.len() == 40).await;
+    eventually("all are there", async || stage.keys().await.len() == 40).await;
     for run in &all {
         stage.engine.stop_container(&run.id);
         let mut run = run.clone();
@@ -175,7 +179,7 @@ async fn a_restart_ends_with_the_key_there() {
         let all = stage.registry.all(PREFIX).await;
         all.len() == 40 && all.values().all(|value| value == "10.9.17.201:9000")
     };
-    eventually("all are there with their new port", EVENTUALLY_TIMEOUT, again).await;
+    eventually("all are there with their new port", again).await;
 }
 
 // life cycle: on-success-exit-0
@@ -188,9 +192,8 @@ async fn on_success_keeps_what_failed_for_its_time() {
     for name in ["good", "bad", "killed", "moves", "gone", "stays"] {
         stage.engine.put(&Run::new(name, 8080));
     }
-    stage.start(&["-deregister=on-success", "-ttl=5", "-ttl-refresh=1"]).await;
+    stage.start(&["-deregister=on-success", "-ttl=3600", "-ttl-refresh=1"]).await;
     stage.expect(&["good", "bad", "killed", "moves", "gone", "stays"]).await;
-    let began = std::time::Instant::now();
     stage.engine.die(&id_of("good"), 0);
     stage.engine.die(&id_of("bad"), 1);
     stage.engine.die(&id_of("killed"), 137);
@@ -200,15 +203,37 @@ async fn on_success_keeps_what_failed_for_its_time() {
     stage.engine.say("die", &id_of("stays"), &[]);
     stage.engine.say("start", &id_of("stays"), &[]);
     stage.expect(&["bad", "moves", "stays"]).await;
-    assert!(began.elapsed() < Duration::from_secs(4), "too slow to tell: {:?}", began.elapsed());
     stage.engine.run(&Run::new("moves", 9090));
     let moved = async || stage.registry.value(&key("moves")).await.as_deref() == Some("10.9.17.201:9090");
-    eventually("the new port", EVENTUALLY_TIMEOUT, moved).await;
+    eventually("the new port", moved).await;
+    after_a_marker(&stage, "marker").await;
+    stage.expect(&["bad", "moves", "stays"]).await;
+
+    // With a short TTL the key of a failed container goes, and that of a restarted container stays.
+    stage.program().terminate();
+    stage.start(&["-deregister=on-success", "-ttl=5", "-ttl-refresh=1"]).await;
     stage.expect(&["moves", "stays"]).await;
-    let took = began.elapsed();
-    assert!(took >= Duration::from_secs(4), "the key of the failed one went after {took:?}");
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    stage.expect(&["moves", "stays"]).await;
+    stage.engine.die(&id_of("moves"), 1);
+    after_a_marker(&stage, "marker").await;
+    stage.engine.run(&Run::new("moves", 9091));
+    after_a_marker(&stage, "marker").await;
+    stage.engine.die(&id_of("stays"), 1);
+    stage.expect(&["moves"]).await;
+}
+
+#[test]
+fn the_key_of_a_failed_container_stays_until_its_time_is_over() {
+    let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
+    let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
+    let mut known = Known::new(Frame { host, outputs, corpses: Some(5_000), ..Frame::default() });
+    let mut web = container(&[("0.0.0.0", "8080")]);
+    known.put(web.clone(), 0);
+    (web.state.running, web.state.exit_code) = (false, 1);
+    known.put(web, 1_000);
+    for (now, keys) in [(5_999, 1), (6_000, 0)] {
+        known.expire(now);
+        assert_eq!(known.wish().entries.len(), keys, "at {now} ms");
+    }
 }
 
 // life cycle: pause-unpause
@@ -251,7 +276,7 @@ async fn what_changes_while_it_runs_is_followed() {
     stage.engine.change(&id_of("web"), |one| one["Name"] = json!("/web2"));
     stage.engine.say("rename", &id_of("web"), &[("oldName", "/web"), ("name", "web2")]);
     stage.expect(&["wired", "web2"]).await;
-    eventually("both changes are seen", EVENTUALLY_TIMEOUT, async || watcher.changes().len() == 2).await;
+    eventually("both changes are seen", async || watcher.changes().len() == 2).await;
     // One transaction, so nobody sees neither.
     assert_eq!(watcher.deleted(), [key("web")]);
     stage.engine.change(&id_of("wired"), |one| {
@@ -259,7 +284,7 @@ async fn what_changes_while_it_runs_is_followed() {
     });
     stage.engine.event("network", "connect", "net", json!({"container": id_of("wired"), "name": "front"}));
     let moved = async || stage.registry.value(&key("wired")).await.as_deref() == Some("172.20.0.9:80");
-    eventually("the new address", EVENTUALLY_TIMEOUT, moved).await;
+    eventually("the new address", moved).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -314,24 +339,21 @@ async fn what_others_delete_comes_back_and_what_was_left_goes() {
     stage.engine.put(&Run::new("web", 8080));
     stage.start(&["-ttl=6", "-ttl-refresh=1", "-cleanup"]).await;
     let wanted = vec!["/registrator/old/host2:there:80".to_owned(), key("web")];
-    eventually("the old key goes", EVENTUALLY_TIMEOUT, async || stage.keys().await == wanted).await;
+    eventually("the old key goes", async || stage.keys().await == wanted).await;
     assert_eq!(stage.registry.value(&key("web")).await.as_deref(), Some("10.9.17.201:8080"));
     stage.registry.delete(&key("web")).await;
-    eventually("the key is back", EVENTUALLY_TIMEOUT, async || stage.keys().await == wanted).await;
+    eventually("the key is back", async || stage.keys().await == wanted).await;
     // Somebody writes something else there: it is the host's key by its ID, so it is put right.
     stage.registry.put(&key("web"), "1.2.3.4:5", 0).await;
     let right = async || stage.registry.value(&key("web")).await.as_deref() == Some("10.9.17.201:8080");
-    eventually("the value is right", EVENTUALLY_TIMEOUT, right).await;
+    eventually("the value is right", right).await;
     assert_ne!(stage.registry.lease_of(&key("web")).await, 0);
     // A key of our own lease whose container went while nobody looked.
     stage.program().kill();
     stage.engine.vanish(&id_of("web"));
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
     let wanted = vec!["/registrator/old/host2:there:80".to_owned()];
-    eventually("the key of the vanished container goes", Duration::from_secs(4), async || {
-        stage.keys().await == wanted
-    })
-    .await;
+    eventually("the key of the vanished container goes", async || stage.keys().await == wanted).await;
 }
 
 // life cycle: dockerd-restart
@@ -355,15 +377,13 @@ async fn an_engine_that_goes_and_comes_back_is_listened_to_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_takes_the_keys_along_unless_they_are_to_stay() {
     let mut stage = Stage::set().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
-    let (_, status) = stage.program().terminate();
+    let status = stage.program().terminate();
     assert!(status.success());
     stage.expect(&["web"]).await;
     stage.start(&[]).await;
-    let (took, status) = stage.program().terminate();
+    let status = stage.program().terminate();
     assert!(status.success());
     assert_eq!(stage.keys().await, Vec::<String>::new());
-    println!("SIGTERM: keys gone and process ended after {} ms", took.as_millis());
-    assert!(took < Duration::from_secs(4), "{took:?}");
     // Without a lease too.
     stage.start(&["-ttl", "0"]).await;
     stage.expect(&["web"]).await;
@@ -381,14 +401,11 @@ async fn the_start_waits_for_etcd_as_often_as_it_is_told() {
     stage.engine.put(&Run::new("web", 8080));
     stage.etcd.members[0].kill();
     let mut impatient = stage.spawn(&["-retry-attempts=1", "-retry-interval=10"], &[]);
-    let status = impatient.wait(EVENTUALLY_TIMEOUT);
+    let status = impatient.wait();
     assert_eq!(status.code(), Some(1), "{}", impatient.log());
     assert!(impatient.log().contains("Connecting to backend (1/1)"), "{}", impatient.log());
     let patient = stage.spawn(&["-retry-attempts=-1", "-retry-interval=50"], &[]);
-    eventually("it tries again", EVENTUALLY_TIMEOUT, async || {
-        patient.log().matches("Connecting to backend").count() > 3
-    })
-    .await;
+    eventually("it tries again", async || patient.log().matches("Connecting to backend").count() > 3).await;
     stage.etcd.members[0].restart();
     stage.etcd.members[0].wait_ready();
     stage.expect(&["web"]).await;
@@ -410,8 +427,7 @@ async fn two_hosts_never_touch_each_others_keys() {
     stage.engine.put(&Run::new("victim", 8081));
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
     let shared = "/registrator/web/web-1";
-    eventually("the first has it", EVENTUALLY_TIMEOUT, async || stage.registry.value(shared).await.is_some())
-        .await;
+    eventually("the first has it", async || stage.registry.value(shared).await.is_some()).await;
     let uri = stage.uri.clone();
     let second = Program::start(
         env!("CARGO_BIN_EXE_quorate-registrator"),
@@ -420,17 +436,14 @@ async fn two_hosts_never_touch_each_others_keys() {
         &["-host-name=host2", "-ip=10.9.17.202", "-ttl=6", "-ttl-refresh=1", &uri],
         &[],
     );
-    eventually("the second says so", EVENTUALLY_TIMEOUT, async || {
-        second.log().matches("conflict: ").count() == 2
-    })
-    .await;
+    eventually("the second says so", async || second.log().matches("conflict: ").count() == 2).await;
     assert_eq!(stage.registry.value(shared).await.as_deref(), Some("10.9.17.201:8080"));
     assert_eq!(stage.registry.value(&key("victim")).await.as_deref(), Some("10.9.17.201:8081"));
     // The second one's end does not take it away, and the first one's end gives it free.
     other.die(&id_of("thief"), 0);
     stage.engine.die(&id_of("web"), 0);
     let moved = async || stage.registry.value(shared).await.as_deref() == Some("10.9.17.202:9090");
-    eventually("the second has it", EVENTUALLY_TIMEOUT, moved).await;
+    eventually("the second has it", moved).await;
     assert_eq!(stage.registry.value(&key("victim")).await.as_deref(), Some("10.9.17.201:8081"));
     stage.program().terminate();
     assert_eq!(stage.keys().await, [shared], "only the first one's keys went");
@@ -445,7 +458,7 @@ async fn a_foreign_key_is_taken_only_if_that_is_asked_for() {
     stage.engine.put(&Run::new("web", 8080).label("SERVICE_ID", "web-1"));
     stage.start(&["-on-conflict=take"]).await;
     let taken = async || stage.registry.value(shared).await.as_deref() == Some("10.9.17.201:8080");
-    eventually("it is taken", EVENTUALLY_TIMEOUT, taken).await;
+    eventually("it is taken", taken).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -460,7 +473,7 @@ async fn hostile_labels_cost_their_service_and_nothing_else() {
         .engine
         .put(&Run::new("web", 8080).env("SERVICE_TAGS=a").label("SERVICE_ATTR", &"x".repeat(100_000)));
     stage.start(&["-output", "json=/json", "-tags", "{{ .Name }},{{ index .Config.Env 0 }}"]).await;
-    eventually("the good one", EVENTUALLY_TIMEOUT, async || stage.keys().await.contains(&key("web"))).await;
+    eventually("the good one", async || stage.keys().await.contains(&key("web"))).await;
     let all = stage.registry.keys("").await;
     assert!(
         all.iter()

@@ -1,11 +1,8 @@
 //! The real engine: 24 containers that are started, restarted, killed and stopped at once.
-//!
-//! Where no engine answers, nothing is checked, and the test says so.
 
 use std::{
     path::Path,
     process::{Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use quorate::plan::version::Minor;
@@ -15,7 +12,6 @@ use crate::{
     registrator::stage::{eventually, program::Program, registry::Registry},
 };
 
-const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(60);
 const COUNT: usize = 24;
 
 fn docker(arguments: &[&str]) -> Result<String, String> {
@@ -81,10 +77,7 @@ impl Drop for Containers {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_real_engine_loses_and_leaves_nothing() {
-    if let Err(error) = docker(&["version", "--format", "{{.Server.Version}}"]) {
-        println!("not checked: there is no Docker engine here: {error}");
-        return;
-    }
+    docker(&["version", "--format", "{{.Server.Version}}"]).expect("this test needs a Docker engine");
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
     let url = etcd.members[0].client_url.clone();
     let registry = Registry::connect(&url).await;
@@ -102,40 +95,30 @@ async fn a_real_engine_loses_and_leaves_nothing() {
         all.into_iter().filter(|(key, _)| key.contains(&prefix)).collect::<Vec<_>>()
     };
     let expect = async |what: &str, count: usize| {
-        let took = eventually(what, EVENTUALLY_TIMEOUT, async || ours().await.len() == count).await;
+        let took = eventually(what, async || ours().await.len() == count).await;
         println!("{what}: right after {} ms", took.as_millis());
     };
 
-    let mut times = Vec::new();
     for name in &all.names {
         all.run(name, &["--detach"], &WAIT).unwrap();
-        let began = Instant::now();
-        eventually("its key", EVENTUALLY_TIMEOUT, async || {
-            ours().await.iter().any(|(key, _)| key.ends_with(&format!(":{name}:80")))
-        })
-        .await;
-        times.push(began.elapsed());
     }
-    times.sort();
-    println!("docker run has returned → key read: p50 {:?}, most {:?}", times[COUNT / 2], times[COUNT - 1]);
+    expect("docker run of 24", COUNT).await;
     docker_all(&["restart", "--time=1"], &all.names).await;
-    expect("docker restart of 24 in one command", COUNT).await;
-    // Every port is the one the engine gives now.
-    for (key, value) in ours().await {
-        let name = key.split(':').nth(1).unwrap();
+    // Each key gets the port that the engine has assigned now.
+    let published = |name: &String| {
         let port = docker(&["port", name, "80/tcp"]).unwrap();
         let port = port.lines().next().and_then(|line| line.rsplit_once(':')).unwrap().1.to_owned();
-        assert_eq!(value, format!("10.9.17.201:{port}"), "{key}");
-    }
+        (format!("/registrator/quorate-test/host1:{name}:80"), format!("10.9.17.201:{port}"))
+    };
+    let mut wanted: Vec<_> = all.names.iter().map(published).collect();
+    wanted.sort();
+    eventually("docker restart of 24 in one command", async || ours().await == wanted).await;
     docker_all(&["kill"], &all.names).await;
     expect("docker kill of 24 in one command", 0).await;
     docker_all(&["start"], &all.names).await;
     expect("docker start of 24 in one command", COUNT).await;
     docker_all(&["rename", &all.names[0]], &[format!("{prefix}renamed")]).await;
-    eventually("the new name", EVENTUALLY_TIMEOUT, async || {
-        ours().await.iter().any(|(key, _)| key.contains("renamed"))
-    })
-    .await;
+    eventually("the new name", async || ours().await.iter().any(|(key, _)| key.contains("renamed"))).await;
     docker_all(&["rename", &format!("{prefix}renamed")], &all.names[..1]).await;
     docker_all(&["stop", "--time=1"], &all.names).await;
     expect("docker stop of 24 in one command", 0).await;
@@ -166,5 +149,4 @@ async fn a_real_engine_loses_and_leaves_nothing() {
     expect("nothing is left", 0).await;
     assert!(program.is_running());
     assert!(!watcher.changes().is_empty());
-    println!("memory: {} KiB at most", program.memory("VmHWM"));
 }

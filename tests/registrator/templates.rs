@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::registrator::{
-    life::{EVENTUALLY_TIMEOUT, Stage, key},
+    life::{Stage, key},
     stage::engine::Run,
 };
 
@@ -154,7 +154,7 @@ async fn tags_may_come_from_another_server_if_that_is_allowed() {
     let mut stage = Stage::set().await;
     let template = format!("{{{{ httpGet {url:?} }}}}");
     let mut refused = stage.spawn(&["-tags", &template], &[]);
-    assert_eq!(refused.wait(EVENTUALLY_TIMEOUT).code(), Some(1));
+    assert_eq!(refused.wait().code(), Some(1));
     assert!(refused.log().contains("-allow-http-get"), "{}", refused.log());
     stage.engine.run(&Run::new("web", 8080));
     stage.start(&["-allow-http-get", "-format=json", "-tags", &template]).await;

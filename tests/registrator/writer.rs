@@ -19,7 +19,6 @@ use crate::{
     common::etcd::{Cluster, binary},
     registrator::{
         cases::settings,
-        life::EVENTUALLY_TIMEOUT,
         stage::{eventually, registry::Registry},
     },
 };
@@ -78,7 +77,7 @@ async fn stage() -> (Cluster, Registry) {
 
 async fn becomes(registry: &Registry, key: &str, value: Option<&str>) {
     let what = format!("{key} = {value:?}");
-    eventually(&what, EVENTUALLY_TIMEOUT, async || registry.value(key).await.as_deref() == value).await;
+    eventually(&what, async || registry.value(key).await.as_deref() == value).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,17 +87,17 @@ async fn nothing_is_well_while_the_lease_is_not_kept_alive() {
     host.wish(&[(KEY, "a:1")]);
     becomes(&registry, KEY, Some("a:1")).await;
     let in_step = || host.metric("registrator_in_step") == 1;
-    eventually("it is in step", EVENTUALLY_TIMEOUT, async || in_step()).await;
+    eventually("it is in step", async || in_step()).await;
     etcd.members[0].kill();
-    eventually("a sign of life fails", EVENTUALLY_TIMEOUT, async || !in_step()).await;
-    eventually("it fails again and again", EVENTUALLY_TIMEOUT, async || {
+    eventually("a sign of life fails", async || !in_step()).await;
+    eventually("it fails again and again", async || {
         assert!(!in_step(), "all is said to be well, and etcd is away");
         host.metric("registrator_etcd_errors_total{kind=\"away\"}") >= 4
     })
     .await;
     etcd.members[0].restart();
     etcd.members[0].wait_ready();
-    eventually("it is in step again", EVENTUALLY_TIMEOUT, async || in_step()).await;
+    eventually("it is in step again", async || in_step()).await;
     host.leave().await;
 }
 
@@ -164,10 +163,8 @@ async fn two_registrators_with_one_id_do_not_take_it_from_each_other_again_and_a
     becomes(&registry, id, Some("a:1")).await;
     let lease = registry.client.lease_client().grant(60, None).await.unwrap().id();
     registry.put(id, "a:2", lease).await;
-    eventually("it is left alone", EVENTUALLY_TIMEOUT, async || {
-        host.metric("registrator_services{state=\"conflict\"}") == 1
-    })
-    .await;
+    eventually("it is left alone", async || host.metric("registrator_services{state=\"conflict\"}") == 1)
+        .await;
     tokio::time::sleep(4 * QUICK).await;
     assert_eq!(registry.value(id).await.as_deref(), Some("a:2"));
     host.leave().await;
@@ -196,7 +193,7 @@ async fn one_that_was_replaced_leaves_the_keys_even_if_it_signed_last() {
         let by_old = signed().await;
         let new = Running::start(&etcd, arguments, Duration::from_secs(10)).await;
         new.wish(&[(KEY, "a:1")]);
-        eventually("the old one signs again", EVENTUALLY_TIMEOUT, async || signed().await == by_old).await;
+        eventually("the old one signs again", async || signed().await == by_old).await;
         old.leave().await;
         assert_eq!(registry.value(KEY).await.as_deref(), Some("a:1"));
         // The last one is not taken for replaced by the one that it replaced.
@@ -215,10 +212,10 @@ async fn a_predecessor_that_was_killed_is_no_twin_even_if_etcd_is_full() {
     old.task.abort();
     let filler = "x".repeat(20_000);
     let full = async || registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
-    eventually("etcd is full", EVENTUALLY_TIMEOUT, full).await;
+    eventually("etcd is full", full).await;
     let new = Running::start(&etcd, &[], QUICK).await;
     new.wish(&[(KEY, "a:1")]);
-    eventually("it can't sign, again and again", EVENTUALLY_TIMEOUT, async || {
+    eventually("it can't sign, again and again", async || {
         new.metric("registrator_etcd_errors_total{kind=\"no_space\"}") >= 4
     })
     .await;

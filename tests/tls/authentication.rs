@@ -23,27 +23,22 @@ use quorate::{
     telemetry::metrics::Metrics,
 };
 
-use super::{
-    DAY, SECONDS, UNSAID, authority, files_below, read, runtime, serves, start, urls, with_each_version,
-};
+use super::{DAY, SECONDS, UNSAID, authority, files_below, read, runtime, serves, start, urls};
 use crate::common::{
     etcd::{http_status, wait_until},
     load::{connect, connect_as, connect_with},
     up::{Up, processes_below},
 };
 
-#[test]
-fn who_is_not_trusted_is_not_let_in() {
-    with_each_version(who_is_let_in);
-}
+crate::test_each_version!(who_is_not_trusted_is_not_let_in);
 
-fn who_is_let_in(minor: Minor) {
+fn who_is_not_trusted_is_not_let_in(minor: Minor) {
     // A new cluster is under TLS unless its spec says otherwise.
     let up = start(minor, UNSAID);
     assert!(urls(&up).iter().all(|url| url.starts_with("https://")), "{:?}", urls(&up));
     // As a person does: with the line that `up` printed.
     let printed = || up.log().lines().find_map(|line| Some(line.split_once("export ")?.1.to_owned()));
-    wait_until("the line for etcdctl", SECONDS(10), || printed().is_some());
+    wait_until("the line for etcdctl", || printed().is_some());
     let line = printed().unwrap();
     let etcdctl = up.binary.path.with_file_name("etcdctl");
     let script = format!("export {line}; {0} put a b && {0} endpoint health --cluster", etcdctl.display());
@@ -91,14 +86,11 @@ fn who_is_let_in(minor: Minor) {
     only_the_owner_reads_keys(&up);
 }
 
-#[test]
-fn members_are_seen_that_tell_the_operator_next_to_nothing() {
-    with_each_version(what_is_seen_of_members);
-}
+crate::test_each_version!(members_are_seen_that_tell_the_operator_next_to_nothing);
 
 /// Clients in plain text are nobody to etcd's authentication, and peers let nobody in whose certificate is for another address, as
 /// that of a member is in the hands of an operator on Kubernetes.
-fn what_is_seen_of_members(minor: Minor) {
+fn members_are_seen_that_tell_the_operator_next_to_nothing(minor: Minor) {
     let up = start(minor, "tls: {peer: {mode: Managed}, client: {mode: Disabled}}");
     let authority = authority(&up, "peer");
     let request = Request { common_name: "demo".into(), names: vec!["10.0.0.1".into()] };

@@ -18,44 +18,29 @@ use crate::common::{clock::Clock, up::Up};
 const HOUR: i64 = 3600;
 
 #[test]
-fn an_hour_does_no_harm_four_are_told_and_no_key_is_told_anywhere() {
-    if Clock::find().is_none() {
-        eprintln!("not checked under a wrong clock: libfaketime is not installed (Debian: faketime)");
-    }
-    std::thread::scope(|scope| {
-        scope.spawn(ahead);
-        scope.spawn(behind);
-    });
-}
-
-fn ahead() {
+fn an_hour_ahead_does_no_harm_four_are_reported_and_no_key_is_logged() {
     let clock = Clock::find();
-    let up = an_hour_wrong(clock.as_ref(), HOUR, Some("trace"));
-    if let Some(clock) = clock {
-        four_hours_ahead_are_told_and_restart_nobody(up, &clock);
-    }
+    let up = an_hour_wrong(&clock, HOUR, Some("trace"));
+    four_hours_ahead_are_told_and_restart_nobody(up, &clock);
 }
 
-fn behind() {
-    let Some(clock) = Clock::find() else { return };
-    let up = an_hour_wrong(Some(&clock), -HOUR, None);
+#[test]
+fn a_clock_that_is_behind_does_no_harm() {
+    let clock = Clock::find();
+    let up = an_hour_wrong(&clock, -HOUR, None);
     four_hours_behind_restart_nobody(&up, &clock);
 }
 
 /// A cluster is made, taken over, rotated and grown by an `up` whose clock is wrong until the end.
-fn an_hour_wrong(clock: Option<&Clock>, offset: i64, level: Option<&str>) -> Up {
+fn an_hour_wrong(clock: &Clock, offset: i64, level: Option<&str>) -> Up {
     let mut up = prepare(Minor::V3_6, SECURED);
-    if let Some(clock) = clock {
-        up.environment = clock.environment();
-        clock.set(offset);
-    }
+    up.environment = clock.environment();
+    clock.set(offset);
     up.run();
     up.wait_ready(3);
-    if clock.is_some() {
-        let wrong = made(&up).duration_since(Timestamp::now());
-        let beside = (wrong - SignedDuration::from_secs(offset)).abs();
-        assert!(beside < SignedDuration::from_mins(10), "`up` goes by the clock that was set: {wrong}");
-    }
+    let wrong = made(&up).duration_since(Timestamp::now());
+    let beside = (wrong - SignedDuration::from_secs(offset)).abs();
+    assert!(beside < SignedDuration::from_mins(10), "`up` goes by the clock that was set: {wrong}");
     let formed = pids(&up);
     adopted(&mut up, clock, 0, None);
     adopted(&mut up, clock, offset, level);
@@ -76,9 +61,7 @@ fn an_hour_wrong(clock: Option<&Clock>, offset: i64, level: Option<&str>) -> Up 
         nobody_tells_a_key(&up);
     }
 
-    if let Some(clock) = clock {
-        clock.set(0);
-    }
+    clock.set(0);
     // It goes on: what ended is started again, and nobody else is.
     let (killed, before) = (up.follower(), pids(&up));
     up.signal_member(&killed, Signal::KILL);
@@ -145,13 +128,11 @@ fn starts(up: &Up) -> BTreeMap<String, usize> {
 }
 
 /// The next `up` finds the cluster of the last one, under another clock.
-fn adopted(up: &mut Up, clock: Option<&Clock>, offset: i64, level: Option<&str>) {
+fn adopted(up: &mut Up, clock: &Clock, offset: i64, level: Option<&str>) {
     let serving = |up: &Up| up.log().matches("the cluster serves").count();
     let before = serving(up);
     up.kill();
-    if let Some(clock) = clock {
-        clock.set(offset);
-    }
+    clock.set(offset);
     up.run_logging(&[], level);
     up.wait("the adoption", CHANGE_TIMEOUT, |status| serving(up) > before && status.is("Ready"));
 }

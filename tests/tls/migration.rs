@@ -4,19 +4,16 @@ use quorate::plan::version::Minor;
 
 use super::{
     CHANGE_TIMEOUT, PLAIN, SECONDS, SECURED, UNSAID, applied, processes_below, read,
-    renewal::authorities_take_over, runtime, serves, spec, start, under_load, urls, with_each_version,
+    renewal::authorities_take_over, runtime, serves, spec, start, under_load, urls,
 };
 use crate::common::{
     load::{connect, connect_with},
     up::Up,
 };
 
-#[test]
-fn to_tls_to_other_authorities_and_back_under_load() {
-    with_each_version(to_tls_and_back);
-}
+crate::test_each_version!(to_tls_to_other_authorities_and_back_under_load);
 
-fn to_tls_and_back(minor: Minor) {
+fn to_tls_to_other_authorities_and_back_under_load(minor: Minor) {
     let up = start(minor, PLAIN);
     assert!(urls(&up).iter().all(|url| url.starts_with("http://")), "{:?}", urls(&up));
     stays_as_it_is(&up, minor);

@@ -11,7 +11,7 @@ use quorate::{
 
 use super::{
     SECONDS, SECURED, all_authorities, authority, prepare, processes_below, read, rotated, runtime, serves,
-    under_load, with_each_version,
+    under_load,
 };
 use crate::common::{
     in_process::{Then, brisk, drive},
@@ -32,12 +32,9 @@ fn settled(_: &World, decision: &Decision) -> bool {
     matches!(decision, Decision::Settled)
 }
 
-#[test]
-fn certificates_are_renewed_without_a_restart() {
-    with_each_version(renewed_without_a_restart);
-}
+crate::test_each_version!(certificates_are_renewed_without_a_restart);
 
-fn renewed_without_a_restart(minor: Minor) {
+fn certificates_are_renewed_without_a_restart(minor: Minor) {
     let (up, runtime) = (prepare(minor, SECURED), runtime());
     let world = runtime.block_on(goes_on(&up, settled));
     let pids = processes_below(&up.dir());
@@ -60,8 +57,7 @@ fn renewed_without_a_restart(minor: Minor) {
     println!("{minor}: certificates renewed; {outcome}");
     assert!(ends().iter().zip(&first).all(|(now, first)| now > first), "all were renewed");
     assert_eq!(processes_below(&up.dir()), pids, "no process was restarted");
-    // A machine that stands still for as long as a try may take lets puts fail without anybody's fault.
-    assert!(outcome.lost == 0 && (outcome.failed == 0 || outcome.held_up > SECONDS(1)), "{outcome}");
+    assert_eq!((outcome.lost, outcome.rejected), (0, 0), "{outcome}");
 
     // Links among peers outlive their certificates. A member that comes back needs new ones, both ways.
     let again = &names[0];

@@ -52,6 +52,8 @@ pub mod store {
 #[doc(hidden)]
 #[deprecated(note = "use `kubernetes::certificates`")]
 pub mod tls {
+    pub use quorate_etcd::IdentityError as TalkError;
+
     pub use crate::{
         certificates::{SecretView, Secrets},
         error::LeafError,

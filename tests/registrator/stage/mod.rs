@@ -7,15 +7,13 @@ pub mod registry;
 
 use std::time::{Duration, Instant};
 
-/// Waits for something to become true, with a deadline; says how long it took.
-pub async fn eventually<F: Future<Output = bool>>(
-    what: &str,
-    limit: Duration,
-    mut done: impl FnMut() -> F,
-) -> Duration {
+use crate::common::HANG_TIMEOUT;
+
+/// Waits for something to become true, and returns how long that took.
+pub async fn eventually<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) -> Duration {
     let began = Instant::now();
     while !done().await {
-        assert!(began.elapsed() < limit, "{what}: not within {limit:?}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "{what}: not within {HANG_TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     began.elapsed()

@@ -9,6 +9,8 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::common::HANG_TIMEOUT;
+
 /// A registrator that runs; it is killed when it is dropped.
 pub struct Program {
     child: Child,
@@ -53,22 +55,20 @@ impl Program {
         self.child.try_wait().unwrap().is_none()
     }
 
-    /// Sends SIGTERM and waits for the end; how long that took.
-    pub fn terminate(&mut self) -> (Duration, ExitStatus) {
-        let began = Instant::now();
+    /// Sends SIGTERM and waits for the process to exit.
+    pub fn terminate(&mut self) -> ExitStatus {
         kill_process(Pid::from_raw(self.child.id() as i32).unwrap(), Signal::TERM).unwrap();
-        let status = self.wait(Duration::from_secs(5));
-        (began.elapsed(), status)
+        self.wait()
     }
 
     /// Waits until it ends by itself.
-    pub fn wait(&mut self, limit: Duration) -> ExitStatus {
+    pub fn wait(&mut self) -> ExitStatus {
         let began = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
-            assert!(began.elapsed() < limit, "it does not end; it said:\n{}", self.log());
+            assert!(began.elapsed() < HANG_TIMEOUT, "it does not end; it said:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }

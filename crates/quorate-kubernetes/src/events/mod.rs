@@ -21,7 +21,7 @@ use quorate_plan::{Decision, status::ClusterStatus};
 #[doc(hidden)]
 #[deprecated(note = "use `kubernetes::events::draft`")]
 pub mod news {
-    pub use super::draft::{EventDraft as News, Kind, Told};
+    pub use crate::events::draft::{EventDraft as News, Kind, Told};
 }
 
 /// What is told of one EtcdCluster.

@@ -71,3 +71,18 @@ impl Readiness {
         false
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_answer_waits_for_etcd_but_arrives_before_the_kubelet_gives_up() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let readiness =
+            Readiness::new(Http::new(), format!("http://{}/readyz", silent.local_addr().unwrap()));
+        let began = Instant::now();
+        assert!(!readiness.told().await);
+        assert!((HOLD_TIMEOUT..SERVING_TIMEOUT).contains(&began.elapsed()), "{:?}", began.elapsed());
+    }
+}

@@ -55,9 +55,8 @@ use std::{
 use coverage::Coverage;
 use mutations::{Mutation, TABLE};
 
-/// Each run takes the same ones: all that has to happen does within the first thousand. Whoever looks for what is rarer names
-/// more.
-const SEEDS: u64 = 1_500;
+/// The seeds of a short run. The suite `simulation` runs 1,500: every event of the model occurs within the first thousand.
+const SEEDS: u64 = 200;
 /// How many seeds a mutation has to be caught within.
 const MUTANT_SEEDS: u64 = 3_000;
 

@@ -1,0 +1,71 @@
+//! The installed operator on the Kubernetes of `KUBECONFIG`, whose node must be this machine: memory, idle CPU, start-up,
+//! write gaps and many users. Install the image of `make image`, because the image of `make e2e` is not optimized.
+//!
+//! ```text
+//! cargo bench --bench kubernetes                  # every section
+//! cargo bench --bench kubernetes -- footprint     # some sections
+//! ```
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a panic is how a measurement says that there is nothing to measure"
+)]
+
+#[path = "../../tests/common/mod.rs"]
+mod common;
+mod members;
+#[path = "../../tests/e2e/namespace.rs"]
+#[allow(dead_code, reason = "the end-to-end tests use more of this module")]
+mod namespace;
+mod process;
+#[path = "../report/mod.rs"]
+mod report;
+mod users;
+
+use std::thread::sleep;
+
+use common::SECONDS;
+use namespace::{TestNamespace, until_all_gone};
+use report::{Report, process::mib};
+
+type Section = fn(&mut Report);
+
+const SECTIONS: [(&str, Section); 5] = [
+    ("footprint", footprint),
+    ("start", members::start),
+    ("pods", members::deleted_pods),
+    ("drain", members::drain),
+    ("users", users::measure),
+];
+
+fn main() {
+    let (flags, chosen): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|one| one.starts_with('-'));
+    // `cargo test --all-targets` starts benchmarks too.
+    if !flags.iter().any(|flag| flag == "--bench") {
+        return;
+    }
+    let mut report = Report::open();
+    report.say("### The operator on Kubernetes");
+    for (name, section) in SECTIONS {
+        if chosen.is_empty() || chosen.iter().any(|one| one == name) {
+            until_all_gone();
+            section(&mut report);
+        }
+    }
+}
+
+fn footprint(report: &mut Report) {
+    process::restart();
+    let _cluster = TestNamespace::with_cluster("quorate-idle", 3);
+    let before = process::used();
+    sleep(SECONDS(60));
+    let after = process::used();
+    report.say(&format!(
+        "With one cluster the operator's peak memory is {}; the aim is 25 MiB. Its first minute takes {:.2} s of CPU time.",
+        mib(after.peak),
+        (after.ticks - before.ticks) as f64 / 100.0
+    ));
+}

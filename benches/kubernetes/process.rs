@@ -1,0 +1,49 @@
+//! The memory and CPU time of the operator, whose Pods must run on this machine.
+
+use std::{fs, path::Path, process::Command};
+
+use crate::common::kubectl::program;
+
+/// Restarts all replicas, which resets their peak memory.
+pub fn restart() {
+    let kubectl = |args: &[&str]| {
+        let output =
+            Command::new(program()).args(["--namespace", "quorate-system"]).args(args).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    };
+    kubectl(&["rollout", "restart", "deployment/quorate"]);
+    kubectl(&["rollout", "status", "deployment/quorate", "--timeout=120s"]);
+    // The Pods that were replaced have a while to end.
+    kubectl(&["wait", "--for=jsonpath={.status.replicas}=2", "--timeout=60s", "deployment/quorate"]);
+}
+
+/// What a process of the operator used.
+#[derive(Debug, Clone, Copy)]
+pub struct Used {
+    /// The most memory it ever had, in KiB.
+    pub peak: u64,
+    /// Processor time since its start, in hundredths of a second.
+    pub ticks: u64,
+}
+
+/// What the busiest of the operator's processes on this machine used: that of the replica that leads.
+pub fn used() -> Used {
+    let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| Some(entry.ok()?.path()));
+    let all = processes.filter_map(|process| of(&process));
+    all.max_by_key(|used| used.ticks).expect("the operator runs on this machine")
+}
+
+fn of(process: &Path) -> Option<Used> {
+    let command = fs::read(process.join("cmdline")).ok()?;
+    if !command.starts_with(b"/quorate\0operator") {
+        return None;
+    }
+    let status = fs::read_to_string(process.join("status")).ok()?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    let stat = fs::read_to_string(process.join("stat")).ok()?;
+    let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
+    Some(Used {
+        peak: peak.trim().trim_end_matches(" kB").trim().parse().ok()?,
+        ticks: fields[11].parse::<u64>().ok()? + fields[12].parse::<u64>().ok()?,
+    })
+}

@@ -1,0 +1,40 @@
+//! How long the operator takes to create 1,000 etcd users and their Secrets.
+
+use std::time::{Duration, Instant};
+
+use crate::{
+    common::users::many,
+    namespace::TestNamespace,
+    process,
+    report::{Report, process::mib, s},
+};
+
+const USERS: usize = 1000;
+const LIMIT: Duration = Duration::from_secs(300);
+
+pub fn measure(report: &mut Report) {
+    let home = TestNamespace::new("quorate-thousand");
+    let spec = "size: 3\ntls: {}\nauth: {mode: Enabled}";
+    home.apply("demo", spec);
+    home.wait_ready("demo", 3);
+    let before = process::used();
+    home.apply("demo", &format!("{spec}\npaused: true"));
+    home.kubectl.must(&["create", "--filename", "-"], &many(USERS));
+    let began = Instant::now();
+    home.apply("demo", spec);
+    let in_etcd = home.wait("demo", "etcd has them", LIMIT, |status| {
+        status.is("AuthReady") && status.observed_generation == Some(3)
+    });
+    let reasons = ["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[0].reason}"];
+    while home.kubectl.must(&reasons, "").matches("Granted").count() < USERS {
+        assert!(began.elapsed() < LIMIT, "some users have no Secret");
+        std::thread::sleep(Duration::from_secs(3));
+    }
+    report.say(&format!(
+        "{USERS} users are in etcd after {} and have their Secrets after {}. Peak memory grew from {} to {}.",
+        s(in_etcd),
+        s(began.elapsed()),
+        mib(before.peak),
+        mib(process::used().peak)
+    ));
+}

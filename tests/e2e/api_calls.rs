@@ -1,0 +1,41 @@
+//! How many writes the operator sends to the API server. The counters cover all clusters, so these tests run alone.
+
+use std::time::Duration;
+
+use crate::{
+    common::SECONDS,
+    namespace::{IN_PLAIN_TEXT, TestNamespace, until_all_gone},
+    operator,
+};
+
+/// A new cluster is idle after this time: database sizes are written a minute after the last status, by a pass that comes
+/// at most 20 s later.
+const IDLE: Duration = Duration::from_secs(85);
+
+#[test]
+fn creating_a_cluster_takes_at_most_30_writes() {
+    for spec in ["size: 3".to_owned(), format!("size: 3\n{IN_PLAIN_TEXT}")] {
+        until_all_gone();
+        let namespace = TestNamespace::new("quorate-calls");
+        let before = operator::calls(&namespace.kubectl);
+        namespace.apply_spec("demo", &spec);
+        namespace.wait_ready("demo", 3);
+        let calls = operator::between(&before, &operator::calls(&namespace.kubectl));
+        assert!(operator::mutating(&calls) <= 30, "{spec}: {calls:?}");
+    }
+}
+
+#[test]
+fn an_idle_cluster_is_observed_without_a_write() {
+    let namespace = TestNamespace::with_cluster("quorate-idle", 3);
+    std::thread::sleep(IDLE);
+    until_all_gone();
+    let before = operator::calls(&namespace.kubectl);
+    let asked = |call| operator::asked(&namespace.kubectl, call);
+    let (status, ready) = (asked("status"), asked("ready"));
+    std::thread::sleep(SECONDS(60));
+    assert!(asked("status") > status, "the operator observes the members");
+    assert_eq!(asked("ready"), ready, "only the kubelet checks their readiness");
+    let calls = operator::between(&before, &operator::calls(&namespace.kubectl));
+    assert_eq!(operator::mutating(&calls), 0, "{calls:?}");
+}
