@@ -9,6 +9,14 @@
 
 ARG RUST_IMAGE=rust:1.95-bookworm
 
+# The workspace's manifests, with empty sources.
+FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS manifests
+WORKDIR /quorate
+COPY Cargo.toml Cargo.lock ./
+COPY crates crates
+RUN for crate in . crates/*; do rm -rf "$crate/src" "$crate/tests" && mkdir "$crate/src" && touch "$crate/src/lib.rs"; done && \
+    mkdir src/bin && echo 'fn main() {}' | tee src/bin/quorate.rs >src/bin/registrator.rs
+
 FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS build
 ARG TARGETARCH
 WORKDIR /quorate
@@ -20,18 +28,16 @@ RUN packages="ca-certificates gcc libc6-dev"; \
     fi; \
     apt-get update && apt-get install -y --no-install-recommends $packages && rm -rf /var/lib/apt/lists/*
 
-# The dependencies, which take most of the time, are compiled before any source is there: this layer stays until they change.
-COPY Cargo.toml Cargo.lock ./
+# The dependencies are compiled before any source is there, so this layer stays until a manifest changes.
+COPY --from=manifests /quorate ./
 COPY packaging packaging
 COPY scripts/static scripts/
-RUN mkdir -p src/bin && touch src/lib.rs && \
-    echo 'fn main() {}' | tee src/bin/quorate.rs >src/bin/registrator.rs && \
-    TARGETARCH=${TARGETARCH} scripts/static quorate quorate-registrator && rm -r src
+RUN TARGETARCH=${TARGETARCH} scripts/static quorate quorate-registrator
 
 COPY src src
-# cargo goes by times, and the sources are older than what was just compiled without them.
-RUN find src -exec touch {} + && TARGETARCH=${TARGETARCH} scripts/static quorate quorate-registrator
-# Another commit of the same sources costs a link.
+COPY crates crates
+# cargo compares times, and the sources are older than what was just compiled without them.
+RUN find src crates -exec touch {} +
 ARG COMMIT
 RUN programs=$(TARGETARCH=${TARGETARCH} QUORATE_COMMIT=${COMMIT} scripts/static quorate quorate-registrator) && \
     for program in quorate quorate-registrator; do \

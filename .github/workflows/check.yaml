@@ -1,25 +1,35 @@
-# The same checks as `make lint` and `make test` on a contributor's machine, for every change.
-# They run where the repository's variable CHECK is `enabled`.
+# Runs `make lint` and `make test` for every change, and `make test-all` every night.
+# The jobs run only if the repository variable CHECK is `enabled`.
+#
+# The end-to-end tests need a Kubernetes node on the same machine, so a hosted runner reports them as skipped. To run them,
+# name a self-hosted runner in the variable NIGHTLY_RUNNER, with the variables of scripts/test in its environment.
 name: check
 on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "17 2 * * *"
 permissions:
   contents: read
 concurrency:
-  group: check-${{ github.ref }}
+  group: check-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
   check:
     if: vars.CHECK == 'enabled'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    runs-on: ${{ github.event_name == 'schedule' && vars.NIGHTLY_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 240
+    env:
+      QUORATE_TEST_ALLOWED_SKIPS: kubernetes coredns kube-apiserver
     steps:
       - uses: actions/checkout@v4
+        # The upgrade tests build a released commit.
+        with: { fetch-depth: 0 }
       - uses: actions/setup-go@v5
         with: { go-version: stable }
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      - run: sudo apt-get update && sudo apt-get install -y faketime strace tmux nftables openssh-server prometheus
       - uses: actions/cache@v4
         with:
           path: |
@@ -27,4 +37,9 @@ jobs:
             ~/.cargo/registry
           key: quorate-${{ hashFiles('Cargo.lock') }}
       - run: make lint
-      - run: make test
+      # Test hosts and mounts need root.
+      - run: sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME" make "$TARGET"
+        env:
+          TARGET: ${{ github.event_name == 'schedule' && 'test-all' || 'test' }}
+      - run: sudo chown -R "$USER" ~/.cache/quorate ~/.cargo
+        if: always()
