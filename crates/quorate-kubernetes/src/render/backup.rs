@@ -13,7 +13,7 @@ use super::{
     Surroundings, merge, meta,
     names::{CERTIFICATES_MODE, CERTIFICATES_VOLUME, PROGRAM},
     peer_domain,
-    pod::{confined, guard, literal, program, user},
+    pod::{confined, guard, literal, program, program_volume, user},
     restore::store_volumes,
     secret::client_urls,
     template,
@@ -126,10 +126,7 @@ fn common_part(
             format!("--etcd={}", program(member).unwrap_or(ETCD)),
         ]);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();
-    let mut volumes = vec![
-        json!({"name": PROGRAM, "emptyDir": {"sizeLimit": "64Mi"}}),
-        json!({"name": WORK, "emptyDir": {}}),
-    ];
+    let mut volumes = vec![program_volume(), json!({"name": WORK, "emptyDir": {}})];
     let mut mounts = vec![
         json!({"name": PROGRAM, "mountPath": POD_FOLDER}),
         json!({"name": WORK, "mountPath": pod::WORK}),

@@ -299,8 +299,14 @@ fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
     source.map(|source| restore::store_volumes(&source.store, true)).unwrap_or_default()
 }
 
+/// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds the limit.
+pub(super) fn program_volume() -> Value {
+    let limit = if cfg!(feature = "unoptimized-image") { "256Mi" } else { "64Mi" };
+    json!({"name": PROGRAM, "emptyDir": {"sizeLimit": limit}})
+}
+
 fn volumes(member: &EtcdMember, started: bool) -> Vec<Value> {
-    let mut all = vec![data_volume(member), json!({"name": PROGRAM, "emptyDir": {"sizeLimit": "64Mi"}})];
+    let mut all = vec![data_volume(member), program_volume()];
     if !member.spec.transport.is_default() {
         let secret = labels::member_secret(&member.name_any());
         let source = json!({"secretName": secret, "defaultMode": CERTIFICATES_MODE});
