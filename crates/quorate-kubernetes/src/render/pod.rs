@@ -301,7 +301,8 @@ fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
 
 /// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds the limit.
 pub(super) fn program_volume() -> Value {
-    let limit = if cfg!(feature = "unoptimized-image") { "256Mi" } else { "64Mi" };
+    // A debug build, as the end-to-end tests use, is four times as large as the published binary.
+    let limit = if cfg!(debug_assertions) { "256Mi" } else { "64Mi" };
     json!({"name": PROGRAM, "emptyDir": {"sizeLimit": limit}})
 }
 
