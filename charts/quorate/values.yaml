@@ -71,7 +71,7 @@ extraArgs: []
 # -- Further environment variables of the container, as in a Pod.
 extraEnv: []
 
-# -- Requests and limits. One cluster takes 14 MiB, 300 take 39.
+# -- Requests and limits. One cluster takes 17 MiB, 300 take 39.
 resources:
   requests: {cpu: 10m, memory: 32Mi}
   limits: {memory: 128Mi}
