@@ -1,4 +1,4 @@
-//! Why something failed on Kubernetes, in words for a person. All of it stands in one place, so that people read one language.
+//! Errors of the Kubernetes platform. They are defined in one module to keep their wording consistent.
 
 use std::fmt;
 
@@ -8,76 +8,70 @@ use quorate_join::JoinError;
 use quorate_pki::PkiError;
 use quorate_plan::{MemberName, Side, transport::AuthorityId};
 
-/// Why a verb failed on Kubernetes.
+/// An error from an operation on the Kubernetes platform.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum KubernetesError {
-    /// The API server refused a call, or did not answer.
+    /// The API server rejected a request or did not respond.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// An object can't be made from the spec.
+    /// An object cannot be rendered from the spec.
     #[error(transparent)]
     Render(#[from] RenderError),
-    /// A guard was not told.
+    /// A request to a member's guard failed.
     #[error(transparent)]
     Guard(#[from] GuardError),
-    /// The cluster's object is gone, or another one bears its name.
-    #[error("EtcdCluster {0} is gone")]
+    /// The EtcdCluster was deleted, is being deleted, or was replaced by another with the same name.
+    #[error("EtcdCluster {0} was deleted")]
     Gone(String),
-    /// The object can't be read.
-    #[error("{kind} {name} can't be read: {why}; correct it with kubectl edit")]
+    /// An object cannot be deserialized.
+    #[error("cannot parse {kind} {name}: {why}; fix it with kubectl edit")]
     Malformed {
-        /// Its kind.
         kind: &'static str,
-        /// Its name.
         name: String,
-        /// What does not fit.
+        /// The deserialization error.
         why: String,
     },
-    /// The spec breaks a rule that the API server did not apply.
-    #[error("the spec of EtcdCluster {name} is refused: {why}")]
+    /// The spec violates a validation rule that the API server did not enforce.
+    #[error("invalid spec in EtcdCluster {name}: {why}")]
     Refused {
-        /// Its name.
         name: String,
-        /// The rules, and what to do.
+        /// The violated rules and how to fix the spec.
         why: String,
     },
-    /// What a destructive step relied on is not so any more.
-    #[error("{member} is not as it was seen a moment ago; nothing is removed before the next look")]
-    Stale {
-        /// The member.
-        member: String,
-    },
-    /// A certificate can't be made.
+    /// A member's objects changed after the observation that a destructive step was based on.
+    #[error(
+        "member {member} changed since it was last observed; nothing is removed until it is observed again"
+    )]
+    Stale { member: String },
+    /// A certificate cannot be issued or used.
     #[error(transparent)]
     Leaf(#[from] LeafError),
-    /// The operator has no certificates of its own to talk to members with.
-    #[error("members can't be talked to under TLS: {0}")]
+    /// The operator has no usable certificates for its own connections to the members.
+    #[error("cannot connect to the members over TLS: {0}")]
     Talk(#[from] IdentityError),
-    /// The cluster that others run can't be joined.
+    /// An existing cluster cannot be migrated.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// A Secret is gone.
-    #[error("Secret {0} is gone; restore it from a copy")]
+    /// A required Secret does not exist.
+    #[error("Secret {0} is missing; restore it from a backup copy")]
     NoSecret(String),
-    /// A member's object is not there.
+    /// The EtcdMember does not exist.
     #[error("member {0} does not exist")]
     NoSuchMember(MemberName),
-    /// An object of another one's is where the operator's own should be.
-    #[error("{kind} {name} is there and is not the operator's; rename the cluster, or delete that object")]
-    Foreign {
-        /// Its kind.
-        kind: &'static str,
-        /// Its name.
-        name: String,
-    },
+    /// An object that the operator does not manage has a name that the operator needs.
+    #[error(
+        "{kind} {name} already exists and is not managed by the operator; delete it or use another cluster name"
+    )]
+    Foreign { kind: &'static str, name: String },
 }
 
-/// The cause that the API server's namespace life cycle gives when it refuses to make an object.
+/// The status cause that the API server returns when it rejects a create in a terminating namespace.
 const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
 
-/// A call to the API server that did not do what it should.
+/// A failed request to the API server.
 #[derive(Debug, thiserror::Error)]
-#[error("{verb} {kind} {name}: {}", words(.source))]
+#[error("failed to {verb} {kind} {name}: {}", describe(.source))]
 pub struct CallError {
     verb: &'static str,
     kind: String,
@@ -87,59 +81,60 @@ pub struct CallError {
 }
 
 impl CallError {
-    /// What the API server answered, if it did.
+    /// Returns the status from the API server's response, if there was one.
     fn status(&self) -> Option<&Status> {
         if let kube::Error::Api(status) = &*self.source { Some(status) } else { None }
     }
 
-    /// Whether the object is not there (any more).
+    /// Returns whether the object does not exist.
     pub fn not_found(&self) -> bool {
         self.status().is_some_and(Status::is_not_found)
     }
 
-    /// Whether an object of that name is there already.
+    /// Returns whether an object with the same name already exists.
     pub fn already_exists(&self) -> bool {
         self.status().is_some_and(Status::is_already_exists)
     }
 
-    /// Whether the object is not the one, or not in the state, that was read.
+    /// Returns whether the object was modified or replaced after it was read.
     pub fn conflict(&self) -> bool {
         self.status().is_some_and(Status::is_conflict)
     }
 
-    /// Whether nothing can be made in the namespace any more.
-    pub(crate) fn namespace_ends(&self) -> bool {
+    /// Returns whether the request was rejected because the namespace is terminating.
+    pub(crate) fn namespace_terminating(&self) -> bool {
         let details = self.status().and_then(|status| status.details.as_ref());
         details
             .is_some_and(|details| details.causes.iter().any(|cause| cause.reason == NAMESPACE_TERMINATING))
     }
 
-    /// Whether OpenShift refused a Pod for what it may be in its namespace, such as its user.
+    /// Returns whether OpenShift's security context constraints rejected a Pod, for example for its user ID.
     pub(crate) fn breaks_constraints(&self) -> bool {
         self.status().is_some_and(|status| status.message.contains("any security context constraint"))
     }
 
-    /// Whether the API server understood it and does not do it, as it is.
+    /// Returns whether the API server rejected the request itself (a 4xx status other than 409 and 429).
     pub fn refused(&self) -> bool {
         self.status()
             .is_some_and(|Status { code, .. }| matches!(code, 400..500) && ![409, 429].contains(code))
     }
 
-    /// Whether the same call may do what it should a moment later: the API server is away, or busy.
+    /// Returns whether the error is transient: a conflict, or an API server that is unreachable or
+    /// overloaded.
     pub fn passes(&self) -> bool {
         self.status().is_none_or(|status| [409, 429, 503, 504].contains(&status.code))
     }
 }
 
-/// The API server's own sentence, where there is one.
-fn words(error: &kube::Error) -> String {
+/// Formats an error, using the API server's own message and status code if it responded.
+fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} ({})", status.message, status.code),
         other => other.to_string(),
     }
 }
 
-/// A call that did not do what it should, of the verb and kind.
+/// Builds the error for a failed request on an object of kind `K`. `verb` completes "failed to ...".
 pub(crate) fn failed<K>(verb: &'static str, name: &str, source: kube::Error) -> CallError
 where
     K: Resource,
@@ -149,53 +144,53 @@ where
     CallError { verb, kind, name: name.to_owned(), source: Box::new(source) }
 }
 
-/// Why an object can't be made.
+/// An error from rendering a Kubernetes object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RenderError {
-    /// A template of the spec does not fit the type it is for.
-    #[error("{template} does not do for {object}: {why}; {remedy}", remedy = .template.remedy())]
+    /// A template in the spec is not valid for the object that it is merged into.
+    #[error("invalid {template} for {object}: {why}; {remedy}", remedy = .template.remedy())]
     Template {
-        /// The field of the EtcdCluster.
+        /// The spec field that holds the template.
         template: Template,
-        /// What was to be made, such as `Pod demo-x4k2p`.
+        /// The object being rendered, such as `Pod demo-x4k2p`.
         object: String,
-        /// What is wrong, and where in the template.
+        /// The problem and its location in the template.
         why: String,
     },
-    /// Nobody would ever learn that the member serves.
-    #[error("{object} is not made: {why}")]
+    /// The member's etcd version has no readiness endpoint, so its Pod would never become ready.
+    #[error("cannot create {object}: {why}")]
     NeverReady {
-        /// What was to be made.
+        /// The object being rendered.
         object: String,
-        /// Which version it has, and which one does.
+        /// Names the member's version and the lowest supported version.
         why: String,
     },
-    /// A value has no form in JSON, which no value from an API server can be.
-    #[error("{object} can't be written as JSON: {why}")]
+    /// A value cannot be serialized as JSON. This cannot happen to values read from an API server.
+    #[error("cannot serialize {object} as JSON: {why}")]
     Unwritable {
-        /// What was to be made.
+        /// The object being rendered.
         object: String,
-        /// What the writer said.
+        /// The serialization error.
         why: String,
     },
 }
 
-/// A field that is merged into an object.
+/// A spec field that is merged into a rendered object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Template {
     /// `spec.podTemplate`.
     Pod,
     /// `spec.services.client`.
     ClientService,
-    /// `spec.podTemplate` of an EtcdBackup.
+    /// `spec.podTemplate` of an EtcdBackup, or `spec.backup.podTemplate` for a recorder.
     Backup,
 }
 
 impl Template {
     fn remedy(self) -> &'static str {
         match self {
-            Self::Pod | Self::ClientService => "correct it in the EtcdCluster",
-            Self::Backup => "make another EtcdBackup",
+            Self::Pod | Self::ClientService => "fix it in the EtcdCluster",
+            Self::Backup => "create a new EtcdBackup, or fix spec.backup.podTemplate in the EtcdCluster",
         }
     }
 }
@@ -209,68 +204,62 @@ impl fmt::Display for Template {
     }
 }
 
-/// Why a Secret can't be made as it should be.
+/// An error from issuing the certificates of a Secret.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum LeafError {
-    /// There is nobody to sign.
+    /// No CA is available to sign the certificate.
     #[error(
-        "nobody signs {0} certificates: the Secret of the {0} authorities is missing or damaged; restore it from a copy"
+        "cannot issue {0} certificates: the {0} CA Secret is missing or corrupt; restore the Secret from a \
+         backup copy"
     )]
     NobodySigns(Side),
-    /// An authority that the member is to trust is nowhere to be found.
+    /// The certificate of a CA that the member must trust cannot be found.
     #[error(
-        "the certificate of the {side} authority {id} is missing; restore the Secret of the {side} authorities from a copy"
+        "the certificate of {side} CA {id} is missing; restore the Secret of the {side} CA from a backup copy"
     )]
-    Unknown {
-        /// Of which side.
-        side: Side,
-        /// Which one.
-        id: AuthorityId,
-    },
-    /// Members would refuse it.
+    Unknown { side: Side, id: AuthorityId },
+    /// Some members do not trust the certificate's issuer yet and would reject the certificate.
     #[error(
-        "a {side} certificate that {id} signed can't be used before every member trusts that authority; add the certificate \
-         of the former one to those that are to be trusted"
+        "cannot use a {side} certificate signed by CA {id} until every member trusts that CA; add the previous \
+         CA certificate to the trusted CA bundle"
     )]
     NotTrusted {
-        /// Of which side.
         side: Side,
-        /// Who signed it.
+        /// The CA that signed the certificate.
         id: AuthorityId,
     },
-    /// It could not be made.
+    /// Generating or parsing a key or certificate failed.
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
 
-/// Why a guard was not told.
+/// A failed request to a member's guard.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum GuardError {
-    /// It did not answer.
-    #[error("the guard of member {member} did not answer: {source}")]
+    /// The guard did not respond.
+    #[error("the guard of member {member} did not respond: {source}")]
     Silent {
-        /// Which member.
         member: String,
-        /// Why.
         #[source]
         source: Fault,
     },
-    /// It refused.
-    #[error("the guard of member {member} refused ({what}): {why}")]
+    /// The guard rejected the request.
+    #[error("the guard of member {member} rejected the {what} request: {why}")]
     Refused {
-        /// Which member.
         member: String,
-        /// What it was asked for.
+        /// The request: `start` or `snapshot`.
         what: &'static str,
-        /// What it said.
+        /// The body of the guard's response.
         why: String,
     },
-    /// It came with an operator that did not ask for this yet.
+    /// The guard was installed by an earlier operator release and does not support the request.
     #[error(
-        "the guard of member {0} is too old for this; give the member a new Pod with `quorate restart {0}`"
+        "the guard of member {0} is too old for this request; recreate the Pod with `quorate restart {0}`"
     )]
     Older(String),
-    /// It has no address.
-    #[error("member {0} has no Pod with an address yet")]
+    /// The member has no Pod, or the Pod has no IP address.
+    #[error("member {0} has no Pod with an IP address yet")]
     NoAddress(String),
 }

@@ -1,110 +1,117 @@
-//! The labels, annotations and names by which the objects of a cluster are found.
+//! The labels, annotations and names that identify the objects of a cluster.
 
 use quorate_plan::Side;
 
-/// The name under which the operator owns fields of objects, for server-side apply.
+/// The operator's field manager name for server-side apply.
 pub const MANAGER: &str = "quorate";
-/// On every object of a cluster: the name of the EtcdCluster.
+/// Label on every object of a cluster: the name of the EtcdCluster.
 pub const CLUSTER: &str = "quorate.dev/cluster";
-/// On the Pod and the claim of a member: its name.
+/// Label on a member's Pod and PVC: the member name.
 pub const MEMBER: &str = "quorate.dev/member";
-/// On every object of a cluster: the UID of the EtcdCluster, which tells it from another of the same name.
+/// Label on every object of a cluster: the UID of the EtcdCluster, which distinguishes it from a previous
+/// cluster with the same name.
 pub const CLUSTER_UID: &str = "quorate.dev/cluster-uid";
-/// Annotation of a Pod, a Service and a PodDisruptionBudget: a hash of what it was made from.
+/// Annotation on a Pod, PVC, Service or PodDisruptionBudget: a hash of the inputs that it was rendered from.
 pub const FINGERPRINT: &str = "quorate.dev/fingerprint";
-/// Annotation of a Pod: what it has of the template that can be changed in place, as JSON; absent when that is nothing.
+/// Annotation on a Pod: the parts of the Pod template that can be updated in place, as JSON. Absent if there
+/// are none.
 pub const CHANGED_IN_PLACE: &str = "quorate.dev/changed-in-place";
-/// Annotation of a claim: which name of the cluster its member bears. It outlives the member.
+/// Annotation on a PVC: the serial number from which its member's name is derived. It outlives the member.
+/// On an EtcdCluster, it is the highest serial number recorded as used.
 pub const SERIAL: &str = "quorate.dev/serial";
-/// Annotation of a claim: the version of etcd that its member was made for.
+/// Annotation on a PVC: the etcd version that its member was created for.
 pub const VERSION: &str = "quorate.dev/version";
-/// Annotation of a claim: how its member is reached, and whom it trusts, as JSON; absent for plain text.
+/// Annotation on a PVC: its member's TLS settings and trusted CAs, as JSON. Absent for plaintext.
 pub const TRANSPORT: &str = "quorate.dev/transport";
-/// Annotation of an EtcdCluster: its UID and etcd's ID of the cluster, written when it formed. It outlives a lost status.
+/// Annotation on an EtcdCluster: its UID and the etcd cluster ID, written when the cluster forms. It survives
+/// the loss of the status.
 pub const FORMED: &str = "quorate.dev/formed";
-/// Annotation of an EtcdMember: when a person asked for a restart.
+/// Annotation on an EtcdMember: the time at which a restart was requested.
 pub const RESTART: &str = "quorate.dev/restart-requested";
-/// Annotation of an EtcdCluster: when a person asked for a restart of all its members, as `kubectl rollout restart` writes
-/// it for workloads of Kubernetes.
+/// Annotation on an EtcdCluster: the time at which a rolling restart was requested, like the annotation that
+/// `kubectl rollout restart` sets on built-in workloads.
 pub const RESTART_ALL: &str = "quorate.dev/restartedAt";
-/// Annotation of an EtcdCluster: when a person asked for new certificate authorities.
+/// Annotation on an EtcdCluster: the time at which a CA rotation was requested.
 pub const ROTATE: &str = "quorate.dev/rotateCertificates";
-/// Annotation of an EtcdCluster that others formed: its UID, a slash, and [`Join`](quorate_plan::join::Join) as JSON.
+/// Annotation on a migrated EtcdCluster: its UID, a slash, and [`Join`](quorate_plan::join::Join) as JSON.
 pub const JOIN: &str = "quorate.dev/join";
-/// The same for [`JoinRequest`](quorate_plan::join::JoinRequest).
+/// Like [`JOIN`], but holds a [`JoinRequest`](quorate_plan::join::JoinRequest).
 pub const JOIN_REQUEST: &str = "quorate.dev/join-request";
-/// Annotation of an EtcdCluster: what a person wants it to go on with in place of its data, as JSON
-/// ([`DataRequest`](quorate_api::DataRequest)). The member that gets that bears the same.
+/// Annotation on an EtcdCluster: a request to replace its data ([`DataRequest`](quorate_api::DataRequest) as
+/// JSON). The EtcdMember that receives the new data has the same annotation.
 pub const REPLACE_DATA: &str = "quorate.dev/replace-data";
-/// Label of a claim whose data was replaced: the name of the EtcdCluster. It has none of a member's labels any more.
+/// Label on a PVC whose data was replaced: the name of the EtcdCluster. The PVC's member labels are removed.
 pub const FORMER_DATA_OF: &str = "quorate.dev/former-data-of";
-/// Annotation of an EtcdMember: a person asked to have it replaced.
+/// Annotation on an EtcdMember: its replacement was requested.
 pub const REPLACE: &str = "quorate.dev/replace-requested";
-/// Label of the Pod that makes a backup: the name of the EtcdCluster. It has none of a member's labels, by which clients and
-/// budgets find Pods.
+/// Label on a backup Pod: the name of the EtcdCluster. The Pod has no member labels, because Services and
+/// PodDisruptionBudgets select Pods by them.
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";
-/// Label of the Pod that records the changes of a cluster: the name of the EtcdCluster.
+/// Label on a change log recorder Pod: the name of the EtcdCluster.
 pub const RECORDS: &str = "quorate.dev/records";
-/// Label of an EtcdBackup that the schedule of its cluster asked for.
+/// Label on an EtcdBackup that its cluster's schedule created.
 pub const SCHEDULED: &str = "quorate.dev/scheduled";
-/// The condition of a Pod that opens the readiness gate: the cluster formed, and the member is a voter that stays.
+/// The Pod condition of the readiness gate. It is true when the cluster has formed and the member is a voter
+/// that is not leaving.
 pub const IN_SERVICE: &str = "quorate.dev/in-service";
-/// Annotation of a Pod: whether the cluster autoscaler may evict it to remove its node.
+/// Annotation on a Pod: whether the cluster autoscaler may evict the Pod to remove its node.
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
-/// What runs, in the label that Kubernetes recommends for it.
+/// The recommended Kubernetes label for the application name.
 pub const APP_NAME: &str = "app.kubernetes.io/name";
-/// Which one of them it is: the name of the EtcdCluster.
+/// The recommended Kubernetes label for the instance: the name of the EtcdCluster.
 pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
-/// Who looks after it.
+/// The recommended Kubernetes label for the managing tool.
 pub const APP_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-/// The labels that are the operator's own: nobody may choose another value.
+/// The labels that are reserved for the operator and cannot be overridden.
 pub const OWN: [&str; 6] = [CLUSTER, CLUSTER_UID, MEMBER, APP_NAME, APP_INSTANCE, APP_MANAGED_BY];
-/// The container of etcd in a member's Pod.
+/// The etcd container in a member's Pod.
 pub const CONTAINER: &str = "etcd";
-/// The container that makes a backup.
+/// The main container of a backup or recorder Pod.
 pub const BACKUP_CONTAINER: &str = "backup";
 /// The init container that copies the guard into a member's Pod.
 pub const INIT_CONTAINER: &str = "guard";
 
-/// The Service for clients: it points at members that serve.
+/// Returns the name of the client Service, which routes to members that are serving.
 pub fn client_service(cluster: &str) -> String {
     cluster.to_owned()
 }
 
-/// The headless Service by which members find each other.
+/// Returns the name of the headless Service through which members find each other.
 pub fn peer_service(cluster: &str) -> String {
     format!("{cluster}-peers")
 }
 
-/// The Secret with the authorities of a side.
+/// Returns the name of the Secret that holds the peer or client CAs.
 pub fn authority_secret(cluster: &str, side: Side) -> String {
     format!("{cluster}-{side}-ca")
 }
 
-/// The Secret with the certificates of a member.
+/// Returns the name of the Secret that holds a member's certificates.
 pub fn member_secret(member: &str) -> String {
     format!("{member}-tls")
 }
 
-/// The Secret with a certificate for clients.
+/// Returns the name of the Secret that holds the client certificate.
 pub fn client_secret(cluster: &str) -> String {
     format!("{cluster}-client")
 }
 
-/// The name of the Secret with the password of a cluster's administrator.
+/// Returns the name of the Secret that holds the admin credentials.
 pub fn login_secret(cluster: &str) -> String {
     format!("{cluster}-login")
 }
 
-/// The Secret, and the Certificate of cert-manager, of what the members show on a side.
+/// Returns the name of the cert-manager Certificate, and its Secret, that members present for peer or client
+/// TLS.
 pub fn issued_secret(cluster: &str, side: Side) -> String {
     format!("{cluster}-{side}-issued")
 }
 
-/// The Secret, and the Certificate of cert-manager, of what clients show.
+/// Returns the name of the cert-manager Certificate, and its Secret, that clients present.
 pub fn issued_client_secret(cluster: &str) -> String {
     format!("{cluster}-issued")
 }
 
-/// Annotation of an EtcdMember: no other volume of its cluster is left, so it forgets the other members at its start.
+/// Annotation on an EtcdMember: its volume is the only one left of its cluster, so the member drops the other
+/// members from the membership when it starts.
 pub const ALONE: &str = "quorate.dev/alone";

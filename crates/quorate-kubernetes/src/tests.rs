@@ -1,4 +1,4 @@
-//! Faults that no rule shows alone: the operator beside an API server that answers as the test says.
+//! Tests of races and failures that need the operator and a mock API server together.
 
 use std::{
     collections::BTreeMap,
@@ -30,18 +30,18 @@ use super::{
     },
 };
 
-/// What can be read, by the end of its path, and what was written.
+/// A mock API server: the readable objects, keyed by path suffix, and a log of the writes.
 #[derive(Default)]
 struct Server {
     objects: BTreeMap<&'static str, Value>,
-    /// Where the Pod is made anew while it is read.
-    remaking: OnceLock<Arc<Stores>>,
-    /// Where the member is seen to be discarded while a claim is made for it.
+    /// If set, the Pod is recreated in this cache while a read of it is in flight.
+    recreating: OnceLock<Arc<Stores>>,
+    /// If set, the member is marked as discarded in this cache while its PVC is being created.
     discarding: OnceLock<Arc<Stores>>,
     writes: Mutex<Vec<String>>,
 }
 
-/// Takes every write as it is but changes of Pods, whose webhook fails.
+/// Accepts every write except changes to Pods, for which a webhook fails.
 async fn serve(
     State(server): State<Arc<Server>>,
     method: Method,
@@ -53,8 +53,8 @@ async fn serve(
         (code, status.to_string())
     };
     if method == Method::GET {
-        if let Some(stores) = server.remaking.get().filter(|_| uri.path().ends_with("/pods/demo-a")) {
-            stores.pods.learn(remade());
+        if let Some(stores) = server.recreating.get().filter(|_| uri.path().ends_with("/pods/demo-a")) {
+            stores.pods.learn(recreated());
         }
         let found = server.objects.iter().find(|(path, _)| uri.path().ends_with(*path));
         return match found {
@@ -72,7 +72,8 @@ async fn serve(
     }
 }
 
-/// An operator that has seen the cluster `demo` in plain text, its member `demo-a`, and that one's Pod.
+/// Returns an operator whose caches hold the plaintext cluster `demo`, its member `demo-a` and the member's
+/// Pod.
 async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc<Server>, Shared) {
     let server = Arc::new(Server { objects, ..Server::default() });
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -124,8 +125,8 @@ fn member(version: u64, discarded: bool) -> Value {
     })
 }
 
-/// The Pod that another operator made.
-fn remade() -> PodView {
+/// Returns a Pod that another operator replica created.
+fn recreated() -> PodView {
     let identity =
         Identity { namespace: "ns".into(), name: "demo-a".into(), uid: "new".into(), ..Identity::default() };
     PodView { identity, ..PodView::default() }
@@ -141,38 +142,38 @@ fn key(name: &str) -> Key {
 }
 
 #[tokio::test]
-async fn a_webhook_that_fails_for_pods_is_told_and_stops_no_look() {
+async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     let pod = Identity { cluster: Some("demo".into()), ..Identity::default() };
     let (_server, shared) = operator(BTreeMap::new(), pod).await;
     let platform = KubernetesPlatform::new(Arc::new(shared), &key("demo"), "c".into(), Arc::default());
-    let told = platform.ensure_objects().await.unwrap();
-    assert!(told.len() == 1 && told[0].contains("failed calling webhook"), "{told:?}");
+    let problems = platform.ensure_objects().await.unwrap();
+    assert!(problems.len() == 1 && problems[0].contains("failed calling webhook"), "{problems:?}");
 }
 
 #[tokio::test]
-async fn no_volume_is_made_for_a_member_that_was_discarded_meanwhile() {
-    // A Pod without its label is a reason to read everything anew.
+async fn no_pvc_is_created_for_a_member_that_was_discarded_meanwhile() {
+    // A Pod without its label makes the controller read the member's objects from the API server.
     let objects = [("/etcdclusters/demo", cluster()), ("/etcdmembers/demo-a", member(2, true))];
     let (server, shared) = operator(objects.into(), Identity::default()).await;
-    controller(shared).look_after(&key("demo-a")).await.unwrap();
+    controller(shared).reconcile(&key("demo-a")).await.unwrap();
     assert_eq!(*server.writes.lock(), [""; 0]);
 }
 
 #[tokio::test]
-async fn a_claim_made_for_a_member_that_was_discarded_meanwhile_goes_again() {
+async fn a_pvc_created_for_a_member_that_was_discarded_meanwhile_is_deleted() {
     let pod = Identity { cluster: Some("demo".into()), ..Identity::default() };
     let (server, shared) = operator(BTreeMap::new(), pod).await;
     assert!(server.discarding.set(Arc::clone(&shared.writer.stores)).is_ok());
-    controller(shared).look_after(&key("demo-a")).await.unwrap();
+    controller(shared).reconcile(&key("demo-a")).await.unwrap();
     let claims = "/api/v1/namespaces/ns/persistentvolumeclaims";
     assert_eq!(*server.writes.lock(), [format!("POST {claims}"), format!("DELETE {claims}/demo-a")]);
 }
 
 #[tokio::test]
-async fn a_pod_that_was_made_while_it_was_looked_for_is_not_taken_for_gone() {
+async fn a_pod_created_during_a_read_stays_in_the_cache() {
     let (server, shared) = operator(BTreeMap::new(), Identity::default()).await;
     let stores = Arc::clone(&shared.writer.stores);
-    assert!(server.remaking.set(Arc::clone(&stores)).is_ok());
+    assert!(server.recreating.set(Arc::clone(&stores)).is_ok());
     assert!(!shared.writer.refresh("ns", "demo", "demo-a").await.unwrap());
-    assert_eq!(stores.pods.get("ns", "demo-a"), Some(remade().into()));
+    assert_eq!(stores.pods.get("ns", "demo-a"), Some(recreated().into()));
 }

@@ -1,4 +1,4 @@
-//! The objects of one cluster: as the watches have shown them last, and what writes them.
+//! Access to the cached objects of one cluster, and to the writer that changes them.
 
 use std::sync::Arc;
 
@@ -15,42 +15,43 @@ use crate::{
     error::KubernetesError,
 };
 
-/// The objects of the EtcdCluster with one name and UID.
+/// The objects of one EtcdCluster, identified by name and UID.
 #[derive(Clone)]
 pub struct ClusterObjects {
-    /// What writes them.
+    /// The API writer, which also holds the caches.
     pub writer: ApiWriter,
-    /// The namespace they are in.
+    /// The namespace of the EtcdCluster.
     pub namespace: String,
     /// The name of the EtcdCluster.
     pub name: String,
-    /// Its UID.
+    /// The UID of the EtcdCluster.
     pub uid: String,
 }
 
 impl ClusterObjects {
-    /// Takes the cluster of that name and UID.
+    /// Creates a handle for the cluster with this key and UID.
     pub fn new(writer: ApiWriter, key: &Key, uid: String) -> Self {
         let Key { namespace, name } = key.clone();
         Self { writer, namespace, name, uid }
     }
 
-    /// What there is of the EtcdCluster, which may not be readable; an error when it is gone.
+    /// Returns the cached EtcdCluster, even if it cannot be parsed. Fails if it no longer exists.
     pub fn view(&self) -> Result<Arc<ClusterView>, KubernetesError> {
         let view = self.writer.stores.clusters.get(&self.namespace, &self.name);
         view.filter(|view| view.identity.uid == self.uid)
             .ok_or_else(|| KubernetesError::Gone(self.name.clone()))
     }
 
-    /// The status that is shown, also while one of the members can't be read.
+    /// Returns the published status, even if one of the EtcdMembers cannot be parsed.
     pub fn status(&self) -> Option<ClusterStatus> {
         self.view().ok()?.object.as_ref().ok()?.status.clone()
     }
 
-    /// The EtcdCluster.
+    /// Returns the EtcdCluster.
     ///
     /// # Errors
-    /// When it is gone, or it or one of its members can't be read.
+    /// Returns an error if the EtcdCluster is deleted or being deleted, or if it or one of its EtcdMembers
+    /// cannot be parsed.
     pub fn cluster(&self) -> Result<Arc<EtcdCluster>, KubernetesError> {
         let view = self.view()?;
         if view.identity.deleting {
@@ -62,7 +63,7 @@ impl ClusterObjects {
             why: why.clone(),
         };
         let object = view.object.as_ref().map_err(|why| malformed(KIND, &self.name, why))?;
-        // Without one of its members the cluster would look as if that were lost.
+        // Skipping an EtcdMember that cannot be parsed would make that member appear lost.
         for member in self.writer.stores.members.of_cluster(&self.namespace, &self.name) {
             if let Err(why) = &member.view {
                 return Err(malformed("EtcdMember", &member.identity.name, why));
@@ -71,46 +72,47 @@ impl ClusterObjects {
         Ok(Arc::clone(object))
     }
 
-    /// The members that were made for this very cluster.
+    /// Returns the members that were created for this cluster UID and are not being deleted.
     pub fn members(&self) -> Vec<Arc<MemberView>> {
         let mut members = self.writer.stores.members_of(&self.namespace, &self.name);
-        members.retain(|one| one.object.spec.cluster_uid == self.uid && !one.identity.deleting);
+        members.retain(|member| member.object.spec.cluster_uid == self.uid && !member.identity.deleting);
         members
     }
 
-    /// The members of a former cluster of this name that nobody owns any more: its EtcdCluster was deleted alone, by `kubectl
-    /// delete --cascade=orphan`. Those that have an owner are about to be deleted with it.
+    /// Returns the ownerless members of a previous cluster with this name, which
+    /// `kubectl delete --cascade=orphan` leaves behind. Members that still have an owner are excluded because
+    /// they are about to be garbage collected.
     pub fn orphaned_members(&self) -> Vec<Arc<MemberView>> {
         let mut members = self.writer.stores.members_of(&self.namespace, &self.name);
-        members.retain(|one| {
-            let spec = &one.object.spec;
-            let free = one.object.owner_references().is_empty() && !one.identity.deleting;
+        members.retain(|member| {
+            let spec = &member.object.spec;
+            let free = member.object.owner_references().is_empty() && !member.identity.deleting;
             free && !spec.discarded && spec.cluster_uid != self.uid
         });
         members
     }
 
-    /// The member of that name.
+    /// Returns the member with this name.
     pub fn member(&self, name: &MemberName) -> Option<Arc<MemberView>> {
-        self.members().into_iter().find(|one| one.identity.name == name.0)
+        self.members().into_iter().find(|member| member.identity.name == name.0)
     }
 
-    /// The same, where it has to be there.
+    /// Returns the member with this name, or an error if it does not exist.
     pub fn existing_member(&self, name: &MemberName) -> Result<Arc<MemberView>, KubernetesError> {
         self.member(name).ok_or_else(|| KubernetesError::NoSuchMember(name.clone()))
     }
 
-    /// The Pod of the member of that name.
+    /// Returns the Pod of a member.
     pub fn pod(&self, member: &str) -> Option<Arc<PodView>> {
         self.writer.stores.pods.get(&self.namespace, member)
     }
 
-    /// The claim of the member of that name.
+    /// Returns the PVC of a member.
     pub fn claim(&self, member: &str) -> Option<Arc<ClaimView>> {
         self.writer.stores.claims.get(&self.namespace, member)
     }
 
-    /// The claims that bear this cluster's name, also those that a former one left.
+    /// Returns the PVCs labeled with this cluster's name, including those left by a previous cluster.
     pub fn claims(&self) -> Vec<Arc<ClaimView>> {
         self.writer.stores.claims.of_cluster(&self.namespace, &self.name)
     }

@@ -1,4 +1,4 @@
-//! Calls to the API server: the connection, every write, and the objects of one cluster that they are about.
+//! Access to the API server: the client, all writes, and a handle for the objects of one cluster.
 
 pub mod client;
 pub mod cluster;

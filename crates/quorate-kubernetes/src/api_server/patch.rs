@@ -1,8 +1,8 @@
-//! Merge patches (RFC 7386), which keep whatever they don't name.
+//! JSON merge patches (RFC 7386), which leave unmentioned fields unchanged.
 
 use serde_json::Value;
 
-/// The new value of an object for a merge patch that replaces the old one: what is gone, at any depth, is named as null.
+/// Returns a merge patch that replaces `old` with `new`. Removed fields, at any depth, are set to null.
 pub(crate) fn replacing(old: &Value, new: Value) -> Value {
     match (old, new) {
         (Value::Object(old), Value::Object(mut new)) => {
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_gone_is_named_at_any_depth() {
+    fn removed_fields_are_null_at_any_depth() {
         let old = json!({ "same": 1, "gone": { "a": 1 }, "side": { "peer": { "step": "Drop", "source": "Managed" } } });
         let new = json!({ "same": 1, "new": [1], "side": { "peer": { "source": "Managed" } } });
         let patch = json!({

@@ -1,4 +1,4 @@
-//! Namespaces that are being deleted: the API server refuses everything that is made in them, so nothing is tried.
+//! Tracks terminating namespaces. The API server rejects every create in them, so the controllers back off.
 
 use std::{
     collections::BTreeMap,
@@ -7,23 +7,23 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// How long a namespace is left alone after a refusal. Its objects go meanwhile, and one that bears the name anew is
-/// not kept waiting for long.
+/// How long a namespace is skipped after a rejected create. Its objects are deleted in the meantime, and a
+/// new namespace with the same name is not delayed for long.
 pub const LEFT_ALONE: Duration = Duration::from_secs(10);
 
-/// The namespaces in which something was refused for that reason, and when.
+/// The time of the last rejected create in each terminating namespace.
 #[derive(Debug, Default)]
 pub struct TerminatingNamespaces(Mutex<BTreeMap<String, Instant>>);
 
 impl TerminatingNamespaces {
-    /// Notes a refusal.
+    /// Records that a create was rejected because the namespace is terminating.
     pub fn refused(&self, namespace: &str) {
         let mut all = self.0.lock();
         all.retain(|_, at| at.elapsed() < LEFT_ALONE);
         all.insert(namespace.to_owned(), Instant::now());
     }
 
-    /// For how long still a namespace is to be left alone.
+    /// Returns the remaining backoff for a namespace, if any.
     pub fn rest(&self, namespace: &str) -> Option<Duration> {
         let all = self.0.lock();
         let rest = LEFT_ALONE.saturating_sub(all.get(namespace)?.elapsed());

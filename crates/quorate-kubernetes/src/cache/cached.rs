@@ -1,4 +1,4 @@
-//! What is kept of the objects that are watched.
+//! Views: the parts of watched objects that are cached.
 
 use std::sync::Arc;
 
@@ -17,88 +17,88 @@ use super::{
 };
 use crate::labels;
 
-/// A Pod, as far as it matters.
+/// The cached part of a Pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PodView {
-    /// Who it is.
+    /// The Pod's name, UID and resourceVersion.
     pub identity: Identity,
-    /// The UID of the object that controls it.
+    /// The UID of the Pod's controller.
     pub owner: Option<String>,
-    /// Whether nobody waits for its containers any more: only a finalizer can still hold it.
+    /// Whether the Pod was deleted with a grace period of zero, so that only a finalizer can still hold it.
     pub released: bool,
-    /// When it was made.
+    /// The creation time.
     pub created: Option<Timestamp>,
-    /// Its node, once it is scheduled.
+    /// The node name, once the Pod is scheduled.
     pub node: Option<String>,
-    /// Its address.
+    /// The Pod's IP address.
     pub address: Option<String>,
     /// `Pending`, `Running`, `Succeeded`, `Failed` or `Unknown`.
     pub phase: String,
-    /// Why it ended or was evicted, if it says so.
+    /// Why the Pod terminated or was evicted, if its status gives a message or reason.
     pub message: Option<String>,
-    /// Why it can't be scheduled.
+    /// Why the Pod cannot be scheduled.
     pub unschedulable: Option<String>,
-    /// A hash of what it was made from.
+    /// A hash of the inputs that the Pod was rendered from.
     pub fingerprint: Option<String>,
-    /// What it has of the template that can be changed in place, as it is written there.
+    /// The value of the [`labels::CHANGED_IN_PLACE`] annotation.
     pub in_place: Option<String>,
-    /// Why processor and memory can't be changed while it runs, if the kubelet says so: a reason in one word, and a message.
+    /// The kubelet's reason and message if an in-place resize of CPU or memory is pending.
     pub unresized: Option<(String, String)>,
-    /// Whether it is ready, so that clients are sent to it.
+    /// The Pod's `Ready` condition.
     pub ready: Readiness,
-    /// The condition behind the readiness gate, if it was ever set.
+    /// The status of the readiness gate's condition, if it was ever set.
     pub in_service: Option<bool>,
-    /// Since when that is so.
+    /// When the readiness gate's condition last changed.
     pub in_service_since: Option<Timestamp>,
-    /// The container of etcd, or the first one that is in trouble.
+    /// The etcd container, or the first init container that is stuck.
     pub container: ContainerView,
 }
 
-/// Whether clients are sent to a Pod: whoever keeps the endpoints of Services goes by this condition, and so does a
-/// PodDisruptionBudget.
+/// A Pod's `Ready` condition. It decides whether Services send clients to the Pod, and whether a
+/// PodDisruptionBudget counts the Pod as healthy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Readiness {
-    /// Whether they are.
+    /// Whether the Pod is ready.
     pub is: bool,
-    /// Since when, in whole seconds.
+    /// When the condition last changed, in whole seconds.
     pub since: Option<Timestamp>,
-    /// Why not, in the kubelet's words.
+    /// The kubelet's message if the Pod is not ready.
     pub why: String,
 }
 
-/// What a container does.
+/// The state of a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ContainerView {
-    /// Since when it runs.
+    /// The start time, if the container is running.
     pub running: Option<Timestamp>,
-    /// Why it does not run yet: a reason in one word, and a message.
+    /// The reason and message, if the container is waiting.
     pub waiting: Option<(String, String)>,
-    /// How it ended last: when, with which code, and the end of its log.
+    /// The most recent termination.
     pub ended: Option<Ended>,
-    /// How often it was started again.
+    /// The restart count.
     pub restarts: u32,
 }
 
-/// The end of a container.
+/// The termination of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
-    /// When.
+    /// When the container exited.
     pub at: Option<Timestamp>,
-    /// Its exit code.
+    /// The exit code.
     pub code: i32,
-    /// Its reason, such as `OOMKilled`.
+    /// The reason, such as `OOMKilled`.
     pub reason: String,
-    /// The end of its log.
+    /// The termination message, which is the end of the container's log.
     pub message: String,
 }
 
 impl PodView {
-    /// Whether all its containers have ended, and are not started again.
+    /// Returns whether all containers have exited and will not be restarted.
     pub fn ended(&self) -> bool {
         self.phase == "Failed" || self.phase == "Succeeded"
     }
 
-    /// Reads it from a Pod.
+    /// Builds the view of a Pod.
     pub(crate) fn of(pod: Pod) -> Self {
         let annotation = |name: &str| pod.annotations().get(name).cloned();
         let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
@@ -130,16 +130,17 @@ impl PodView {
     }
 }
 
-/// etcd's container; while the guard is brought in, the container that does it, if it is in trouble.
+/// Returns the state of a stuck init container, such as the one that installs the guard, or else the state of
+/// the etcd container.
 fn container(status: &PodStatus) -> ContainerView {
-    let troubled = status
+    let stuck = status
         .init_container_statuses
         .iter()
         .find(|one| !one.ready && one.state.running.is_none())
         .map(view)
         .filter(|view| view.waiting.as_ref().is_some_and(|(reason, _)| reason != "PodInitializing"));
     let etcd = status.container_statuses.iter().find(|one| one.name == labels::CONTAINER);
-    troubled.or_else(|| etcd.map(view)).unwrap_or_default()
+    stuck.or_else(|| etcd.map(view)).unwrap_or_default()
 }
 
 fn view(status: &ContainerStatus) -> ContainerView {
@@ -162,53 +163,54 @@ fn controller(meta: &kube::core::ObjectMeta) -> Option<String> {
     owners.find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.clone())
 }
 
-/// A claim of a volume, as far as it matters.
+/// The cached part of a PVC.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClaimView {
-    /// Who it is.
+    /// The PVC's name, UID and resourceVersion.
     pub identity: Identity,
-    /// The UID of the EtcdCluster it was made for.
+    /// The UID of the EtcdCluster that the PVC was created for.
     pub cluster_uid: Option<String>,
-    /// When it was made.
+    /// The creation time.
     pub created: Option<Timestamp>,
     /// `Pending`, `Bound` or `Lost`.
     pub phase: String,
-    /// The volume it is bound to.
+    /// The name of the bound PV.
     pub volume: Option<String>,
-    /// The storage class.
+    /// The name of the StorageClass.
     pub class: Option<String>,
-    /// How the volume may be mounted.
+    /// The requested access modes.
     pub access_modes: Vec<String>,
-    /// The size that was asked for.
+    /// The requested size.
     pub requested: Option<String>,
-    /// Whether it was the operator that asked for it.
+    /// Whether the operator was the last to write the requested size.
     pub requested_by_operator: bool,
-    /// The size it has.
+    /// The actual capacity.
     pub capacity: Option<String>,
-    /// Which name of its cluster it bears.
+    /// The serial number from which the member's name is derived.
     pub serial: Option<u64>,
-    /// The version of etcd that ran on it.
+    /// The etcd version that ran on the volume.
     pub version: Option<String>,
-    /// How its member is reached.
+    /// The member's TLS settings.
     pub transport: Transport,
-    /// Whether the garbage collector deletes it with its EtcdCluster.
+    /// Whether the PVC is garbage collected with its EtcdCluster.
     pub goes_with_cluster: bool,
-    /// Of the labels and annotations that it got from the spec.
+    /// A hash of the labels and annotations that the PVC got from the spec.
     pub fingerprint: Option<String>,
 }
 
 impl ClaimView {
-    /// Whether it was made for another cluster than the one with this UID. One that names none has lost its label.
+    /// Returns whether the PVC was created for a different cluster. A PVC without a cluster UID has only lost
+    /// its label, so it does not count.
     pub fn is_of_another(&self, cluster_uid: &str) -> bool {
         self.cluster_uid.as_ref().is_some_and(|uid| uid != cluster_uid)
     }
 
-    /// Whether no volume is bound to it yet.
+    /// Returns whether the PVC is still waiting to be bound.
     pub fn pending(&self) -> bool {
         self.phase == "Pending"
     }
 
-    /// Reads it from a claim.
+    /// Builds the view of a PVC.
     pub(crate) fn of(mut claim: PersistentVolumeClaim) -> Self {
         let annotation = |name: &str| claim.annotations().get(name).cloned();
         Self {
@@ -233,21 +235,21 @@ impl ClaimView {
     }
 }
 
-/// A Service or a PodDisruptionBudget: who it is, and what it was made from.
+/// The cached metadata of a Service or PodDisruptionBudget.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObjectView {
-    /// Who it is.
+    /// The object's name, UID and resourceVersion.
     pub identity: Identity,
-    /// The UID of the object that controls it.
+    /// The UID of the object's controller.
     pub owner: Option<String>,
-    /// A hash of what it was made from.
+    /// A hash of the inputs that the object was rendered from.
     pub fingerprint: Option<String>,
-    /// How many fields of its spec are still as the operator applied them, where that is known.
+    /// The number of spec fields that the operator still owns according to `managedFields`, if known.
     pub owned: Option<usize>,
 }
 
 impl ObjectView {
-    /// Reads it from an object's metadata.
+    /// Builds the view from an object's metadata.
     pub fn of<K>(PartialObjectMeta { metadata, .. }: PartialObjectMeta<K>) -> Self {
         Self {
             identity: Identity::of(&metadata),
@@ -258,48 +260,51 @@ impl ObjectView {
     }
 }
 
-/// An EtcdMember, whole.
+/// A cached EtcdMember.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberView {
-    /// Who it is.
+    /// The EtcdMember's name, UID and resourceVersion.
     pub identity: Identity,
-    /// The object.
+    /// The complete object, except for `managedFields`.
     pub object: EtcdMember,
 }
 
 impl MemberView {
-    /// Reads it from the object. Its spec says whose it is, since people can take its label away.
+    /// Builds the view of an EtcdMember. The cluster name comes from the spec because the label can be
+    /// removed.
     pub fn of(mut object: EtcdMember) -> Self {
         object.metadata.managed_fields = None;
         let cluster = Some(object.spec.cluster.clone());
         Self { identity: Identity { cluster, ..Identity::of(&object.metadata) }, object }
     }
 
-    /// Whether etcd is recorded to have been started on its volume.
+    /// Returns whether the status records that etcd was started on the member's volume.
     pub fn started(&self) -> bool {
         self.object.status.as_ref().is_some_and(|status| status.started)
     }
 
-    /// Whether a quorum may depend on it. A place that was told nothing yet is no voter, nor is one that joins before its
-    /// first start.
+    /// Returns whether the quorum may depend on this member. A member is not a voter before it is admitted,
+    /// and a member that joins a running cluster is not a voter before its first start.
     pub fn votes(&self) -> bool {
         let spec = &self.object.spec;
-        let told = spec.admission.as_ref();
-        !spec.discarded && told.is_some_and(|told| told.state == ClusterState::New || self.started())
+        let admitted = spec.admission.as_ref();
+        !spec.discarded
+            && admitted.is_some_and(|admitted| admitted.state == ClusterState::New || self.started())
     }
 }
 
-/// An EtcdMember that is there, whole, or why it can't be read: people and newer operators may have changed it.
+/// A cached EtcdMember or its parse error. A user or a newer operator may have written an object that this
+/// release cannot parse.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberEntry {
-    /// Who it is.
+    /// The EtcdMember's name, UID and resourceVersion.
     pub identity: Identity,
-    /// What can be read; the error names what does not fit.
+    /// The parsed EtcdMember, or the parse error.
     pub view: Result<Arc<MemberView>, String>,
 }
 
 impl MemberEntry {
-    /// Reads it from the object.
+    /// Builds the entry from the result of parsing an EtcdMember.
     pub fn of(object: Result<EtcdMember, InvalidObject>) -> Self {
         match object {
             Ok(object) => {
@@ -310,23 +315,23 @@ impl MemberEntry {
         }
     }
 
-    /// What can be read.
+    /// Returns the EtcdMember if it could be parsed.
     pub fn readable(&self) -> Option<Arc<MemberView>> {
         self.view.as_ref().ok().cloned()
     }
 }
 
-/// An EtcdCluster, whole, or why it can't be read.
+/// A cached EtcdCluster or its parse error.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClusterView {
-    /// Who it is. The cluster it belongs to is itself.
+    /// The EtcdCluster's name, UID and resourceVersion. `cluster` is its own name.
     pub identity: Identity,
-    /// The object; the error names what does not fit.
+    /// The parsed EtcdCluster, or the parse error.
     pub object: Result<Arc<EtcdCluster>, String>,
 }
 
 impl ClusterView {
-    /// Reads it from the object.
+    /// Builds the view from the result of parsing an EtcdCluster.
     pub fn of(object: Result<EtcdCluster, InvalidObject>) -> Self {
         let mut identity = match &object {
             Ok(object) => Identity::of(&object.metadata),
@@ -362,14 +367,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_that_was_told_nothing_yet_is_no_voter() {
-        let told = |state: &str| json!({ "state": state, "token": "t", "initialCluster": [] });
+    fn a_member_that_was_not_admitted_is_not_a_voter() {
+        let admitted = |state: &str| json!({ "state": state, "token": "t", "initialCluster": [] });
         for (case, admission, started, discarded, expected) in [
-            ("a place", json!(null), false, false, false),
-            ("a founder", told("new"), false, false, true),
-            ("a learner that is about to start", told("existing"), false, false, false),
-            ("one that joined", told("existing"), true, false, true),
-            ("one that goes", told("existing"), true, true, false),
+            ("not admitted", json!(null), false, false, false),
+            ("a founding member", admitted("new"), false, false, true),
+            ("a learner that is about to start", admitted("existing"), false, false, false),
+            ("a member that joined", admitted("existing"), true, false, true),
+            ("a discarded member", admitted("existing"), true, true, false),
         ] {
             let spec = json!({
                 "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.6.16", "image": "etcd",

@@ -1,5 +1,5 @@
-//! Which fields of an object's spec are the operator's: those that somebody else changed since are not, by the API server's
-//! own book-keeping (`metadata.managedFields`).
+//! Reads `metadata.managedFields` to find the spec fields that the operator owns. The operator loses
+//! ownership of a field when another client changes it.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 use crate::labels::MANAGER;
 
-/// The number that the operator owns; `None` where nobody keeps books.
+/// Returns the number of spec fields that the operator owns, or `None` if `managedFields` has no record of
+/// the operator applying a spec.
 pub fn owned(meta: &ObjectMeta) -> Option<usize> {
     let entry = meta.managed_fields.iter().flatten().find(|entry| {
         entry.manager.as_deref() == Some(MANAGER)
@@ -15,25 +16,26 @@ pub fn owned(meta: &ObjectMeta) -> Option<usize> {
             && entry.subresource.is_none()
     })?;
     let spec = entry.fields_v1.as_ref()?.0.get("f:spec")?.as_object()?;
-    Some(spec.values().map(in_books).sum())
+    Some(spec.values().map(count_managed).sum())
 }
 
-/// Whether the size that a claim asks for was written by the operator last. Others raise it too, by hand or by a program that
-/// looks after full volumes.
+/// Returns whether the operator was the last to write a PVC's requested size. An administrator or a volume
+/// autoscaler may also increase the size.
 pub fn asked_for_size(meta: &ObjectMeta) -> bool {
     let size = "/f:spec/f:resources/f:requests/f:storage";
-    let mut own = meta.managed_fields.iter().flatten().filter(|one| one.manager.as_deref() == Some(MANAGER));
+    let mut own =
+        meta.managed_fields.iter().flatten().filter(|entry| entry.manager.as_deref() == Some(MANAGER));
     own.any(|entry| entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(size).is_some()))
 }
 
-/// The number that the operator owns of an object once it applied it.
+/// Returns the number of spec fields that the operator owns right after it applies `object`.
 pub fn applied(object: &impl Serialize) -> Option<usize> {
     let object = serde_json::to_value(object).ok()?;
-    Some(object.get("spec")?.as_object()?.values().map(in_object).sum())
+    Some(object.get("spec")?.as_object()?.values().map(count_applied).sum())
 }
 
-/// A list whose items are told apart by keys counts by the fields of its items, anything else as one.
-fn in_books(field: &Value) -> usize {
+/// Counts a keyed list as the sum of its items' fields, and any other field as one.
+fn count_managed(field: &Value) -> usize {
     let items = field.as_object().into_iter().flatten().filter(|(key, _)| key.starts_with("k:"));
     let of_item = |item: &Map<String, Value>| item.keys().filter(|key| key.starts_with("f:")).count();
     match items.filter_map(|(_, item)| item.as_object()).map(of_item).sum() {
@@ -42,7 +44,7 @@ fn in_books(field: &Value) -> usize {
     }
 }
 
-fn in_object(field: &Value) -> usize {
+fn count_applied(field: &Value) -> usize {
     match field.as_array().into_iter().flatten().filter_map(Value::as_object).map(Map::len).sum() {
         0 => 1,
         fields => fields,
@@ -55,8 +57,8 @@ mod tests {
 
     use super::*;
 
-    /// As an API server writes it down for a Service, without the fields of `lost`.
-    fn books(lost: &[&str]) -> ObjectMeta {
+    /// Returns the `managedFields` that an API server records for a Service, without the fields in `lost`.
+    fn managed_fields(lost: &[&str]) -> ObjectMeta {
         let port = r#"k:{"port":2379,"protocol":"TCP"}"#;
         let mut spec = json!({
             "f:clusterIP": {}, "f:selector": {},
@@ -75,16 +77,20 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_else_changed_is_no_longer_owned() {
+    fn a_field_changed_by_another_client_is_no_longer_owned() {
         let port = json!({ "name": "client", "port": 2379, "targetPort": 2379 });
         let service =
             json!({ "spec": { "clusterIP": "None", "selector": { "a": "b", "c": "d" }, "ports": [port] } });
         let all = applied(&service);
         assert_eq!(all, Some(5));
-        assert_eq!(owned(&books(&[])), all);
+        assert_eq!(owned(&managed_fields(&[])), all);
         for lost in ["/f:selector", "/f:ports", r#"/f:ports/k:{"port":2379,"protocol":"TCP"}/f:targetPort"#] {
-            assert_eq!(owned(&books(&[lost])), Some(if lost == "/f:ports" { 2 } else { 4 }), "{lost}");
+            assert_eq!(
+                owned(&managed_fields(&[lost])),
+                Some(if lost == "/f:ports" { 2 } else { 4 }),
+                "{lost}"
+            );
         }
-        assert_eq!(owned(&ObjectMeta::default()), None, "nobody keeps books");
+        assert_eq!(owned(&ObjectMeta::default()), None, "no managedFields");
     }
 }

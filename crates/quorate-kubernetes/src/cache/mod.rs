@@ -1,4 +1,4 @@
-//! What the watches have shown of the objects, kept in memory: no pass lists them.
+//! In-memory caches of the watched objects, so that a reconcile pass never has to list them.
 
 pub mod cached;
 pub(crate) mod managed_fields;

@@ -1,7 +1,7 @@
-//! Objects of Kubernetes with only the fields that are read here, under Kubernetes' own names.
+//! Partial versions of Kubernetes types, with only the fields that the operator reads.
 //!
-//! The full types have hundreds of fields each: reading them costs memory for every object that is watched, and code for
-//! every way in which one is read.
+//! The full types have hundreds of fields each. Deserializing them costs memory for every watched object,
+//! and code size for every deserializer that they are used with.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct Pod {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodSpec {
-    /// Once it is scheduled.
+    /// Set once the Pod is scheduled.
     pub node_name: Option<String>,
 }
 
@@ -49,7 +49,6 @@ pub struct PodCondition {
     pub status: String,
     /// In whole seconds.
     pub last_transition_time: Option<Timestamp>,
-    /// One word.
     pub reason: String,
     pub message: String,
 }
@@ -58,14 +57,14 @@ pub struct PodCondition {
 #[serde(rename_all = "camelCase", default)]
 pub struct ContainerStatus {
     pub name: String,
-    /// Of an init container: whether it has ended well.
+    /// For an init container, whether it completed successfully.
     pub ready: bool,
     pub restart_count: u32,
     pub state: ContainerState,
     pub last_state: ContainerState,
 }
 
-/// One of three.
+/// At most one of the fields is set.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct ContainerState {
@@ -83,7 +82,6 @@ pub struct Running {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Waiting {
-    /// One word.
     pub reason: String,
     pub message: String,
 }
@@ -93,9 +91,8 @@ pub struct Waiting {
 pub struct Terminated {
     pub finished_at: Option<Timestamp>,
     pub exit_code: i32,
-    /// One word.
     pub reason: String,
-    /// The end of its log.
+    /// The termination message, or the end of the container's log.
     pub message: String,
 }
 
@@ -120,7 +117,7 @@ pub struct ClaimSpec {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct ClaimResources {
-    /// By resource; only `storage` has a meaning.
+    /// Keyed by resource name. Only `storage` is meaningful.
     pub requests: BTreeMap<String, String>,
 }
 
@@ -155,18 +152,18 @@ pub struct NodeAffinity {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeSelector {
-    /// One of them has to fit.
+    /// A node must match at least one term.
     pub node_selector_terms: Vec<NodeSelectorTerm>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeSelectorTerm {
-    /// All of them have to be met.
+    /// A node must match all expressions.
     pub match_expressions: Vec<Requirement>,
 }
 
-/// What a label has to say.
+/// A requirement on a node label.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Requirement {
@@ -181,7 +178,7 @@ pub struct Requirement {
 pub struct StorageClass {
     pub metadata: ObjectMeta,
     pub allow_volume_expansion: bool,
-    /// When its claims are bound: at once (`Immediate`), or once a Pod uses them (`WaitForFirstConsumer`).
+    /// When PVCs are bound: `Immediate`, or `WaitForFirstConsumer` (once a Pod uses the PVC).
     pub volume_binding_mode: String,
 }
 

@@ -1,4 +1,5 @@
-//! What the watches have shown, and what the operator itself wrote since: never older than its own last write.
+//! An object cache that is fed by a watch and by the operator's own writes. It is never older than the
+//! operator's last write.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -9,20 +10,20 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// How long after an object is gone the answer to an own write of it may still come: longer than answers are waited for.
-const LATE: Duration = Duration::from_secs(60);
+/// How long a deleted object's UID is remembered, so that a late response to a write cannot bring the object
+/// back. Longer than the request deadline.
+const TOMBSTONE_TTL: Duration = Duration::from_secs(60);
 
-/// Where an object is found.
+/// The namespace and name of an object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct Key {
-    /// Its namespace.
     pub namespace: String,
-    /// Its name.
     pub name: String,
 }
 
 impl Key {
-    /// The key of that namespace and name.
+    /// Creates a key.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.to_owned(), name: name.to_owned() }
     }
@@ -34,26 +35,25 @@ impl fmt::Display for Key {
     }
 }
 
-/// What tells one object from another, and one state of it from another.
+/// The metadata that identifies an object and its version.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct Identity {
-    /// Its namespace.
     pub namespace: String,
-    /// Its name.
     pub name: String,
-    /// Its UID: an object that was deleted and made again has another one.
+    /// The UID, which changes when an object is deleted and recreated.
     pub uid: String,
-    /// Its resourceVersion; a later state has a larger one (Kubernetes API conventions since 1.35, and true of every
-    /// API server on etcd before).
+    /// The resourceVersion, which increases with every change. The Kubernetes API conventions guarantee this
+    /// since 1.35, and it was already true of every API server backed by etcd.
     pub version: u64,
-    /// Whether its deletion was asked for.
+    /// Whether the object has a deletion timestamp.
     pub deleting: bool,
-    /// The cluster it belongs to: by its label, and that of an EtcdMember by its spec.
+    /// The name of the object's cluster, from its label or, for an EtcdMember, from its spec.
     pub cluster: Option<String>,
 }
 
 impl Identity {
-    /// Reads it from an object's metadata.
+    /// Reads the identity from an object's metadata.
     pub fn of(meta: &kube::core::ObjectMeta) -> Self {
         let cluster = meta.labels.as_ref().and_then(|labels| labels.get(crate::labels::CLUSTER));
         Self {
@@ -66,21 +66,21 @@ impl Identity {
         }
     }
 
-    /// Where it is found.
+    /// Returns the namespace and name.
     pub fn key(&self) -> Key {
         Key::new(&self.namespace, &self.name)
     }
 }
 
-/// The part of an object that is kept: a Pod has kilobytes of fields that nobody asks for.
+/// The cached part of an object. A Pod, for example, has kilobytes of fields that the operator never reads.
 pub trait View: Send + Sync + 'static {
-    /// Who it is.
+    /// Returns the identity of the object.
     fn identity(&self) -> &Identity;
 }
 
-/// The objects of one kind. Whoever asks gets a share of what is kept, as it was then.
+/// A cache of the objects of one kind. Readers get a shared, immutable snapshot of each object.
 ///
-/// A plain mutex, never held across an await: what is done under it is a map's work.
+/// The mutex is synchronous. It guards only map operations and is never held across an await.
 #[derive(Debug)]
 pub struct Store<V> {
     inner: Mutex<Inner<V>>,
@@ -89,20 +89,21 @@ pub struct Store<V> {
 #[derive(Debug)]
 struct Inner<V> {
     objects: BTreeMap<Key, Arc<V>>,
-    /// The same by namespace and cluster, each cluster's in the order of their names: a pass asks for a few of thousands.
+    /// An index by namespace and cluster, sorted by object name. A reconcile pass needs only a few of
+    /// thousands of objects.
     by_cluster: BTreeMap<Key, Vec<Arc<V>>>,
-    /// UIDs of objects that were deleted, and what the watch said of that: until then an older state of one may still come
-    /// through it, and for a while after that as the answer to an own write.
-    gone: HashMap<String, Option<End>>,
-    /// What the operator wrote since the list that is being read began: the list may be older.
+    /// The UIDs of deleted objects, each with the watch's delete event once that has arrived. Until then the
+    /// watch may still deliver an older state, and for a while afterwards so may the response to a write.
+    gone: HashMap<String, Option<Tombstone>>,
+    /// The objects that the operator wrote since the current list began. The list may predate these writes.
     written: HashSet<Key>,
 }
 
-/// That an object is gone, as a watch says it: also of one that is there still and lost the label by which it was watched.
+/// A delete event from a watch. A watch also reports a deletion when an object loses the selected label.
 #[derive(Debug)]
-struct End {
-    told: Instant,
-    /// The resourceVersion of that. Who reads the object at this one or a later one has found it again.
+struct Tombstone {
+    received: Instant,
+    /// The event's resourceVersion. A read at this version or later proves that the object still exists.
     version: u64,
 }
 
@@ -120,15 +121,15 @@ impl<V> Default for Store<V> {
 }
 
 impl<V: View> Inner<V> {
-    /// Takes an object in the place of the one that had its name.
+    /// Inserts an object, replacing any object with the same key.
     fn insert(&mut self, view: V) {
         let key = view.identity().key();
         self.remove(&key);
         let view = Arc::new(view);
         if let Some(cluster) = cluster(&*view) {
-            let family = self.by_cluster.entry(cluster).or_default();
-            let at = family.partition_point(|one| one.identity().name < key.name);
-            family.insert(at, Arc::clone(&view));
+            let siblings = self.by_cluster.entry(cluster).or_default();
+            let at = siblings.partition_point(|object| object.identity().name < key.name);
+            siblings.insert(at, Arc::clone(&view));
         }
         self.objects.insert(key, view);
     }
@@ -136,16 +137,16 @@ impl<V: View> Inner<V> {
     fn remove(&mut self, key: &Key) {
         let Some(old) = self.objects.remove(key) else { return };
         let Some(cluster) = cluster(&*old) else { return };
-        if let Some(family) = self.by_cluster.get_mut(&cluster) {
-            family.retain(|one| one.identity().name != key.name);
-            if family.is_empty() {
+        if let Some(siblings) = self.by_cluster.get_mut(&cluster) {
+            siblings.retain(|object| object.identity().name != key.name);
+            if siblings.is_empty() {
                 self.by_cluster.remove(&cluster);
             }
         }
     }
 }
 
-/// Namespace and name of the cluster that an object is of.
+/// Returns the key of the cluster that an object belongs to.
 fn cluster(view: &impl View) -> Option<Key> {
     let Identity { namespace, cluster, .. } = view.identity();
     cluster.as_ref().map(|cluster| Key::new(namespace, cluster))
@@ -156,44 +157,45 @@ impl<V: View> Store<V> {
         self.inner.lock()
     }
 
-    /// The object of that name.
+    /// Returns the object with this namespace and name.
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<V>> {
         self.lock().objects.get(&Key::new(namespace, name)).cloned()
     }
 
-    /// The objects of a cluster, in the order of their names.
+    /// Returns the objects of a cluster, sorted by name.
     pub fn of_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
         self.lock().by_cluster.get(&Key::new(namespace, cluster)).cloned().unwrap_or_default()
     }
 
-    /// Where all objects are found.
+    /// Returns the keys of all objects.
     pub fn keys(&self) -> Vec<Key> {
         self.lock().objects.keys().cloned().collect()
     }
 
-    /// How many there are.
+    /// Returns the number of objects.
     pub fn len(&self) -> usize {
         self.lock().objects.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether the cache is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Takes the answer to one of the operator's own writes.
+    /// Records the response to one of the operator's own writes.
     pub fn wrote(&self, view: V) {
         let key = view.identity().key();
         self.lock().written.insert(key);
         self.learn(view);
     }
 
-    /// Takes a state of an object. An older one than is known is left out.
+    /// Records a state of an object. Returns `false` and ignores the state if it is not newer than the cached
+    /// state, or if the object is known to be deleted.
     pub fn learn(&self, view: V) -> bool {
         let mut inner = self.lock();
         let identity = view.identity();
         match inner.gone.get(&identity.uid) {
-            Some(Some(end)) if identity.version >= end.version => {
+            Some(Some(tombstone)) if identity.version >= tombstone.version => {
                 inner.gone.remove(&identity.uid);
             }
             Some(_) => return false,
@@ -209,7 +211,8 @@ impl<V: View> Store<V> {
         true
     }
 
-    /// Takes notice that an object is gone: the operator's own deletion of it was carried out at once.
+    /// Removes an object that is known to be gone before the watch reports it, for example because the
+    /// operator's own delete took effect immediately.
     pub fn forget(&self, identity: &Identity) {
         let mut inner = self.lock();
         let key = identity.key();
@@ -219,20 +222,23 @@ impl<V: View> Store<V> {
         inner.gone.entry(identity.uid.clone()).or_default();
     }
 
-    /// The watch says that an object is gone.
+    /// Records a delete event from the watch.
     pub fn deleted(&self, identity: &Identity) {
         self.forget(identity);
-        let (mut inner, told) = (self.lock(), Instant::now());
-        inner.gone.insert(identity.uid.clone(), Some(End { told, version: identity.version }));
-        inner.gone.retain(|_, end| end.as_ref().is_none_or(|end| told.duration_since(end.told) < LATE));
+        let (mut inner, now) = (self.lock(), Instant::now());
+        inner.gone.insert(identity.uid.clone(), Some(Tombstone { received: now, version: identity.version }));
+        inner.gone.retain(|_, tombstone| {
+            tombstone.as_ref().is_none_or(|tombstone| now.duration_since(tombstone.received) < TOMBSTONE_TTL)
+        });
     }
 
-    /// A list of one namespace, or of all, begins.
+    /// Marks the start of a list of one namespace, or of all namespaces.
     pub fn begin_list(&self, namespace: Option<&str>) {
         self.lock().written.retain(|key| namespace.is_some_and(|namespace| namespace != key.namespace));
     }
 
-    /// The list is complete: what is not on it is gone, unless the operator wrote it meanwhile. Answers who is gone.
+    /// Records a complete list. Objects that are not in the list are removed, unless the operator wrote them
+    /// after the list began. Returns the removed objects.
     pub fn replace(&self, namespace: Option<&str>, list: Vec<V>) -> Vec<Identity> {
         let listed: BTreeSet<Key> = list.iter().map(|view| view.identity().key()).collect();
         for view in list {
@@ -246,8 +252,8 @@ impl<V: View> Store<V> {
             .filter(|(key, _)| !listed.contains(key) && !inner.written.contains(key))
             .map(|(_, view)| view.identity().clone())
             .collect();
-        for one in &gone {
-            inner.remove(&one.key());
+        for object in &gone {
+            inner.remove(&object.key());
         }
         gone
     }
@@ -287,10 +293,10 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_found_by_the_cluster_whose_label_they_bear_now() {
+    fn objects_are_indexed_by_their_current_cluster_label() {
         let store = Store::<Thing>::default();
         let names = |cluster: &str| -> Vec<_> {
-            store.of_cluster("ns", cluster).iter().map(|one| one.0.name.clone()).collect()
+            store.of_cluster("ns", cluster).iter().map(|object| object.0.name.clone()).collect()
         };
         for (name, version) in [("b", 1), ("a", 2), ("c", 3), ("b", 4)] {
             store.learn(thing(name, name, version));
@@ -310,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_does_not_come_back_by_a_late_event() {
+    fn a_late_event_does_not_restore_a_deleted_object() {
         let store = Store::default();
         store.learn(thing("a", "1", 7));
         store.forget(&thing("a", "1", 7).0);
@@ -321,34 +327,34 @@ mod tests {
         assert_eq!(
             store.get("ns", "a"),
             Some(thing("a", "2", 9).into()),
-            "the end of the old one is not that of the new"
+            "deleting the old object does not remove the new object"
         );
         store.deleted(&thing("a", "2", 10).0);
         store.wrote(thing("a", "2", 9));
-        assert_eq!(store.get("ns", "a"), None, "the answer to a write came after the end");
+        assert_eq!(store.get("ns", "a"), None, "the write response arrived after the delete event");
     }
 
     #[test]
-    fn what_lost_its_label_is_found_again() {
+    fn an_object_that_lost_its_label_is_found_again() {
         let store = Store::default();
         store.learn(thing("a", "1", 7));
-        // The watch gives the object as it was, with the resourceVersion of the change that took it out of sight.
+        // The delete event has the old object, with the resourceVersion of the change that removed the label.
         store.deleted(&thing("a", "1", 8).0);
         assert!(!store.learn(thing("a", "1", 7)));
-        assert!(store.learn(thing("a", "1", 8)), "it was read");
+        assert!(store.learn(thing("a", "1", 8)), "a direct read finds the object");
         assert_eq!(store.get("ns", "a"), Some(thing("a", "1", 8).into()));
     }
 
     #[test]
-    fn a_list_takes_away_what_it_does_not_have_unless_that_was_written_meanwhile() {
+    fn a_list_removes_missing_objects_unless_they_were_written_meanwhile() {
         let store = Store::default();
-        for one in [thing("old", "1", 13), thing("kept", "2", 4)] {
-            store.wrote(one);
+        for object in [thing("old", "1", 13), thing("kept", "2", 4)] {
+            store.wrote(object);
         }
         store.begin_list(Some("ns"));
         store.wrote(thing("written", "3", 12));
         let gone = store.replace(Some("ns"), vec![thing("kept", "2", 4)]);
-        assert_eq!(gone.iter().map(|one| one.name.as_str()).collect::<Vec<_>>(), ["old"]);
+        assert_eq!(gone.iter().map(|object| object.name.as_str()).collect::<Vec<_>>(), ["old"]);
         assert_eq!(store.keys().iter().map(|key| key.name.as_str()).collect::<Vec<_>>(), ["kept", "written"]);
         assert_eq!(store.of_cluster("ns", "demo").len(), 2);
         assert!(store.of_cluster("other", "demo").is_empty());

@@ -1,4 +1,4 @@
-//! The EtcdUsers that the watches have shown, without what nobody reads of them.
+//! The cache of EtcdUsers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,23 +13,23 @@ use tokio::sync::Notify;
 
 use super::store::{Identity, Key};
 
-/// An EtcdUser.
+/// The cached part of an EtcdUser.
 #[derive(Debug)]
 pub struct UserView {
-    /// Who it is.
+    /// The EtcdUser's name, UID and resourceVersion.
     pub identity: Identity,
-    /// Counts the edits of its spec.
+    /// `metadata.generation`, which increases with every change to the spec.
     pub generation: Option<i64>,
-    /// Its EtcdCluster.
+    /// The EtcdCluster that the user belongs to.
     pub cluster: Key,
-    /// What it may do.
+    /// The permissions that `spec.access` grants.
     pub permissions: Vec<Permission>,
-    /// What is shown of it.
+    /// The published status.
     pub status: EtcdUserStatus,
 }
 
 impl UserView {
-    /// Reads it from the object.
+    /// Builds the view of an EtcdUser.
     pub fn of(user: EtcdUser) -> Self {
         let identity = Identity::of(&user.metadata);
         let namespace = user.spec.cluster_namespace.as_ref().filter(|name| !name.is_empty());
@@ -42,13 +42,14 @@ impl UserView {
         }
     }
 
-    /// Its name in etcd, which no user of another namespace can have.
+    /// Returns the user's name in etcd. A user outside the cluster's namespace is named `namespace/name`, so
+    /// names from different namespaces cannot collide.
     pub fn name(&self) -> String {
         let Identity { namespace, name, .. } = &self.identity;
         if *namespace == self.cluster.namespace { name.clone() } else { format!("{namespace}/{name}") }
     }
 
-    /// Whether its cluster takes users of its namespace.
+    /// Returns whether the cluster accepts users from this user's namespace.
     pub fn is_allowed(&self, cluster: &EtcdCluster) -> bool {
         allows(cluster, &self.identity.namespace)
     }
@@ -59,27 +60,28 @@ fn allows(cluster: &EtcdCluster, namespace: &String) -> bool {
         || cluster.spec.auth.as_ref().is_some_and(|auth| auth.allowed_namespaces.contains(namespace))
 }
 
-/// What the tasks of clusters and the controller of users tell each other.
+/// State shared between the cluster tasks and the user controller.
 #[derive(Debug, Default)]
 pub struct UserStore {
     /// All EtcdUsers.
     pub all: Mutex<BTreeMap<Key, Arc<UserView>>>,
-    /// The namespaces whose EtcdUsers were not listed yet; `None` stands for all.
+    /// The namespaces whose EtcdUsers have not been listed yet. `None` stands for all namespaces.
     pub unlisted: Mutex<BTreeSet<Option<String>>>,
-    /// The auth store of each cluster, by its UID.
+    /// The auth store of each cluster, keyed by cluster UID.
     pub in_etcd: Mutex<BTreeMap<String, Arc<AuthStore>>>,
-    /// Wakes the controller.
+    /// Wakes the user controller.
     pub changed: Notify,
 }
 
 impl UserStore {
-    /// Nothing is listed yet of these namespaces, or of all.
+    /// Creates an empty cache for these namespaces, or for all namespaces if the slice is empty.
     pub fn new(namespaces: &[String]) -> Self {
         let unlisted = namespaces.iter().cloned().map(Some).chain(namespaces.is_empty().then_some(None));
         Self { unlisted: Mutex::new(unlisted.collect()), ..Self::default() }
     }
 
-    /// The users that a cluster is to have; `None` while some of them may not be known.
+    /// Returns the desired users of a cluster, or `None` until every namespace that it accepts users from has
+    /// been listed.
     pub fn of_cluster(&self, cluster: &EtcdCluster) -> Option<Users> {
         if self
             .unlisted
@@ -93,7 +95,7 @@ impl UserStore {
         let all = self.all.lock();
         let own = all
             .values()
-            .filter(|one| one.cluster == key && !one.identity.deleting && one.is_allowed(cluster));
-        Some(own.map(|one| (one.name(), one.permissions.clone())).collect())
+            .filter(|user| user.cluster == key && !user.identity.deleting && user.is_allowed(cluster));
+        Some(own.map(|user| (user.name(), user.permissions.clone())).collect())
     }
 }

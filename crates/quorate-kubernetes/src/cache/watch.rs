@@ -1,5 +1,5 @@
-//! The watches: one a kind and namespace, shared by all clusters. Of Kubernetes' own kinds they show what bears the
-//! operator's label.
+//! The watches that feed the caches: one for each kind and namespace, shared by all clusters. Watches of
+//! built-in kinds select only objects with the operator's cluster label.
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -24,19 +24,19 @@ use super::{
 };
 use crate::labels;
 
-/// How many objects a page of a list has.
-const PAGE: u32 = 50;
+/// The page size of list requests.
+const PAGE_SIZE: u32 = 50;
 
-/// Everything that is watched.
+/// The caches of the watched objects.
 #[derive(Debug, Default)]
 pub struct Stores {
-    /// The clusters that people asked for.
+    /// The EtcdClusters.
     pub clusters: Store<ClusterView>,
-    /// The members the operator made.
+    /// The EtcdMembers.
     pub members: Store<MemberEntry>,
-    /// Their Pods.
+    /// The members' Pods.
     pub pods: Store<PodView>,
-    /// Their claims.
+    /// The members' PVCs.
     pub claims: Store<ClaimView>,
     /// The clusters' Services.
     pub services: Store<ObjectView>,
@@ -45,33 +45,34 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// The members of a cluster, as far as they can be read.
+    /// Returns the EtcdMembers of a cluster, except those that cannot be parsed.
     pub fn members_of(&self, namespace: &str, cluster: &str) -> Vec<Arc<MemberView>> {
-        self.members.of_cluster(namespace, cluster).iter().filter_map(|one| one.readable()).collect()
+        self.members.of_cluster(namespace, cluster).iter().filter_map(|object| object.readable()).collect()
     }
 }
 
-/// Whose object a watch follows.
+/// The category of a watched object, which decides which controllers are notified of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Watched {
     /// An EtcdCluster itself.
     Cluster,
-    /// What a member has.
+    /// A per-member object: an EtcdMember, Pod or PVC.
     OfMember,
-    /// What a cluster has once.
+    /// A per-cluster object: a Service or PodDisruptionBudget.
     OfCluster,
 }
 
-/// Who is told of every change, after the stores have it.
+/// A callback that runs for every change, after the cache has been updated.
 pub type OnChange = Arc<dyn Fn(Watched, &Identity) + Send + Sync>;
 
-/// Whom a watch tells that it has listed.
+/// The channel on which a watch reports that its initial list is complete.
 pub type Listed = mpsc::UnboundedSender<()>;
 
-/// Starts every watch; `synced` gets a word for each namespace whose clusters are known.
+/// Starts all watches. `synced` receives a message for each namespace once its EtcdClusters are listed.
 ///
-/// Half a picture is none: what was not listed yet would look as if it were gone. So the EtcdClusters of a namespace, without
-/// which nothing is decided there, are listed after all else in it; and one that can't be listed holds up no other.
+/// An object that has not been listed yet would appear to be deleted. Nothing is reconciled without an
+/// EtcdCluster, so the EtcdClusters of a namespace are listed after all other kinds. A namespace that cannot
+/// be listed does not block the others.
 pub fn start(
     tasks: &mut JoinSet<&'static str>,
     client: &Client,
@@ -94,8 +95,8 @@ pub fn start(
         };
         let of_member = || scope(Watched::OfMember, &listed);
         let of_cluster = || scope(Watched::OfCluster, &listed);
-        let members = |one: DeserializeGuard<EtcdMember>| MemberEntry::of(one.0);
-        let clusters = |one: DeserializeGuard<EtcdCluster>| ClusterView::of(one.0);
+        let members = |object: DeserializeGuard<EtcdMember>| MemberEntry::of(object.0);
+        let clusters = |object: DeserializeGuard<EtcdCluster>| ClusterView::of(object.0);
         let (all, own) = (None, Some(labels::CLUSTER));
         tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
         tasks.spawn(of_member().follow("Pod", own, PodView::of, |stores| &stores.pods));
@@ -108,28 +109,28 @@ pub fn start(
         let clusters = scope.follow("EtcdCluster", all, clusters, |stores| &stores.clusters);
         drop(listed);
         tasks.spawn(async move {
-            // Until nobody is left who has not listed yet.
+            // The channel closes once every other watch has listed and dropped its sender.
             while missing.recv().await.is_some() {}
             clusters.await
         });
     }
 }
 
-/// What one watch feeds.
+/// The inputs and outputs of one watch.
 struct Scope {
     client: Client,
-    /// All of them when it names none.
+    /// `None` watches all namespaces.
     namespace: Option<String>,
     stores: Arc<Stores>,
     on_change: OnChange,
     watched: Watched,
-    /// Taken once it has listed.
+    /// Taken when the initial list is complete.
     listed: Option<Listed>,
 }
 
 impl Scope {
-    /// Follows the objects of a kind for ever: those that bear a label, or all. A watch that breaks is begun anew with a
-    /// back-off, and lists again.
+    /// Watches one kind indefinitely, optionally only the objects that have `label`. A failed watch is
+    /// restarted with backoff and lists again.
     async fn follow<K, V: View>(
         mut self,
         kind: &'static str,
@@ -146,7 +147,8 @@ impl Scope {
             None => Api::all(self.client.clone()),
         };
         let label_selector = label.map(str::to_owned);
-        let config = watcher::Config { label_selector, page_size: Some(PAGE), ..watcher::Config::default() };
+        let config =
+            watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
         let mut events = watcher(api, config).default_backoff().boxed();
         let mut list: Vec<V> = Vec::new();
         loop {
@@ -155,11 +157,17 @@ impl Scope {
                 Ok(None) => return kind,
                 Err(error) => {
                     let namespace = self.namespace.as_deref();
-                    // Whoever reads a log wants to know once that the API server is away, not every second.
+                    // After the initial list, an API server outage would fill the log with a warning a
+                    // second.
                     if self.listed.is_none() {
-                        debug!(kind, namespace, %error, "watch broken; it is begun anew")
+                        debug!(kind, namespace, %error, "watch failed; restarting")
                     } else {
-                        warn!(kind, namespace, %error, "no cluster is looked after there before this is listed; it is tried again")
+                        warn!(
+                            kind,
+                            namespace,
+                            %error,
+                            "failed to list objects, which blocks reconciliation of their clusters; retrying"
+                        )
                     }
                     continue;
                 }
@@ -173,9 +181,9 @@ impl Scope {
                 watcher::Event::InitApply(object) => list.push(view(object)),
                 watcher::Event::InitDone => {
                     let all = std::mem::take(&mut list);
-                    let here: Vec<_> = all.iter().map(|one| one.identity().clone()).collect();
+                    let here: Vec<_> = all.iter().map(|object| object.identity().clone()).collect();
                     let gone = store.replace(self.namespace.as_deref(), all);
-                    here.iter().chain(&gone).for_each(|one| (self.on_change)(self.watched, one));
+                    here.iter().chain(&gone).for_each(|object| (self.on_change)(self.watched, object));
                     if let Some(listed) = self.listed.take() {
                         let _ = listed.send(());
                     }
@@ -214,7 +222,8 @@ mod tests {
     use super::*;
     use crate::cache::store::Key;
 
-    /// Lists one EtcdCluster in each namespace and a member without labels, and refuses the Pods of `b` until told otherwise.
+    /// Lists an EtcdCluster and an unlabeled EtcdMember in each namespace. Forbids listing the Pods of `b`
+    /// until `allowed` is set.
     async fn serve(
         State(allowed): State<Arc<AtomicBool>>,
         uri: Uri,
@@ -265,7 +274,7 @@ mod tests {
         tokio::time::timeout(Duration::from_secs(10), known.recv()).await.unwrap();
         let key = |namespace: &str| Key::new(namespace, "demo");
         assert_eq!(seen.recv().await, Some(key("a")));
-        assert_eq!(stores.clusters.keys(), [key("a")], "half a picture is none");
+        assert_eq!(stores.clusters.keys(), [key("a")], "a partly listed namespace has no clusters");
         assert_eq!(stores.members_of("a", "demo").len(), 1, "a member whose label was removed is still seen");
         allowed.store(true, Ordering::Relaxed);
         assert_eq!(seen.recv().await, Some(key("b")));

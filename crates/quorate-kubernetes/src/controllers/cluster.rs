@@ -1,4 +1,4 @@
-//! The cluster controller: pass after pass over every EtcdCluster, each in a task of its own.
+//! The cluster controller, which runs a reconcile loop for each EtcdCluster in a separate task.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -24,40 +24,41 @@ use crate::{
 
 /// The name of this controller in metrics.
 const NAME: &str = "clusters";
-/// The pauses after passes that failed.
-const PAUSES: BackOff = BackOff { first: Duration::from_millis(500), longest: Duration::from_secs(30) };
-/// How long a pass may take: every call in it has a shorter deadline of its own, so this is a pass that hangs. Less than
-/// the time after which [`Health`](quorate_telemetry::health::Health) calls the whole operator stuck.
-const LIMIT: Duration = Duration::from_secs(45);
-/// How many clusters that something happens to keep the connections to their members between two passes. When hundreds are
-/// made at once, all of theirs would take most of the operator's memory.
-const BUSY: usize = 8;
-/// Up to how many clusters in all those at rest do, too, and those to guards are kept as well: most of a look at a cluster is
-/// connecting, and 5 MiB are little.
-const FEW: usize = 20;
-/// The least time between the beginnings of two passes over one cluster: its objects change in flurries.
-const BREATH: Duration = Duration::from_millis(50);
+/// The retry delays after failed passes.
+const BACKOFF: BackOff = BackOff { first: Duration::from_millis(500), longest: Duration::from_secs(30) };
+/// The timeout of a reconcile pass. Every request in a pass has a shorter deadline, so only a hung pass
+/// reaches it. It is shorter than the time after which [`Health`](quorate_telemetry::health::Health) reports
+/// the whole operator as stuck.
+const PASS_TIMEOUT: Duration = Duration::from_secs(45);
+/// How many busy clusters keep their member connections open between passes. When hundreds of clusters are
+/// created at once, keeping all connections would use most of the operator's memory.
+const MAX_CONNECTED_BUSY: usize = 8;
+/// With at most this many clusters, idle clusters keep their connections too, and so do the guard clients.
+/// Connecting is most of the cost of observing a cluster, and these connections use only about 5 MiB.
+const FEW_CLUSTERS: usize = 20;
+/// The minimum time between the starts of two passes over one cluster, whose objects change in bursts.
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the passes over all clusters share.
+/// The dependencies of the cluster controller.
 #[derive(Clone)]
 pub struct ClusterController {
-    /// What all clusters share.
+    /// State shared by all controllers.
     pub shared: Arc<Shared>,
-    /// What wakes the task of a cluster.
+    /// Wakes the task of a cluster.
     pub queue: Arc<WorkQueue>,
-    /// Where events for people go.
+    /// The queue of Kubernetes Events.
     pub events: EventSender,
-    /// What is counted.
+    /// The operator's metrics.
     pub metrics: Arc<Metrics>,
-    /// What `/healthz` says.
+    /// The state behind `/healthz`.
     pub health: Arc<Health>,
 }
 
-/// Looks after all clusters for ever.
+/// Runs the cluster controller. Returns only if `events` is closed or a cluster's task panics.
 pub async fn run(controller: ClusterController, mut events: mpsc::UnboundedReceiver<Key>, workers: usize) {
     let slots = Arc::new(Semaphore::new(workers.max(1)));
     let ClusterController { shared, queue, .. } = &controller;
-    let connected = ConnectionLimit::new(BUSY);
+    let connected = ConnectionLimit::new(MAX_CONNECTED_BUSY);
     let mut tasks: JoinSet<Key> = JoinSet::new();
     let mut known: BTreeMap<Key, (String, AbortHandle)> = BTreeMap::new();
     loop {
@@ -66,22 +67,26 @@ pub async fn run(controller: ClusterController, mut events: mpsc::UnboundedRecei
                 Some(key) => key,
                 None => return,
             },
-            // A task ends when its cluster is gone; one that panicked ends the process.
+            // A task exits when its cluster is deleted. A panic in a task stops the process.
             Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
                 Ok(key) => key,
                 Err(error) if error.is_cancelled() => continue,
                 Err(error) => {
-                    error!(%error, "a task that looks after a cluster panicked");
+                    error!(%error, "cluster reconcile task panicked");
                     return;
                 }
             },
         };
-        let there =
-            shared.writer.stores.clusters.get(&key.namespace, &key.name).filter(|one| !one.identity.deleting);
+        let existing = shared
+            .writer
+            .stores
+            .clusters
+            .get(&key.namespace, &key.name)
+            .filter(|view| !view.identity.deleting);
         for member in shared.writer.stores.members.of_cluster(&key.namespace, &key.name) {
             queue.enqueue_member(member.identity.key());
         }
-        let uid = there.map(|view| view.identity.uid.clone());
+        let uid = existing.map(|view| view.identity.uid.clone());
         if let Some((old, task)) = known.get(&key) {
             if uid.as_ref() == Some(old) && !task.is_finished() {
                 continue;
@@ -100,16 +105,16 @@ pub async fn run(controller: ClusterController, mut events: mpsc::UnboundedRecei
                 uid: uid.clone(),
             };
             let span = info_span!("cluster", namespace = key.namespace, name = key.name);
-            let handle = tasks.spawn(task.look_after().instrument(span));
+            let handle = tasks.spawn(task.run().instrument(span));
             known.insert(key, (uid, handle));
         }
-        let few = known.len() <= FEW;
+        let few = known.len() <= FEW_CLUSTERS;
         connected.settled(few);
         shared.guards.keep(few);
     }
 }
 
-/// One cluster's passes.
+/// The reconcile loop of one cluster.
 struct Task {
     controller: ClusterController,
     slots: Arc<Semaphore>,
@@ -120,7 +125,7 @@ struct Task {
 }
 
 impl Task {
-    /// The cluster, as its events name it.
+    /// Returns the reference to the EtcdCluster that its Events use.
     fn regarding(&self) -> ObjectReference {
         ObjectReference {
             api_version: Some(API_VERSION.to_owned()),
@@ -132,7 +137,7 @@ impl Task {
         }
     }
 
-    async fn look_after(self) -> Key {
+    async fn run(self) -> Key {
         let ClusterController { shared, queue, events, health, .. } = &self.controller;
         let changed = queue.notify_of(&self.key);
         let platform = KubernetesPlatform::new(Arc::clone(shared), &self.key, self.uid.clone(), changed);
@@ -142,7 +147,7 @@ impl Task {
         let mut failures = 0;
         let mut recorder = EventRecorder::new(events.clone(), self.regarding());
         let mut complaint = Complaint::default();
-        info!("looked after from now on");
+        info!("started reconciling cluster");
         loop {
             if let Some(rest) = shared.writer.terminating.rest(&self.key.namespace) {
                 tokio::time::sleep(rest).await;
@@ -153,14 +158,12 @@ impl Task {
                 Arc::clone(&self.slots).acquire_owned().await
             };
             let watched = health.pass(self.key.to_string());
-            // In a box, so that a cluster at rest does not take the room of a pass.
+            // Boxed so that an idle cluster's task does not hold the memory of a pass.
             let pass = Box::pin(pass(&mut engine, &mut recorder));
-            let result = match tokio::time::timeout(LIMIT, pass).await {
+            let result = match tokio::time::timeout(PASS_TIMEOUT, pass).await {
                 Ok(result) => result,
                 Err(_) => {
-                    warn!(
-                        "a pass took longer than {LIMIT:?} and was given up; nothing is lost, the next one looks anew"
-                    );
+                    warn!(timeout = ?PASS_TIMEOUT, "reconcile pass timed out; retrying");
                     Ok(Duration::ZERO)
                 }
             };
@@ -173,24 +176,24 @@ impl Task {
                     rest
                 }
                 Err(KubernetesError::Gone(_)) => {
-                    info!("gone; its volumes stay unless its deletionPolicy says otherwise");
+                    info!("EtcdCluster was deleted; its PVCs are kept unless deletionPolicy says otherwise");
                     return self.key;
                 }
                 Err(error) => {
                     failures += 1;
-                    let words = error.to_string();
-                    if complaint.is_new(&words) {
-                        warn!(error = words, "a pass failed");
+                    let message = error.to_string();
+                    if complaint.is_new(&message) {
+                        warn!(error = message, "reconcile pass failed");
                     }
-                    let status = engine.pass_failed(&words);
-                    // In a box as well.
+                    let status = engine.pass_failed(&message);
+                    // Boxed for the same reason as the pass.
                     if let Err(error) = Box::pin(engine.publish(status)).await {
-                        warn!(%error, "the status could not be shown");
+                        warn!(%error, "failed to update the EtcdCluster status");
                     }
-                    PAUSES.after(failures, &self.key)
+                    BACKOFF.after(failures, &self.key)
                 }
             };
-            tokio::time::sleep_until(began + BREATH).await;
+            tokio::time::sleep_until(began + MIN_INTERVAL).await;
             engine.rest(rest).await;
         }
     }

@@ -1,4 +1,4 @@
-//! The controllers: one for clusters, one for members, one for backups, and what wakes them.
+//! The cluster, member, backup and user controllers, and the work queue that wakes them.
 
 pub(crate) mod backoff;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! Which controller looks at what again: the member controller at a member, the cluster controller at a cluster, or both.
+//! Routes object changes to the member controller, the cluster controller, or both.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::cache::{
     watch::Watched,
 };
 
-/// What waits to be looked at.
+/// The queue of clusters and members that need reconciling.
 #[derive(Debug)]
 pub struct WorkQueue {
     passes: Mutex<HashMap<Key, Arc<Notify>>>,
@@ -19,24 +19,24 @@ pub struct WorkQueue {
 }
 
 impl WorkQueue {
-    /// A queue that sends the names of clusters and of members that have to be looked at. The receivers end with the process
-    /// only.
+    /// Creates a queue that sends the keys of clusters and members to their controllers. The receivers live
+    /// until the process exits.
     pub fn new(clusters: mpsc::UnboundedSender<Key>, members: mpsc::UnboundedSender<Key>) -> Self {
         Self { passes: Mutex::default(), clusters, members }
     }
 
-    /// What wakes the task of one cluster.
+    /// Returns the notification that wakes a cluster's task.
     pub fn notify_of(&self, cluster: &Key) -> Arc<Notify> {
         Arc::clone(self.passes.lock().entry(cluster.clone()).or_default())
     }
 
-    /// That cluster has no task any more.
+    /// Drops the notification of a cluster whose task has exited.
     pub fn forget(&self, cluster: &Key) {
         self.passes.lock().remove(cluster);
     }
 
-    /// Enqueues whatever a change of an object concerns. A member's objects concern the member controller first, which is fast, and then the
-    /// task of its cluster.
+    /// Enqueues the work for a changed object. A member's object goes first to the member controller, which
+    /// is fast, and then wakes the cluster's task.
     pub(crate) fn enqueue(&self, watched: Watched, identity: &Identity) {
         match watched {
             Watched::Cluster => _ = self.clusters.send(identity.key()),
@@ -53,7 +53,7 @@ impl WorkQueue {
         let _ = self.members.send(key);
     }
 
-    /// Enqueues a member after a while.
+    /// Enqueues a member after a delay.
     pub fn requeue_member_after(self: &Arc<Self>, key: Key, pause: Duration) {
         let queue = Arc::clone(self);
         tokio::spawn(async move {
@@ -62,7 +62,7 @@ impl WorkQueue {
         });
     }
 
-    /// Has the task of a cluster make a pass.
+    /// Wakes a cluster's task for a reconcile pass.
     pub fn wake(&self, cluster: &Key) {
         if let Some(pass) = self.passes.lock().get(cluster) {
             pass.notify_one();

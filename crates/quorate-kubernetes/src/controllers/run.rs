@@ -1,4 +1,4 @@
-//! The controllers and their watches, started and kept together.
+//! Starts and supervises the controllers and their watches.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -31,39 +31,40 @@ use crate::{
     platform::{cluster::Shared, guards::Guards},
 };
 
-/// What the controllers work with.
+/// The configuration and dependencies of the controllers.
 #[derive(Clone)]
 pub struct Context {
     /// The connection to the API server.
     pub client: kube::Client,
-    /// The namespaces to look after; all of them when empty.
+    /// The namespaces to manage, or all namespaces if empty.
     pub namespaces: Vec<String>,
-    /// The operator's own image, which brings the guard into the members' Pods.
+    /// The operator's own image, from which an init container copies the guard into each member's Pod.
     pub image: String,
     /// The domain of the Kubernetes cluster, as in `demo.default.svc.<domain>`.
     pub cluster_domain: String,
-    /// Who this replica is: the name of its Pod.
+    /// The identity of this replica, which is the name of its Pod.
     pub identity: String,
-    /// How many clusters are looked after at the same time.
+    /// How many clusters are reconciled concurrently.
     pub workers: usize,
-    /// What is counted.
+    /// The operator's metrics.
     pub metrics: Arc<Metrics>,
-    /// What `/healthz` and `/readyz` say.
+    /// The state behind `/healthz` and `/readyz`.
     pub health: Arc<Health>,
 }
 
-/// Why the controllers ended.
+/// The reason that the controllers stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// A task ended that must not.
-    #[error("the task {0} ended; this is a fault of the program, and the log may say more")]
+    /// A task that should run forever exited. Holds the task's name, or the cause if the name is unknown.
+    #[error("an operator task exited unexpectedly ({0}); this is a bug, check the log for details")]
     TaskEnded(&'static str),
 }
 
-/// Runs until a task ends, which none does unless it panicked. Everything stops when the future is dropped.
+/// Runs all controllers until a task exits, which happens only after a panic. Dropping the future stops all
+/// tasks.
 ///
 /// # Errors
-/// When a task ended.
+/// Returns an error when a task exits.
 pub async fn run(context: Context) -> Result<(), RunError> {
     let Context { client, metrics, health, workers, .. } = context;
     let stores = Arc::new(Stores::default());
@@ -79,12 +80,12 @@ pub async fn run(context: Context) -> Result<(), RunError> {
     watch::start(&mut tasks, &client, &context.namespaces, &stores, &on_change, &synced);
     tokio::select! {
         Some(()) = known.recv() => {}
-        ended = tasks.join_next() => return Err(which(ended)),
+        ended = tasks.join_next() => return Err(task_error(ended)),
     }
     info!(
         clusters = stores.clusters.len(),
         members = stores.members.len(),
-        "the watches are in step, or those of one namespace of several"
+        "caches synced for at least one watched namespace"
     );
     health.stage(Stage::Synced);
     let (events, sender) = events::channel(client.clone(), &context.identity, Arc::clone(&metrics));
@@ -111,22 +112,19 @@ pub async fn run(context: Context) -> Result<(), RunError> {
     spawn("events", Box::pin(sender.run()));
     let controller = Arc::new(MemberController::new(Arc::clone(&shared), Arc::clone(&queue)));
     spawn("members", Box::pin(member::run::run(controller, Arc::clone(&metrics), members, workers)));
-    spawn(
-        "watch of users",
-        Box::pin(user::watch::run(Arc::clone(&shared), Arc::clone(&queue), client.clone())),
-    );
+    spawn("user watch", Box::pin(user::watch::run(Arc::clone(&shared), Arc::clone(&queue), client.clone())));
     spawn("users", Box::pin(user::secrets::run(Arc::clone(&shared))));
     let backups = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
     spawn("backups", Box::pin(backup::run::run(backups, client, context.namespaces)));
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };
     spawn("clusters", Box::pin(cluster::run(controller, clusters, workers)));
-    Err(which(tasks.join_next().await))
+    Err(task_error(tasks.join_next().await))
 }
 
-fn which(ended: Option<Result<&'static str, JoinError>>) -> RunError {
+fn task_error(ended: Option<Result<&'static str, JoinError>>) -> RunError {
     match ended {
         Some(Ok(name)) => RunError::TaskEnded(name),
-        Some(Err(_)) => RunError::TaskEnded("of a controller, by a panic,"),
-        None => RunError::TaskEnded("set"),
+        Some(Err(_)) => RunError::TaskEnded("panic"),
+        None => RunError::TaskEnded("no tasks left"),
     }
 }

@@ -1,6 +1,8 @@
-//! What is worth telling of a pass. Pure: two statuses, the decision and what became of its steps go in.
+//! Decides which Events a reconcile pass produces. This is a pure computation on the status before and after
+//! the pass, the decision, and the outcomes of its steps.
 //!
-//! Told are acts, steps that failed, and conditions that changed to what a person wants to know. Progress is in the status.
+//! Events report significant steps, failed steps and notable condition changes. Progress is reported only in
+//! the status.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +16,11 @@ use quorate_plan::{
     },
 };
 
-/// The reason of `Degraded` when members are down or not up yet.
+/// The reason of `Degraded` when members are down or have not started yet.
 const MEMBERS_UNHEALTHY: &str = "MembersUnhealthy";
-/// The reason of conditions when the cluster could not be looked at.
+/// The reason of conditions when the cluster could not be observed.
 const NOT_OBSERVED: &str = "NotObserved";
-/// The conditions whose changes are told.
+/// The conditions whose changes produce Events.
 const CONDITIONS: [&str; 12] = [
     "QuorumLost",
     "Available",
@@ -34,17 +36,17 @@ const CONDITIONS: [&str; 12] = [
     AUTH_READY,
 ];
 
-/// How serious an event is: the `type` of an Event.
+/// The `type` of an Event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// Somebody may like to know.
+    /// Informational.
     Normal,
-    /// Somebody may have to do something.
+    /// May require action.
     Warning,
 }
 
 impl Kind {
-    /// Its name in an Event.
+    /// Returns the value of the Event's `type` field.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Normal => "Normal",
@@ -53,37 +55,38 @@ impl Kind {
     }
 }
 
-/// One thing to tell.
+/// The content of an Event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct EventDraft {
-    /// How serious it is.
+    /// The Event's type.
     pub kind: Kind,
-    /// One word that programs may rely on.
+    /// A stable, machine-readable reason.
     pub reason: String,
-    /// A sentence for people.
+    /// A human-readable message.
     pub note: String,
-    /// The step or the condition it is about.
+    /// The step or condition that the Event is about.
     pub action: String,
 }
 
-/// What has been told of a cluster, so that nothing is told twice. Only words depend on it.
+/// The state that prevents duplicate Events for one cluster. It affects only Events, never decisions.
 #[derive(Debug, Default)]
 pub struct Told {
-    looked: bool,
-    /// Whether it was told that the cluster begins to form.
+    initialized: bool,
+    /// Whether the start of the bootstrap was reported.
     begun: bool,
-    /// Whether all members were ready once: until then, members that do not serve yet are nothing to tell.
+    /// Whether all members have been ready at least once. Until then, unhealthy members are not reported.
     settled: bool,
     degraded: bool,
     failure: Option<String>,
-    /// Whether members were seen on several nodes: where there is only one, they have to share it.
+    /// Whether members were ever seen on several nodes. If there is only one node, they have to share it.
     spread: bool,
-    /// Which members were told to share a node that the quorum depends on.
+    /// The last reported group of members that share a node that the quorum depends on.
     crowd: Option<String>,
 }
 
 impl Told {
-    /// What to tell of a pass that led from one status to the next. `outcomes` has the steps that were tried.
+    /// Returns the Events for a pass that changed the status from `previous` to `status`. `outcomes` holds
+    /// the steps that were attempted.
     pub fn events(
         &mut self,
         previous: Option<&ClusterStatus>,
@@ -91,16 +94,16 @@ impl Told {
         decision: &Decision,
         outcomes: &[Outcome],
     ) -> Vec<EventDraft> {
-        if !std::mem::replace(&mut self.looked, true) {
+        if !std::mem::replace(&mut self.initialized, true) {
             self.remember(previous);
         }
         let mut events: Vec<_> = self.act(decision, outcomes).into_iter().collect();
         events.extend(self.failure(outcomes));
         for kind in CONDITIONS {
             let before = previous.and_then(|status| status.condition(kind));
-            let told = status.condition(kind).and_then(|now| self.condition(before, now, decision));
-            // The loss of the quorum shows in three conditions, and is told once.
-            events.extend(told.filter(|one| events.iter().all(|other| other.reason != one.reason)));
+            let reported = status.condition(kind).and_then(|now| self.condition(before, now, decision));
+            // Quorum loss changes three conditions but is reported once.
+            events.extend(reported.filter(|one| events.iter().all(|other| other.reason != one.reason)));
         }
         if status.is("Ready") {
             self.settled = true;
@@ -109,7 +112,7 @@ impl Told {
         events
     }
 
-    /// What an operator before this one has told, as far as the status shows.
+    /// Infers from the published status what a previous operator process already reported.
     fn remember(&mut self, previous: Option<&ClusterStatus>) {
         let Some(status) = previous else { return };
         let forming =
@@ -123,30 +126,30 @@ impl Told {
         let operation = decision.operation()?.kind;
         let mut steps = outcomes.iter().filter(|one| one.error.is_none()).map(|one| &one.step).peekable();
         steps.peek()?;
-        let told: Vec<_> = steps.filter(|step| tells(operation, step)).collect();
+        let reported: Vec<_> = steps.filter(|step| is_reported(operation, step)).collect();
         let first = !std::mem::replace(&mut self.begun, true) && operation == OperationKind::Bootstrap;
-        if told.is_empty() && !first {
+        if reported.is_empty() && !first {
             return None;
         }
         let failed = outcomes.iter().find_map(|one| one.error.as_deref());
-        // What failed is told beside it.
+        // The reconciler appends a failed step's error to the reason. That error gets its own Event.
         let reason = failed.and_then(|error| decision.reason().strip_suffix(error)?.strip_suffix("; "));
         let mut note = reason.unwrap_or(decision.reason()).to_owned();
-        if !told.is_empty() {
-            let steps: Vec<_> = told
+        if !reported.is_empty() {
+            let steps: Vec<_> = reported
                 .iter()
                 .map(|step| format!("{} {}", step.kind(), step.member()).trim_end().to_owned())
                 .collect();
             note = format!("{note} ({})", steps.join(", "));
         }
         let kind = match operation {
-            // An attempt to form the cluster was given up.
-            OperationKind::Bootstrap if told.iter().any(|step| matches!(step, Step::Discard { .. })) => {
+            // A bootstrap attempt was abandoned.
+            OperationKind::Bootstrap if reported.iter().any(|step| matches!(step, Step::Discard { .. })) => {
                 Kind::Warning
             }
             _ => Kind::Normal,
         };
-        let action = told.first().map_or(operation.name(), |step| step.kind());
+        let action = reported.first().map_or(operation.name(), |step| step.kind());
         Some(EventDraft { kind, reason: operation.name().into(), note, action: action.into() })
     }
 
@@ -167,7 +170,8 @@ impl Told {
         Some(EventDraft { kind: Kind::Warning, reason, note, action: step.kind().into() })
     }
 
-    /// Drains may leave so many members on one node that the quorum goes with it. Kubernetes moves no Pod that runs.
+    /// Warns if losing one node would lose the quorum. Node drains can cause this, and Kubernetes never
+    /// rebalances running Pods.
     fn crowded_node(&mut self, status: &ClusterStatus) -> Option<EventDraft> {
         let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for one in status.members.iter().filter(|one| !one.node.is_empty()) {
@@ -176,16 +180,18 @@ impl Told {
         self.spread |= nodes.len() > 1;
         let dispensable = status.members.len().saturating_sub(1) / 2;
         let crowd = nodes.into_iter().find(|(_, members)| self.spread && members.len() > dispensable);
-        let told = crowd.as_ref().map(|(node, members)| format!("{} share node {node}", members.join(", ")));
-        if told == self.crowd {
+        let reported =
+            crowd.as_ref().map(|(node, members)| format!("{} share node {node}", members.join(", ")));
+        if reported == self.crowd {
             return None;
         }
-        self.crowd.clone_from(&told);
-        // It costs a leader more to move.
+        self.crowd.clone_from(&reported);
+        // Suggest a follower, because moving the leader is more disruptive.
         let moved = crowd?.1.into_iter().find(|name| status.leader.as_deref() != Some(name))?;
         let note = format!(
-            "{}, and without it there is no quorum; when another node takes Pods, `quorate restart {moved}` moves one there",
-            told?
+            "{}, so losing that node loses the quorum; once another node is schedulable, run \
+             `quorate restart {moved}` to move a member",
+            reported?
         );
         let (reason, action) = ("MembersShareNode".to_owned(), OperationKind::Restart.name().to_owned());
         Some(EventDraft { kind: Kind::Warning, reason, note, action })
@@ -201,7 +207,7 @@ impl Told {
             return None;
         }
         let was = |status| before.is_some_and(|old| old.status == status);
-        let blind = before.is_some_and(|old| old.reason == NOT_OBSERVED);
+        let was_unobserved = before.is_some_and(|old| old.reason == NOT_OBSERVED);
         let restarting = decision.operation().is_some_and(|one| one.kind == OperationKind::Restart);
         let kind = match (&*now.kind, &*now.status) {
             (ASLEEP, _) => Kind::Normal,
@@ -209,7 +215,7 @@ impl Told {
             (AUTH_READY, "False") if now.reason == "NameTaken" => Kind::Warning,
             ("QuorumLost" | AT_RISK, "True") => Kind::Warning,
             ("QuorumLost", "False") if was("True") => Kind::Normal,
-            ("Available", "True") if !blind => Kind::Normal,
+            ("Available", "True") if !was_unobserved => Kind::Normal,
             ("Available", "False") if self.settled => Kind::Warning,
             ("Degraded", "True") => {
                 if now.reason == MEMBERS_UNHEALTHY && (restarting || !self.settled) {
@@ -232,8 +238,8 @@ impl Told {
     }
 }
 
-/// Whether a step is an act of its own, and not the preparation of one.
-fn tells(operation: OperationKind, step: &Step) -> bool {
+/// Returns whether a step deserves an Event. Steps that only prepare another step do not.
+fn is_reported(operation: OperationKind, step: &Step) -> bool {
     match step {
         Step::AddLearner { .. }
         | Step::Promote { .. }

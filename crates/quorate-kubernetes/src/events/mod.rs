@@ -1,6 +1,7 @@
-//! Events for people: what `kubectl describe` shows beside an EtcdCluster, by events.k8s.io/v1.
+//! Kubernetes Events (events.k8s.io/v1) for an EtcdCluster, as shown by `kubectl describe`.
 //!
-//! What to tell is decided in [`draft`], pure; the rest is a queue and a task. No pass ever waits for an Event.
+//! [`draft`] decides which Events to record. A background task sends them from a queue, so a reconcile pass
+//! never waits for an Event.
 
 pub mod draft;
 mod sender;
@@ -24,7 +25,7 @@ pub mod news {
     pub use crate::events::draft::{EventDraft as News, Kind, Told};
 }
 
-/// What is told of one EtcdCluster.
+/// Records the Events of one EtcdCluster.
 #[derive(Debug)]
 pub struct EventRecorder {
     sender: EventSender,
@@ -33,12 +34,14 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// Records events of the object that `regarding` names, with its UID: `kubectl describe` finds Events by it.
+    /// Creates a recorder for the object `regarding`. The reference must include the UID, which
+    /// `kubectl describe` uses to find Events.
     pub fn new(sender: EventSender, regarding: ObjectReference) -> Self {
         Self { sender, regarding, told: draft::Told::default() }
     }
 
-    /// Records what a pass brought: the status before it and after it, what was decided, and what became of the steps.
+    /// Records the Events for one pass, from the status before and after it, the decision, and the outcomes
+    /// of the steps.
     pub fn record(
         &mut self,
         previous: Option<&ClusterStatus>,

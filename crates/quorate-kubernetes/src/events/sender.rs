@@ -1,6 +1,7 @@
-//! The way of events to the API server: a queue that never makes a pass wait, and a task that sends.
+//! Sends Events to the API server from a queue that never blocks a reconcile pass.
 //!
-//! kube's own recorder would take two events with one reason for the same, and repeat the first one's words.
+//! kube's recorder is not used because it treats Events with the same reason as duplicates and repeats the
+//! first message.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -26,16 +27,16 @@ use tracing::debug;
 
 use super::draft::EventDraft;
 
-/// How many events may wait. More come only when something is badly wrong, and then the first ones tell enough.
-const QUEUE: usize = 256;
-/// How long one call may take.
-const CALL: Duration = Duration::from_secs(5);
-/// For how long the same event counts as a repetition, as in client-go.
-const SERIES: Duration = Duration::from_secs(6 * 60);
-/// How many bytes the API server takes as a note.
-const NOTE: usize = 1024;
+/// The queue capacity. The queue fills only during a serious failure, and then the first Events are enough.
+const QUEUE_CAPACITY: usize = 256;
+/// The timeout for sending one Event.
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an identical Event counts as part of the same series, as in client-go.
+const SERIES_WINDOW: Duration = Duration::from_secs(6 * 60);
+/// The API server's size limit for a note, in bytes.
+const MAX_NOTE_BYTES: usize = 1024;
 
-/// Where events are queued. A copy feeds the same queue.
+/// A handle for queuing Events. Clones share the same queue.
 #[derive(Debug, Clone)]
 pub struct EventSender {
     queue: mpsc::Sender<QueuedEvent>,
@@ -50,7 +51,7 @@ struct QueuedEvent {
 }
 
 impl EventSender {
-    /// Queues an event. It is dropped, and counted as dropped, when too many wait.
+    /// Queues an Event. If the queue is full, the Event is dropped and counted as dropped.
     pub fn send(&self, regarding: &ObjectReference, draft: EventDraft) {
         let event = QueuedEvent { regarding: regarding.clone(), draft, at: Timestamp::now() };
         if self.queue.try_send(event).is_err() {
@@ -59,7 +60,7 @@ impl EventSender {
     }
 }
 
-/// The task that sends.
+/// The task that sends queued Events.
 pub struct Sender {
     client: Client,
     instance: String,
@@ -68,29 +69,29 @@ pub struct Sender {
     known: HashMap<(Option<String>, EventDraft), Known>,
 }
 
-/// An Event that was sent not long ago.
+/// A recently sent Event.
 struct Known {
     name: String,
     count: i32,
     last: Instant,
 }
 
-/// Both ends of the queue. `instance` is the name of the operator's Pod.
+/// Creates both ends of the Event queue. `instance` is the name of the operator's Pod.
 pub fn channel(client: Client, instance: &str, metrics: Arc<Metrics>) -> (EventSender, Sender) {
-    let (queue, queued) = mpsc::channel(QUEUE);
+    let (queue, queued) = mpsc::channel(QUEUE_CAPACITY);
     let sender = EventSender { queue, metrics: Arc::clone(&metrics) };
     let known = HashMap::new();
     (sender, Sender { client, instance: instance.to_owned(), metrics, queued, known })
 }
 
 impl Sender {
-    /// Sends until the last [`EventSender`] is gone. What can't be sent is counted and forgotten.
+    /// Sends Events until the last [`EventSender`] is dropped. A failed Event is counted and not retried.
     pub async fn run(mut self) {
         while let Some(event) = self.queued.recv().await {
-            let result = match timeout(CALL, self.send(&event)).await {
+            let result = match timeout(SEND_TIMEOUT, self.send(&event)).await {
                 Ok(Ok(())) => "sent",
                 Ok(Err(error)) => {
-                    debug!(error = error.to_string(), reason = event.draft.reason, "an event was not sent");
+                    debug!(error = error.to_string(), reason = event.draft.reason, "failed to send Event");
                     "failed"
                 }
                 Err(_) => "failed",
@@ -101,21 +102,22 @@ impl Sender {
 
     async fn send(&mut self, event: &QueuedEvent) -> kube::Result<()> {
         let now = Instant::now();
-        self.known.retain(|_, known| now.duration_since(known.last) < SERIES);
+        self.known.retain(|_, known| now.duration_since(known.last) < SERIES_WINDOW);
         let namespace = event.regarding.namespace.as_deref().unwrap_or("default");
         let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
         let key = (event.regarding.uid.clone(), event.draft.clone());
         if let Some(known) = self.known.get_mut(&key) {
             known.count = known.count.saturating_add(1);
             known.last = now;
-            // Written when the count doubles, so that what flaps is told and makes no load.
+            // Update the series only when the count doubles, so that flapping is visible but causes little
+            // load.
             if !known.count.cast_unsigned().is_power_of_two() {
                 return Ok(());
             }
             let series = EventSeries { count: known.count, last_observed_time: MicroTime(event.at) };
             let patch = Patch::Merge(json!({ "series": series }));
             match api.patch(&known.name, &PatchParams::default(), &patch).await {
-                // It expired or was deleted: it is told again from the start.
+                // The Event expired or was deleted, so start a new series.
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 other => return other.map(|_| ()),
             }
@@ -139,7 +141,7 @@ fn render(queued: &QueuedEvent, instance: &str) -> Event {
             namespace: regarding.namespace.clone(),
             ..ObjectMeta::default()
         },
-        note: draft.note.get(..draft.note.floor_char_boundary(NOTE)).map(str::to_owned),
+        note: draft.note.get(..draft.note.floor_char_boundary(MAX_NOTE_BYTES)).map(str::to_owned),
         reason: Some(draft.reason.clone()),
         regarding: Some(regarding.clone()),
         reporting_controller: Some("quorate".to_owned()),

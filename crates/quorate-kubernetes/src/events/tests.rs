@@ -10,7 +10,7 @@ use super::{
     draft::{EventDraft, Told},
 };
 
-/// Conditions as `Kind=Status/Reason`.
+/// Builds a status. Conditions are written as `Kind=Status/Reason`.
 fn status(formed: bool, operation: Option<&str>, conditions: &[&str]) -> ClusterStatus {
     let condition = |text: &&str| {
         let (kind, rest) = text.split_once('=').unwrap();
@@ -64,7 +64,7 @@ const SERVING: [&str; 4] = [
 ];
 
 #[test]
-fn a_creation_is_told_in_two_events() {
+fn creating_a_cluster_produces_two_events() {
     let start = Step::Start { name: name(), check: true };
     let discard = Step::Drain { name: name() };
     let formed = Step::RecordFormed { cluster_id: ClusterId(1) };
@@ -104,11 +104,11 @@ fn a_creation_is_told_in_two_events() {
     assert!(events.iter().all(|one| one.kind == Kind::Normal));
 }
 
-/// Conditions before and after, and what is told of the change.
+/// The conditions before and after a change, and the expected Events.
 type Change<'a> = (&'a [&'a str], &'a [&'a str], &'a [(Kind, &'a str)]);
 
 #[test]
-fn conditions_are_told_when_they_change_and_not_again() {
+fn a_condition_change_is_reported_once() {
     let lost = ["QuorumLost=True/MajorityDown", "Available=False/MajorityDown", "Degraded=True/MajorityDown"];
     let one_down =
         ["QuorumLost=False/QuorumServes", "Available=True/QuorumServes", "Degraded=True/MembersUnhealthy"];
@@ -140,7 +140,7 @@ fn conditions_are_told_when_they_change_and_not_again() {
 }
 
 #[test]
-fn acts_are_told_and_preparations_are_not() {
+fn significant_steps_are_reported_and_preparations_are_not() {
     let serving = status(true, None, &SERVING);
     let promote = Step::Promote { name: name(), id: MemberId(1) };
     let start = Step::Start { name: name(), check: true };
@@ -170,7 +170,7 @@ fn acts_are_told_and_preparations_are_not() {
 }
 
 #[test]
-fn an_attempt_to_form_that_is_given_up_is_a_warning() {
+fn an_abandoned_bootstrap_is_a_warning() {
     let forming = status(false, Some("Bootstrap"), &[]);
     let steps = [Step::Discard { name: name() }];
     let decision = act(OperationKind::Bootstrap, "it did not form in 60 s", &steps);
@@ -182,7 +182,7 @@ fn an_attempt_to_form_that_is_given_up_is_a_warning() {
 }
 
 #[test]
-fn a_step_that_fails_is_told_once_until_it_says_something_else() {
+fn a_failed_step_is_reported_once_until_its_error_changes() {
     let serving = status(true, None, &SERVING);
     let (remove, discard) =
         (Step::Remove { id: MemberId(1), name: "demo-x".into() }, Step::Discard { name: name() });
@@ -211,7 +211,7 @@ fn a_step_that_fails_is_told_once_until_it_says_something_else() {
 }
 
 #[test]
-fn members_that_share_a_node_are_told_where_the_quorum_would_go_with_it() {
+fn a_shared_node_is_reported_if_the_quorum_depends_on_it() {
     let mut told = Told::default();
     let mut pass = |nodes: &str| {
         let mut now = status(true, None, &SERVING);
@@ -236,6 +236,6 @@ fn members_that_share_a_node_are_told_where_the_quorum_would_go_with_it() {
     );
     assert_eq!(pass("a a c"), "", "once is enough");
     assert_eq!(pass("a b c"), "");
-    assert!(!pass("a a a").is_empty(), "there were others");
-    assert_eq!(pass("a a b b c"), "", "three of five are a quorum without either");
+    assert!(!pass("a a a").is_empty(), "other nodes were seen before");
+    assert_eq!(pass("a a b b c"), "", "three of five members remain if any node is lost");
 }

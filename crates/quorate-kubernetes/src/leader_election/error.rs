@@ -1,52 +1,52 @@
-//! What goes wrong between an elector and the API server.
+//! Leader election errors.
 
-use super::{CALL, DEADLINE};
+use super::{DEADLINE, REQUEST_TIMEOUT};
 
-/// Why this one leads no longer.
+/// The reason that this replica is no longer the leader.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Lost {
-    /// Another is written into the Lease.
-    #[error("the lease {lease} is held by {by:?}: another replica leads")]
+    /// The Lease no longer names this replica as its holder.
+    #[error("Lease {lease} is no longer held by this replica (current holder: {by:?})")]
     Taken {
         /// Namespace and name of the Lease.
         lease: String,
-        /// Who is written there; empty when it was cleared by hand.
+        /// The current holder. Empty if the holder was cleared.
         by: String,
     },
-    /// It could not be renewed in time.
+    /// The Lease could not be renewed before the deadline.
     #[error(
-        "the lease {lease} could not be renewed for {} s: {why}; look at the API server and the network to it",
+        "failed to renew Lease {lease} within {} s: {why}; check the API server and the network",
         DEADLINE.as_secs()
     )]
     NotRenewed {
         /// Namespace and name of the Lease.
         lease: String,
-        /// What the last attempt met.
+        /// The error of the last attempt.
         why: String,
     },
-    /// It was never acquired.
-    #[error("the lease {0} is not held")]
+    /// The Lease was never acquired.
+    #[error("Lease {0} is not held by this replica")]
     NotHeld(String),
 }
 
-/// Why a Lease was not read or written.
+/// An error from reading or writing a Lease.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// It is not as it was read.
-    #[error("the lease changed meanwhile")]
+    /// The Lease changed after it was read.
+    #[error("the Lease was modified concurrently")]
     Conflict,
-    /// No answer in time; a write may be carried out all the same.
-    #[error("no answer of the API server within {} s", CALL.as_secs())]
-    Silent,
-    /// The account may not.
+    /// The request timed out. A write may still be applied.
+    #[error("the API server did not respond within {} s", REQUEST_TIMEOUT.as_secs())]
+    Timeout,
+    /// The ServiceAccount lacks permission.
     #[error(
-        "{0}; grant get, create and patch of leases in coordination.k8s.io to the ServiceAccount of the operator"
+        "{0}; grant the operator's ServiceAccount get, create and patch on leases in coordination.k8s.io"
     )]
     Forbidden(String),
-    /// The Lease, or its namespace, is not there.
-    #[error("{0}; create the namespace, or name another with --lease-namespace")]
+    /// The Lease or its namespace does not exist.
+    #[error("{0}; create the namespace, or choose another with --lease-namespace")]
     NotFound(String),
-    /// Anything else.
+    /// Any other error.
     #[error("{0}")]
     Other(#[source] Box<kube::Error>),
 }

@@ -1,9 +1,9 @@
-//! Leader election by a Lease of coordination.k8s.io/v1, with the waits of client-go.
+//! Leader election with a coordination.k8s.io/v1 Lease, using the timings of client-go.
 //!
-//! Of several replicas one leads. It renews the Lease, and stops by itself when it could not for [`DEADLINE`], counted
-//! from before the write was sent; another takes the Lease when it saw no change for [`TERM`], by its own clock. Every
-//! write is refused by the server unless the Lease is as it was read, so nobody can take what was renewed meanwhile.
-//! Only `get`, `create` and `patch` are used.
+//! The leader renews the Lease, and steps down if it has not succeeded for [`DEADLINE`], measured from before
+//! the last successful write was sent. Another replica takes over once it has seen no change for [`TERM`] on
+//! its own clock. Every update is conditional on the resourceVersion that was read, so no replica can take a
+//! Lease that was renewed in the meantime. Only the verbs `get`, `create` and `patch` are used.
 
 mod error;
 mod verdict;
@@ -37,23 +37,23 @@ pub use self::{
 };
 use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
 
-/// How long a Lease holds after its last renewal.
+/// How long a Lease is valid after its last renewal.
 pub const TERM: Duration = Duration::from_secs(15);
-/// How long a holder leads on without a renewal. What remains of the term is for stopping.
+/// How long the leader continues without a renewal. The rest of the term is reserved for stopping.
 pub const DEADLINE: Duration = Duration::from_secs(10);
-/// How often a holder renews.
+/// How often the leader renews the Lease.
 const PERIOD: Duration = Duration::from_secs(2);
-/// How soon a holder tries again after a renewal that failed, and the shortest wait of one who wants to lead. With the
-/// jitter of [`Elector::pause`] and the time of two calls, a lease that was given back is taken within 2 s.
+/// The delay after a failed renewal, and the minimum delay between attempts to acquire the Lease. Including
+/// the jitter of [`Elector::pause`] and two requests, a released Lease is acquired within 2 s.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long one call may take: three fit into the deadline.
-const CALL: Duration = Duration::from_secs(3);
-/// How soon to look again at a Lease that changed since it was read.
-const AGAIN: Duration = Duration::from_millis(100);
-/// How long giving back may take: a program that was told to stop has 2 s in all.
-const GIVE_BACK: Duration = Duration::from_millis(1500);
+/// The timeout of one request. Three requests fit within [`DEADLINE`].
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The delay before reading the Lease again after a conflict or a failed release.
+const REREAD_DELAY: Duration = Duration::from_millis(100);
+/// The timeout for releasing the Lease. The whole shutdown must finish within 2 s.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// One who wants to lead.
+/// A candidate in the leader election.
 pub struct Elector {
     api: Api<Lease>,
     namespace: String,
@@ -61,27 +61,27 @@ pub struct Elector {
     me: String,
     metrics: Arc<Metrics>,
     seen: Option<Seen>,
-    /// Whether what is in `seen` may be old: it is read before the next write.
+    /// Whether `seen` may be outdated, so that the Lease must be read before the next write.
     stale: bool,
-    /// When the last write that made the lease ours was sent.
+    /// When the last successful write that acquired or renewed the Lease was sent.
     renewed: Option<Instant>,
-    /// Whether a write of ours may have made the lease ours.
+    /// Whether any write by this replica may have acquired the Lease.
     touched: bool,
     complaint: Complaint,
     pauses: u64,
 }
 
-/// The Lease as it was read last.
+/// The last observed state of the Lease.
 struct Seen {
     record: Record,
-    /// When it was first seen as it is.
+    /// When this state was first observed.
     at: Instant,
-    /// For the next write; `None` when the Lease is deleted.
+    /// The resourceVersion for the next write, or `None` if the Lease was deleted.
     version: Option<String>,
 }
 
 impl Elector {
-    /// One who wants to lead under the Lease of this name. `identity` must be unlike that of every other.
+    /// Creates a candidate for the Lease with this name. `identity` must be unique among the candidates.
     pub fn new(client: Client, namespace: &str, name: &str, identity: &str, metrics: Arc<Metrics>) -> Self {
         Self {
             api: Api::namespaced(client, namespace),
@@ -98,36 +98,37 @@ impl Elector {
         }
     }
 
-    /// Ready once this one leads. [`Elector::hold`] or [`Elector::lead`] must follow at once: nobody renews between.
+    /// Waits until this replica is the leader. Call [`Elector::hold`] or [`Elector::lead`] immediately
+    /// afterwards, because nothing renews the Lease in between.
     pub async fn acquire(&mut self) {
         loop {
             match self.attempt().await {
                 Ok(true) => {
-                    info!(lease = self.label(), identity = self.me, "leading");
+                    info!(lease = self.label(), identity = self.me, "acquired the leader lease");
                     self.complaint.settle();
                     self.metrics.operator().leader(true);
                     return;
                 }
                 Ok(false) => _ = self.complaint.settle(),
-                Err(error) => self.complain(&error),
+                Err(error) => self.log_failure(&error),
             }
             sleep(self.pause()).await;
         }
     }
 
-    /// Renews the lease, and is ready once this one leads no longer. Whatever leading allows has to end then, at once.
+    /// Renews the Lease until leadership is lost. The caller must then stop all leader work immediately.
     pub async fn hold(&mut self) -> Lost {
         let lost = loop {
             let Some(deadline) = self.renewed.map(|at| at + DEADLINE) else {
                 break Lost::NotHeld(self.label());
             };
-            // A program that was suspended comes back here late, with an answer or without one.
+            // A suspended process resumes here after the deadline, with or without a response.
             let late = Instant::now() >= deadline;
             match timeout_at(deadline, self.renew_when_due()).await {
                 Ok(Err(lost)) => break lost,
                 Ok(Ok(())) if !late => {}
                 _ => {
-                    let why = self.complaint.settle().unwrap_or_else(|| "no answer".to_owned());
+                    let why = self.complaint.settle().unwrap_or_else(|| "no response".to_owned());
                     break Lost::NotRenewed { lease: self.label(), why };
                 }
             }
@@ -138,10 +139,10 @@ impl Elector {
         lost
     }
 
-    /// Works while this one leads. The work is dropped when the lease is lost.
+    /// Runs `work` while renewing the Lease. The future is dropped if leadership is lost.
     ///
     /// # Errors
-    /// Why it leads no longer.
+    /// Returns the reason that leadership was lost.
     pub async fn lead<F: Future>(&mut self, work: F) -> Result<F::Output, Lost> {
         let mut work = pin!(work);
         tokio::select! {
@@ -151,7 +152,8 @@ impl Elector {
         }
     }
 
-    /// Gives the lease back, so that another may take it at once. Only after all work has ended.
+    /// Releases the Lease so that another replica can acquire it immediately. Call this only after all leader
+    /// work has stopped.
     pub async fn release(&mut self) {
         self.metrics.operator().leader(false);
         self.renewed = None;
@@ -159,39 +161,43 @@ impl Elector {
         if !self.touched {
             return;
         }
-        match timeout(GIVE_BACK, self.give_back()).await {
-            Ok(()) => info!(lease = self.label(), "no longer leading"),
+        match timeout(RELEASE_TIMEOUT, self.release_with_retries()).await {
+            Ok(()) => info!(lease = self.label(), "released the leader lease"),
             Err(_) => warn!(
                 lease = self.label(),
-                "the lease could not be given back in time; another replica takes it when it expires"
+                "timed out releasing the leader lease; another replica can acquire it when it expires"
             ),
         }
     }
 
-    async fn give_back(&mut self) {
+    async fn release_with_retries(&mut self) {
         loop {
-            match self.give_back_once().await {
+            match self.try_release().await {
                 Ok(()) => return self.touched = false,
-                Err(error) => debug!(lease = self.label(), error = error.to_string(), "not given back yet"),
+                Err(error) => debug!(
+                    lease = self.label(),
+                    error = error.to_string(),
+                    "failed to release the leader lease; retrying"
+                ),
             }
-            sleep(AGAIN).await;
+            sleep(REREAD_DELAY).await;
         }
     }
 
-    async fn give_back_once(&mut self) -> Result<(), CallError> {
-        self.look().await?;
+    async fn try_release(&mut self) -> Result<(), CallError> {
+        self.read().await?;
         match &self.seen {
             Some(Seen { record, version: Some(version), .. }) if record.holder() == self.me => {
-                let (spec, version) = (write::give_back(record, Timestamp::now()), version.clone());
+                let (spec, version) = (write::release(record, Timestamp::now()), version.clone());
                 self.patch(&spec, &version).await.map(|_| ())
             }
             _ => Ok(()),
         }
     }
 
-    /// One attempt to lead.
+    /// Makes one attempt to acquire the Lease, and returns whether it succeeded.
     async fn attempt(&mut self) -> Result<bool, CallError> {
-        self.look().await?;
+        self.read().await?;
         let now = Instant::now();
         let (record, at) = match &self.seen {
             Some(seen) => (Some(&seen.record), seen.at),
@@ -201,7 +207,7 @@ impl Elector {
             Verdict::Theirs { .. } => Ok(false),
             Verdict::Mine | Verdict::Free => match self.claim().await {
                 Ok(()) => Ok(true),
-                // Another was faster.
+                // Another replica was faster.
                 Err(CallError::Conflict) => Ok(false),
                 Err(error) => Err(error),
             },
@@ -218,25 +224,26 @@ impl Elector {
                     self.complaint.settle();
                     return Ok(());
                 }
-                // Someone wrote into the Lease; who leads is seen by the next look.
-                Err(CallError::Conflict) => sleep(AGAIN).await,
+                // The Lease was modified. The next read shows who holds it.
+                Err(CallError::Conflict) => sleep(REREAD_DELAY).await,
                 Err(error) => {
-                    self.complain(&error);
+                    self.log_failure(&error);
                     sleep(RETRY).await;
                 }
             }
         }
     }
 
-    /// Renews once. After a failure the Lease is read first: the write may have been carried out, and another's too.
+    /// Renews the Lease once. After a failure, reads the Lease first, because the failed write or another
+    /// replica's write may have been applied.
     async fn renew(&mut self) -> Result<Result<(), CallError>, Lost> {
         if self.stale
-            && let Err(error) = self.look().await
+            && let Err(error) = self.read().await
         {
             return Ok(Err(error));
         }
         match &self.seen {
-            // Even if nobody holds it now: somebody may have led in between.
+            // Leadership is lost even if the holder is empty: another replica may have led in between.
             Some(Seen { record, version: Some(_), .. }) if record.holder() != self.me => {
                 Err(Lost::Taken { lease: self.label(), by: record.holder().to_owned() })
             }
@@ -244,9 +251,10 @@ impl Elector {
         }
     }
 
-    /// Writes this one into the Lease as it was read.
+    /// Writes this replica as the holder, provided that the Lease is unchanged since it was read.
     async fn claim(&mut self) -> Result<(), CallError> {
-        // From before the write: the server may carry it out any time later, and others count from then.
+        // Measure from before the write. The server may apply it at any later time, and other replicas
+        // measure from then.
         let sent = Instant::now();
         let spec = write::claim(self.seen.as_ref().map(|seen| &seen.record), &self.me, Timestamp::now());
         let version = self.seen.as_ref().and_then(|seen| seen.version.clone());
@@ -260,31 +268,31 @@ impl Elector {
                 call(self.api.create(&PostParams::default(), &new)).await?
             }
         };
-        self.notice(Some(lease));
+        self.observe(Some(lease));
         self.renewed = Some(sent);
         Ok(())
     }
 
-    /// Changes the Lease; the server refuses that unless it is still of this version.
+    /// Patches the Lease, provided that it still has this resourceVersion.
     async fn patch(&self, spec: &LeaseSpec, version: &str) -> Result<Lease, CallError> {
         let patch = Patch::Merge(json!({ "metadata": { "resourceVersion": version }, "spec": spec }));
         match call(self.api.patch(&self.name, &PatchParams::default(), &patch)).await {
-            // Deleted since it was read: the next look sees that.
+            // The Lease was deleted after it was read. The next read detects that.
             Err(CallError::NotFound(_)) => Err(CallError::Conflict),
             other => other,
         }
     }
 
-    async fn look(&mut self) -> Result<(), CallError> {
+    async fn read(&mut self) -> Result<(), CallError> {
         let lease = call(self.api.get_opt(&self.name)).await?;
-        self.notice(lease);
+        self.observe(lease);
         Ok(())
     }
 
-    fn notice(&mut self, lease: Option<Lease>) {
+    fn observe(&mut self, lease: Option<Lease>) {
         self.stale = false;
         let Some(lease) = lease else {
-            // A Lease deleted by hand does not end the term of its holder, who may not have noticed yet.
+            // Deleting the Lease does not end the term of its holder, which may not have noticed yet.
             if let Some(seen) = &mut self.seen {
                 seen.version = None;
             }
@@ -299,7 +307,7 @@ impl Elector {
         }
     }
 
-    /// Between one and one and a half times [`RETRY`], so that several who wait don't come all at once for ever.
+    /// Returns a delay of 1 to 1.5 times [`RETRY`], so that waiting candidates do not stay synchronized.
     fn pause(&mut self) -> Duration {
         self.pauses += 1;
         let mut hasher = DefaultHasher::new();
@@ -308,14 +316,14 @@ impl Elector {
         RETRY.mul_f64(1.0 + 0.5 * share)
     }
 
-    /// A failure that comes again and again for the same reason is told once.
-    fn complain(&mut self, error: &CallError) {
-        let words = error.to_string();
-        if self.complaint.is_new(&words) {
+    /// Logs a failure unless it repeats the previous failure.
+    fn log_failure(&mut self, error: &CallError) {
+        let message = error.to_string();
+        if self.complaint.is_new(&message) {
             warn!(
                 lease = self.label(),
-                error = words,
-                "the lease could not be read or written; trying again"
+                error = message,
+                "failed to read or update the leader lease; retrying"
             );
         }
     }
@@ -326,8 +334,8 @@ impl Elector {
 }
 
 async fn call<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T, CallError> {
-    match timeout(CALL, call).await {
+    match timeout(REQUEST_TIMEOUT, call).await {
         Ok(result) => result.map_err(call_error),
-        Err(_) => Err(CallError::Silent),
+        Err(_) => Err(CallError::Timeout),
     }
 }

@@ -1,4 +1,5 @@
-//! Whose the lease is. Pure: what was read, when it was seen to change, and the time now go in, a verdict comes out.
+//! A pure function that decides who holds a Lease, from its content, the time it last changed, and the
+//! current time.
 
 use std::time::Duration;
 
@@ -7,45 +8,45 @@ use tokio::time::Instant;
 
 use super::TERM;
 
-/// What a verdict is made from: the Lease as it was read.
+/// A Lease as it was read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
-    /// Tells a Lease from another of its name.
+    /// The UID, which distinguishes a recreated Lease from its predecessor.
     pub uid: String,
-    /// What its fields say.
+    /// The Lease's spec.
     pub spec: LeaseSpec,
 }
 
 impl Record {
-    /// Who holds it; empty when nobody does.
+    /// Returns the holder's identity, or an empty string if there is no holder.
     pub fn holder(&self) -> &str {
         self.spec.holder_identity.as_deref().unwrap_or_default()
     }
 
-    /// How long it holds after a renewal. Never shorter than our own term: a Lease edited by hand must not shorten what
-    /// its holder relies on.
+    /// Returns how long the Lease is valid after a renewal. This is at least [`TERM`], because a manual edit
+    /// must not shorten the term that the holder relies on.
     pub fn term(&self) -> Duration {
         let seconds = self.spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         Duration::from_secs(seconds.unwrap_or_default()).max(TERM)
     }
 }
 
-/// Whose the lease is.
+/// The ownership of a Lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It bears this identity.
+    /// This replica is the holder.
     Mine,
-    /// There is none, it was given back, or its holder did not renew it for a whole term: it may be taken.
+    /// The Lease can be acquired: it does not exist, was released, or was not renewed for a whole term.
     Free,
-    /// Another holds it.
+    /// Another replica is the holder.
     Theirs {
-        /// When it becomes free, unless it is renewed before.
+        /// When the Lease expires unless it is renewed.
         until: Instant,
     },
 }
 
-/// Judges a Lease. `observed_at` is the local time at which the record was first seen as it is: the times written in it
-/// are by the clock of another machine, and say nothing.
+/// Determines who holds a Lease. `observed_at` is the local time at which the record was first seen in its
+/// current state. The timestamps in the Lease are ignored because they come from another machine's clock.
 pub fn evaluate(record: Option<&Record>, me: &str, observed_at: Instant, now: Instant) -> Verdict {
     let Some(record) = record else { return Verdict::Free };
     if record.holder().is_empty() {
@@ -81,7 +82,7 @@ mod tests {
             (nobody, 0, Verdict::Free),
             (held("", Some(1)), 0, Verdict::Free),
             (held("a", Some(15)), 0, Verdict::Mine),
-            // Nobody else can have taken it without being written into it.
+            // Another replica cannot acquire the Lease without changing the holder.
             (held("a", Some(15)), 99, Verdict::Mine),
             (held("b", Some(15)), 0, theirs(15)),
             (held("b", Some(15)), 14, theirs(15)),

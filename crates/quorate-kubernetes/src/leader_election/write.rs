@@ -1,11 +1,11 @@
-//! What is written into the Lease by who takes it, renews it and gives it back.
+//! The Lease specs that are written to acquire, renew and release the Lease.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{api::coordination::v1::LeaseSpec, apimachinery::pkg::apis::meta::v1::MicroTime};
 
 use super::{TERM, verdict::Record};
 
-/// The spec by which `me` takes the lease, or renews it when it is its already.
+/// Returns the spec with which `me` acquires the Lease, or renews it if `me` is already the holder.
 pub(super) fn claim(before: Option<&Record>, me: &str, now: Timestamp) -> LeaseSpec {
     let mine = before.is_some_and(|record| record.holder() == me);
     let old = before.map(|record| &record.spec);
@@ -23,8 +23,8 @@ pub(super) fn claim(before: Option<&Record>, me: &str, now: Timestamp) -> LeaseS
     }
 }
 
-/// The spec by which it is given back, as client-go writes it.
-pub(super) fn give_back(before: &Record, now: Timestamp) -> LeaseSpec {
+/// Returns the spec that releases the Lease, as client-go writes it.
+pub(super) fn release(before: &Record, now: Timestamp) -> LeaseSpec {
     LeaseSpec {
         holder_identity: Some(String::new()),
         lease_duration_seconds: Some(1),
@@ -35,9 +35,10 @@ pub(super) fn give_back(before: &Record, now: Timestamp) -> LeaseSpec {
     }
 }
 
-/// Others tell a renewal by a change, so a clock that stands still must not hide one.
+/// Returns a renewal time that differs from the previous one. Other replicas detect a renewal as a change, so
+/// a stopped clock must not hide it.
 fn differing(old: Option<&LeaseSpec>, now: Timestamp) -> Timestamp {
-    // The API keeps microseconds.
+    // The API stores microseconds.
     let cut = |time: Timestamp| Timestamp::from_microsecond(time.as_microsecond()).unwrap_or(time);
     let now = cut(now);
     match old.and_then(|spec| spec.renew_time.as_ref()) {
@@ -59,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_keeps_the_count_and_the_time_and_a_new_one_counts_on() {
+    fn only_a_new_holder_changes_the_acquire_time_and_transition_count() {
         let first = record(claim(None, "a", at(1)));
         assert_eq!(first.spec.lease_transitions, Some(0));
         let renewed = record(claim(Some(&first), "a", at(3)));
@@ -71,7 +72,7 @@ mod tests {
         let taken = record(claim(Some(&renewed), "b", at(20)));
         assert_eq!((taken.spec.lease_transitions, taken.holder()), (Some(1), "b"));
         assert_eq!(taken.spec.acquire_time, Some(MicroTime(at(20))));
-        let given = record(give_back(&taken, at(21)));
+        let given = record(release(&taken, at(21)));
         assert_eq!((given.holder(), given.spec.lease_duration_seconds), ("", Some(1)));
         assert_eq!(claim(Some(&given), "b", at(22)).lease_transitions, Some(2));
     }

@@ -1,16 +1,16 @@
-//! What a call to the API server is about, from its method and address. Pure.
+//! Classifies an API server request by its method and URL, for metrics.
 
-/// A call as metrics know it.
+/// The metric labels of an API server request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
-    /// The verb that an RBAC rule would have.
+    /// The RBAC verb.
     pub verb: &'static str,
-    /// The resource, with its subresource; `other` for what is no resource.
+    /// The resource and any subresource, such as `pods/status`, or `other` for a non-resource URL.
     pub kind: String,
 }
 
 impl Call {
-    /// Reads method, path and query.
+    /// Classifies a request by its method, path and query.
     pub fn of(method: &str, path: &str, query: Option<&str>) -> Self {
         let mut parts = path.split('/').filter(|part| !part.is_empty());
         let rest: Vec<_> = match parts.next() {

@@ -1,4 +1,4 @@
-//! Around every call to the API server: it is counted, and it has a deadline unless it watches.
+//! Middleware that records metrics for every API server request and enforces a deadline.
 
 use std::{
     pin::Pin,
@@ -17,15 +17,16 @@ use tower::{BoxError, Service};
 
 use super::call::Call;
 
-/// How long a call may take to the end of its answer. A list of every object of 300 clusters takes a second or two.
+/// The deadline of a request, including its response body. Listing all objects of 300 clusters takes one or
+/// two seconds.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// No answer, or none that ended, within the deadline.
+/// The API server did not send a complete response within the deadline.
 #[derive(Debug, thiserror::Error)]
-#[error("the API server did not answer within {} s", DEADLINE.as_secs())]
+#[error("the API server did not respond within {} s", DEADLINE.as_secs())]
 pub struct Silent;
 
-/// A service whose calls are counted and come to an end.
+/// A service that counts requests and enforces [`DEADLINE`].
 #[derive(Debug, Clone)]
 pub(super) struct Counted<S> {
     inner: S,
@@ -55,12 +56,13 @@ where
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let call = Call::of(request.method().as_str(), request.uri().path(), request.uri().query());
         let start = Instant::now();
-        let answer = self.inner.call(request);
+        let pending = self.inner.call(request);
         let metrics = Arc::clone(&self.metrics);
         Box::pin(async move {
-            // kube's watcher ends a watch that is silent for too long by itself; the head comes at once for it too.
+            // For a watch, the deadline covers only the response headers, which arrive immediately. kube's
+            // watcher has its own timeout for an idle watch.
             let deadline = start + DEADLINE;
-            let (code, result) = match timeout_at(deadline, answer).await {
+            let (code, result) = match timeout_at(deadline, pending).await {
                 Ok(Ok(response)) => (response.status().as_str().to_owned(), Ok(response)),
                 Ok(Err(error)) => ("error".to_owned(), Err(error.into())),
                 Err(_) => ("timeout".to_owned(), Err(BoxError::from(Silent))),
@@ -72,7 +74,7 @@ where
     }
 }
 
-/// An answer that has to be there in time.
+/// A response body with an optional deadline.
 #[derive(Debug)]
 pub(super) struct Timed<B> {
     body: B,

@@ -1,7 +1,7 @@
 //! The connection to the API server.
 //!
-//! Nothing here repeats a call, unlike the client that kube would make: an answer that got lost leaves open whether a write
-//! was carried out, and only the caller knows how to read that back. Watches begin again by themselves.
+//! Unlike kube's default client, this client never retries a request. After a lost response, a write may or
+//! may not have been applied, and only the caller knows how to check. Watches reconnect on their own.
 
 mod call;
 mod layer;
@@ -23,32 +23,35 @@ use self::layer::Counted;
 pub use self::{call::Call, layer::Silent, proxy::config};
 use quorate_telemetry::metrics::Metrics;
 
-/// How long a connection may take to open.
-const CONNECT: Duration = Duration::from_secs(5);
+/// The timeout for opening a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why there is no client.
+/// An error from creating the API server client.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The Pod has no account.
+    /// The Pod's ServiceAccount credentials cannot be loaded.
     #[error(
-        "the account of this Pod can't be used: {0}; let the Pod have its token (automountServiceAccountToken)"
+        "cannot load the Pod's ServiceAccount credentials: {0}; check that automountServiceAccountToken is \
+         enabled"
     )]
     InCluster(#[source] InClusterError),
-    /// The kubeconfig can't be used.
-    #[error("no API server to talk to: {0}; run it in a Pod, or name a kubeconfig by KUBECONFIG")]
+    /// The kubeconfig cannot be loaded.
+    #[error("cannot load a kubeconfig: {0}; set KUBECONFIG, or run the operator in a Pod")]
     Kubeconfig(#[source] KubeconfigError),
-    /// The configuration was read and makes no client.
-    #[error("no client for the API server {server}: {source}; look at its certificates and credentials")]
+    /// The configuration was loaded, but its certificates or credentials are unusable.
+    #[error(
+        "cannot create a client for API server {server}: {source}; check the certificates and credentials"
+    )]
     Client {
-        /// The address.
+        /// The URL of the API server.
         server: String,
-        /// What is wrong.
+        /// The underlying error.
         source: Box<kube::Error>,
     },
-    /// The address of the proxy. It is not said, since a password may be in it.
+    /// The proxy URL is invalid. The message omits the URL because it may contain a password.
     #[error(
-        "the proxy before the API server has an address that can't be used: begin it with http://, https:// or socks5://, in \
-         the kubeconfig's proxy-url or in HTTPS_PROXY"
+        "invalid proxy URL for the API server: the kubeconfig's proxy-url or HTTPS_PROXY must start with \
+         http://, https:// or socks5://"
     )]
     Proxy,
 }
@@ -59,10 +62,11 @@ impl ConnectError {
     }
 }
 
-/// Makes a client from `KUBECONFIG`, or the account of this Pod, or `~/.kube/config`. No call is made yet.
+/// Creates a client from `KUBECONFIG`, the Pod's ServiceAccount or `~/.kube/config`, in that order. Sends no
+/// request.
 ///
 /// # Errors
-/// When neither is there, or what is there can't be used.
+/// Returns an error if no configuration is found or the configuration is unusable.
 pub async fn connect(metrics: Arc<Metrics>) -> Result<Client, ConnectError> {
     let named = std::env::var_os("KUBECONFIG").is_some_and(|value| !value.is_empty());
     let in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
@@ -75,19 +79,19 @@ pub async fn connect(metrics: Arc<Metrics>) -> Result<Client, ConnectError> {
     client(config, metrics)
 }
 
-/// Makes a client from a configuration.
+/// Creates a client from a configuration.
 ///
 /// # Errors
-/// When its certificates or credentials can't be used.
+/// Returns an error if the certificates, the credentials or the proxy URL are unusable.
 pub fn client(mut config: Config, metrics: Arc<Metrics>) -> Result<Client, ConnectError> {
     let agent = HeaderValue::from_static(concat!("quorate/", env!("CARGO_PKG_VERSION")));
     config.headers.push((USER_AGENT, agent));
     let unusable = |source| ConnectError::of(&config, source);
     let connector = proxy::connector(&config)?;
     let connector = config.rustls_https_connector_with_connector(connector).map_err(unusable)?;
-    // Nothing else has a deadline of its own here: the layer has one for each call, and watches may be silent.
+    // No read or write timeout: the middleware has a deadline for each request, and watches may be idle.
     let mut connector = TimeoutConnector::new(connector);
-    connector.set_connect_timeout(Some(CONNECT));
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .option_layer(config.auth_layer().map_err(unusable)?)
@@ -117,15 +121,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_server_is_asked_once_and_told_who_asks() {
+    async fn a_request_is_not_retried_and_has_a_user_agent() {
         let busy = |headers: HeaderMap| async move {
             let agent = headers.get(USER_AGENT).cloned().unwrap();
             (hyper::StatusCode::SERVICE_UNAVAILABLE, agent.to_str().unwrap().to_owned())
         };
         let (client, metrics) = against(Router::new().fallback(any(busy))).await;
         let pods: Api<Pod> = Api::namespaced(client, "a");
-        let said = pods.create(&PostParams::default(), &Pod::default()).await.unwrap_err();
-        assert!(said.to_string().contains(concat!("quorate/", env!("CARGO_PKG_VERSION"))), "{said}");
+        let error = pods.create(&PostParams::default(), &Pod::default()).await.unwrap_err();
+        assert!(error.to_string().contains(concat!("quorate/", env!("CARGO_PKG_VERSION"))), "{error}");
         assert!(pods.get("b").await.is_err());
         let text = metrics.render().unwrap();
         for verb in ["create", "get"] {
@@ -135,7 +139,7 @@ mod tests {
         }
     }
 
-    /// A server that begins its answer and never ends it.
+    /// Returns a client whose server starts a response and never finishes it.
     fn endless(metrics: Arc<Metrics>) -> Client {
         let service = tower::service_fn(|_: hyper::http::Request<kube::client::Body>| async {
             let rest = futures::stream::pending::<Result<String, std::convert::Infallible>>();
@@ -145,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_never_ends_is_given_up_unless_one_watches() {
+    async fn an_endless_response_times_out_unless_it_is_a_watch() {
         let pods: Api<Pod> = Api::namespaced(endless(Arc::new(Metrics::of_operator())), "a");
         let start = tokio::time::Instant::now();
         assert!(pods.get("b").await.is_err());

@@ -1,8 +1,8 @@
-//! The way to the API server that kubectl takes: through the proxy that the kubeconfig names for the cluster, else through
-//! that of the environment.
+//! Proxy selection that matches kubectl: the cluster's `proxy-url` in the kubeconfig, or else the proxy
+//! environment variables.
 //!
-//! kube has the same behind features, which are off: it asks `NO_PROXY` about the proxy in place of the server, and ends at a
-//! list with a comma too many.
+//! kube's own proxy features are disabled. They match `NO_PROXY` against the proxy instead of the server, and
+//! they fail on a list with an extra comma.
 
 use std::net::IpAddr;
 
@@ -28,13 +28,13 @@ use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
 use super::ConnectError;
 
-/// Opens connections to a server, in plain text: TLS to it comes above.
+/// Opens plaintext connections to a server. TLS to the server is layered on top.
 pub(super) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
-/// The configuration of a context, with the proxy that kubectl would use.
+/// Returns the configuration of a kubeconfig context, with the proxy that kubectl would use.
 ///
 /// # Errors
-/// When the kubeconfig has no such context, or what it names can't be used.
+/// Returns an error if the context does not exist, or its cluster, user or proxy is unusable.
 pub async fn config(kubeconfig: Kubeconfig, options: &KubeConfigOptions) -> Result<Config, KubeconfigError> {
     let named = names_proxy(&kubeconfig, options);
     let mut config = Config::from_custom_kubeconfig(kubeconfig, options).await?;
@@ -46,16 +46,16 @@ pub async fn config(kubeconfig: Kubeconfig, options: &KubeConfigOptions) -> Resu
     Ok(config)
 }
 
-/// Whether the kubeconfig has a `proxy-url` for the cluster of the context.
+/// Returns whether the kubeconfig sets `proxy-url` for the context's cluster.
 fn names_proxy(kubeconfig: &Kubeconfig, options: &KubeConfigOptions) -> bool {
     let name = options.context.as_ref().or(kubeconfig.current_context.as_ref());
-    let context = kubeconfig.contexts.iter().find(|one| Some(&one.name) == name);
-    let cluster = context.and_then(|one| Some(&one.context.as_ref()?.cluster));
-    let cluster = kubeconfig.clusters.iter().find(|one| Some(&one.name) == cluster);
-    cluster.and_then(|one| one.cluster.as_ref()?.proxy_url.as_ref()).is_some_and(|url| !url.is_empty())
+    let context = kubeconfig.contexts.iter().find(|entry| Some(&entry.name) == name);
+    let cluster = context.and_then(|entry| Some(&entry.context.as_ref()?.cluster));
+    let cluster = kubeconfig.clusters.iter().find(|entry| Some(&entry.name) == cluster);
+    cluster.and_then(|entry| entry.cluster.as_ref()?.proxy_url.as_ref()).is_some_and(|url| !url.is_empty())
 }
 
-/// The proxy that the environment names for a server. As for every program in Go, this machine needs none.
+/// Returns the proxy that the environment sets for a server. As in Go, loopback addresses bypass the proxy.
 fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     let read = |name: &str| {
         let either = [name.to_owned(), name.to_lowercase()];
@@ -63,12 +63,12 @@ fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Op
     };
     let proxy = read(if server.scheme_str() == Some("http") { "HTTP_PROXY" } else { "HTTPS_PROXY" })?;
     let host = server.host()?.trim_matches(['[', ']']);
-    let here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     let others = Matcher::builder().all("http://any").no(read("NO_PROXY").unwrap_or_default()).build();
-    (!here && others.intercept(server).is_some()).then_some(proxy)
+    (!loopback && others.intercept(server).is_some()).then_some(proxy)
 }
 
-/// What opens connections to the server of a configuration.
+/// Returns a connector for the configured server, through the configured proxy if there is one.
 pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
@@ -123,7 +123,7 @@ mod tests {
             ("https://k8s.example:6443", but, None),
             ("https://10.1.2.3:6443", but, None),
             ("https://api.corp", but, None),
-            // The proxy itself may well be in the list.
+            // `NO_PROXY` applies to the server, so it may list the proxy itself.
             ("https://11.1.2.3:6443", but, Some("http://p:1")),
             (
                 "https://k8s.example:6443",

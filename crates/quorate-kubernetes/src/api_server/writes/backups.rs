@@ -1,4 +1,4 @@
-//! The Pods that make backups and record changes, and what is shown of those.
+//! Requests for EtcdBackups, backup Pods and recorder Pods.
 
 use std::fmt::Debug;
 
@@ -15,26 +15,26 @@ use super::{ApiWriter, OfMember, Result};
 use crate::{cache::partial_types::Pod, error::failed, labels::RECORDS};
 
 impl ApiWriter {
-    /// Makes the Pod. No watch shows it, so nothing is kept of it.
+    /// Creates a backup or recorder Pod. These Pods are not watched, so the result is not cached.
     pub async fn make_backup_pod(&self, pod: &v1::Pod) -> Result<Pod> {
         match self.create::<Pod, _>(pod).await {
             Err(refusal) => match Pod::otherwise(pod, &refusal) {
                 Some(other) => self.create::<Pod, _>(&other).await,
                 None => Err(refusal),
             },
-            made => made,
+            created => created,
         }
     }
 
-    /// Makes an EtcdBackup, unless it is there.
+    /// Creates an EtcdBackup unless it already exists.
     pub async fn make_backup(&self, backup: &EtcdBackup) -> Result<()> {
         match self.create::<EtcdBackup, _>(backup).await {
             Err(error) if error.already_exists() => Ok(()),
-            made => made.map(drop),
+            created => created.map(drop),
         }
     }
 
-    /// Deletes an EtcdBackup, or one of these Pods; what it put into the store stays.
+    /// Deletes an EtcdBackup, a backup Pod or a recorder Pod. Data in the backup store is kept.
     pub async fn delete_of_backups<K>(&self, object: &K) -> Result<()>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
@@ -51,23 +51,25 @@ impl ApiWriter {
         }
     }
 
-    /// Shows what became of a backup.
+    /// Updates the status of an EtcdBackup.
     pub async fn show_backup(&self, backup: &EtcdBackup, status: &EtcdBackupStatus) -> Result<()> {
         let name = backup.name_any();
         let change = json!({ "metadata": { "uid": backup.uid() }, "status": status });
         let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());
-        let shown = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
-        shown.map(drop).map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
+        let patched = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
+        patched.map(drop).map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
     }
 
-    /// The Pods that record changes, of a namespace or of all.
+    /// Lists the recorder Pods in one namespace, or in all namespaces.
     pub async fn recorders(&self, namespace: Option<&str>) -> Result<Vec<Pod>> {
         let api: Api<Pod> = match namespace {
             Some(namespace) => self.api(namespace),
             None => Api::all(self.client.clone()),
         };
-        // From the API server's cache: it would read all Pods from its etcd otherwise.
+        // Use the API server's watch cache. Otherwise the API server would read all Pods from its etcd.
         let found = api.list(&ListParams::default().labels(RECORDS).match_any()).await;
-        found.map(|found| found.items).map_err(|source| failed::<Pod>("list", "", source))
+        found
+            .map(|found| found.items)
+            .map_err(|source| failed::<Pod>("list", &format!("objects with label {RECORDS}"), source))
     }
 }

@@ -1,4 +1,4 @@
-//! Writes of Secrets, and of the Certificates of cert-manager.
+//! Writes to Secrets and cert-manager Certificates.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use super::{ApiWriter, Result};
 use crate::{cache::store::Identity, labels, render::Certificate};
 
 impl ApiWriter {
-    /// Makes a Secret.
+    /// Creates a Secret.
     pub async fn make_secret(&self, secret: &Secret) -> Result<Secret> {
         self.create::<Secret, _>(secret).await
     }
 
-    /// Changes entries of a Secret that is still in the very state that was read.
+    /// Updates entries of a Secret. Fails if the Secret changed after it was read.
     pub async fn change_secret(&self, secret: &Identity, entries: &Entries) -> Result<Secret> {
         let bytes = |text: &String| ByteString(text.clone().into_bytes());
         let data: BTreeMap<_, _> =
@@ -24,7 +24,7 @@ impl ApiWriter {
         self.patch(secret, json!({ "metadata": { "resourceVersion": version }, "data": data })).await
     }
 
-    /// Gives a Secret that is still in the very state that was read to a cluster and to an owner.
+    /// Sets the cluster UID label and the owner of a Secret. Fails if the Secret changed after it was read.
     pub async fn own_secret(&self, secret: &Identity, uid: &str, owner: &OwnerReference) -> Result<Secret> {
         let version = secret.version.to_string();
         let labels = json!({ labels::CLUSTER_UID: uid });
@@ -32,12 +32,12 @@ impl ApiWriter {
         self.patch(secret, json!({ "metadata": metadata })).await
     }
 
-    /// Makes a Certificate.
+    /// Creates a Certificate.
     pub async fn make_certificate(&self, certificate: &Certificate) -> Result<()> {
         self.create::<Certificate, _>(certificate).await.map(drop)
     }
 
-    /// Makes a Certificate that was read the one that is wanted, in whom it belongs to as well.
+    /// Updates the spec, labels and owners of an existing Certificate to match `wanted`.
     pub async fn change_certificate(&self, found: &Certificate, wanted: &Certificate) -> Result<()> {
         let Certificate { metadata, spec } = wanted;
         let owned = json!({ "labels": metadata.labels, "ownerReferences": metadata.owner_references });

@@ -1,4 +1,4 @@
-//! Writes of what a cluster has besides its members: its Services, its budget, its annotations and status.
+//! Per-cluster writes: Services, the PodDisruptionBudget, and the EtcdCluster's annotations and status.
 
 use std::fmt::Debug;
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl ApiWriter {
-    /// Makes or changes an object that a cluster has once, and keeps in `store` what became of it.
+    /// Creates or updates a per-cluster object with server-side apply, and caches the result in `store`.
     pub async fn apply_to<K>(&self, store: &Store<ObjectView>, object: &K) -> Result<()>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug + Serialize,
@@ -35,17 +35,17 @@ impl ApiWriter {
             .patch_metadata(&object.name_any(), &PatchParams::apply(MANAGER).force(), &Patch::Apply(object))
             .await
             .map_err(|source| failed::<K>("apply", &object.name_any(), source));
-        store.wrote(ObjectView::of(self.noted(object.namespace(), applied)?));
+        store.wrote(ObjectView::of(self.track_terminating(object.namespace(), applied)?));
         Ok(())
     }
 
-    /// Writes an annotation of an EtcdCluster.
+    /// Sets an annotation on an EtcdCluster.
     pub async fn annotate_cluster(&self, cluster: &Identity, name: &str, value: &str) -> Result<()> {
         let change = json!({ "metadata": { "annotations": { name: value } } });
         self.change::<EtcdCluster>(cluster, change).await
     }
 
-    /// Shows a status.
+    /// Replaces the status of an EtcdCluster. Fields that only `old` has are removed.
     pub async fn show_status(
         &self,
         cluster: &Identity,
@@ -55,10 +55,10 @@ impl ApiWriter {
         let value = |status: &ClusterStatus| serde_json::to_value(status).unwrap_or_default();
         let status = patch::replacing(&old.map(value).unwrap_or_default(), value(status));
         let change = Patch::Merge(json!({ "metadata": { "uid": cluster.uid }, "status": status }));
-        // As raw as it comes: the cluster's own spec may be what can't be read.
+        // A response that cannot be parsed still means success: the cluster's own spec may be malformed.
         let api = self.api::<EtcdCluster>(&cluster.namespace);
-        let shown = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;
-        match shown {
+        let patched = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;
+        match patched {
             Ok(changed) => {
                 self.remember(changed);
                 Ok(())

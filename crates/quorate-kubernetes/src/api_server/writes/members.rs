@@ -1,4 +1,4 @@
-//! Writes of a member's objects: its EtcdMember, its claim, its Pod.
+//! Writes to a member's EtcdMember, PVC and Pod.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{
@@ -18,35 +18,35 @@ use crate::{
     labels,
 };
 
-/// How a change of a status is called in errors, and its subresource.
+/// The verb that errors use for a status update, and the name of the subresource.
 const STATUS: (&str, &str) = ("patch the status of", "status");
 
-/// Whether an object whose deletion was answered with this is still there: a Pod has its time to end, and a finalizer holds any
-/// object. Of others the answer is the last state.
-fn ends_later(left: &ObjectMeta) -> bool {
+/// Returns whether the object in a delete response still exists, because it has a grace period (Pods) or a
+/// finalizer. Otherwise the response is the last state of an object that is already gone.
+fn still_exists(left: &ObjectMeta) -> bool {
     left.deletion_timestamp.is_some()
         && (left.deletion_grace_period_seconds != Some(0)
             || left.finalizers.as_ref().is_some_and(|held| !held.is_empty()))
 }
 
 impl ApiWriter {
-    /// Makes an object of a member.
+    /// Creates one of a member's objects and caches it.
     pub async fn make<K: OfMember>(&self, object: &K::Whole) -> Result<()> {
-        let made = match self.create::<K, _>(object).await {
-            Ok(made) => made,
+        let created = match self.create::<K, _>(object).await {
+            Ok(created) => created,
             Err(refusal) => match K::otherwise(object, &refusal) {
                 Some(other) => self.create::<K, _>(&other).await?,
                 None => return Err(refusal),
             },
         };
-        self.remember(made);
+        self.remember(created);
         Ok(())
     }
 
-    /// Makes an EtcdMember, unless it is there already: then this very call made it before, and its answer got lost.
+    /// Creates an EtcdMember. If it already exists, an earlier attempt succeeded and its response was lost.
     pub async fn make_member(&self, member: &EtcdMember) -> Result<()> {
         match self.make::<EtcdMember>(member).await {
-            // The fresh read shows it at the next look.
+            // Read the member into the cache so that the next observation includes it.
             Err(error) if error.already_exists() => {
                 let namespace = member.namespace().unwrap_or_default();
                 self.refresh(&namespace, &member.spec.cluster, &member.name_any()).await.map(drop)
@@ -55,21 +55,22 @@ impl ApiWriter {
         }
     }
 
-    /// Changes fields of an object that is still the one that was read.
+    /// Applies a merge patch to an object and caches the result. Fails if the object's UID has changed.
     pub async fn change<K: Remembered>(&self, object: &Identity, change: Value) -> Result<()> {
         let changed = self.patch::<K>(object, change).await?;
         self.remember(changed);
         Ok(())
     }
 
-    /// Deletes an object of a member, if it is still the one that was read: the rest is up to [`OfMember::EXACTLY`]. A Pod
-    /// gets its own time to end.
+    /// Deletes one of a member's objects if its UID still matches, and also its resourceVersion if
+    /// [`OfMember::EXACTLY`] is set. A Pod gets its normal grace period.
     pub async fn delete<K: OfMember>(&self, object: &Identity) -> Result<()> {
         self.delete_with::<K>(object, DeleteParams::background(), K::EXACTLY).await
     }
 
-    /// Deletes an object of a member that nothing uses any more, whatever its state is by now: a Pod whose containers have
-    /// ended, without waiting for the kubelet to clear up behind them, or a claim that no Pod ever used.
+    /// Deletes an unused object without a grace period, whatever its resourceVersion. This is for a PVC that
+    /// no Pod ever used, and for a Pod whose containers have exited, where it avoids waiting for the
+    /// kubelet's cleanup.
     pub async fn delete_unused<K: OfMember>(&self, object: &Identity) -> Result<()> {
         self.delete_with::<K>(object, DeleteParams::background().grace_period(0), false).await
     }
@@ -85,7 +86,7 @@ impl ApiWriter {
             resource_version: exactly.then(|| object.version.to_string()),
         });
         let left = match self.api::<K>(&object.namespace).delete(&object.name, &params).await {
-            Ok(answer) => answer.left().filter(|left| ends_later(left.meta())),
+            Ok(answer) => answer.left().filter(|left| still_exists(left.meta())),
             Err(source) => match failed::<K>("delete", &object.name, source) {
                 error if error.not_found() => None,
                 error => return Err(error),
@@ -104,8 +105,8 @@ impl ApiWriter {
         self.patch_subresource::<EtcdMember>(STATUS, member, Patch::Merge(change)).await
     }
 
-    /// Takes a claim out of its cluster, so that nobody deletes or mounts it any more; the label names the cluster whose data it
-    /// holds.
+    /// Detaches a PVC from its cluster so that it is neither deleted nor mounted again. A label records which
+    /// cluster's data it holds.
     pub async fn set_claim_aside(&self, claim: &Identity, cluster: &str) -> Result<()> {
         let labels = json!({
             labels::CLUSTER: null, labels::CLUSTER_UID: null, labels::MEMBER: null, labels::FORMER_DATA_OF: cluster,
@@ -114,7 +115,8 @@ impl ApiWriter {
         self.change::<PersistentVolumeClaim>(claim, change).await
     }
 
-    /// Lets a claim that is still the one that was read go with its owner, or outlive it. Other owners stay.
+    /// Adds (`tied`) or removes an owner reference on a PVC, which decides whether the PVC is garbage
+    /// collected with that owner. Other owners are kept. Fails if the PVC's UID has changed.
     pub async fn tie_claim(&self, claim: &Identity, owner: &OwnerReference, tied: bool) -> Result<()> {
         let reference = match tied {
             true => json!(owner),
@@ -130,7 +132,7 @@ impl ApiWriter {
         Ok(())
     }
 
-    /// Changes processor and memory of containers of a Pod that is still this one, while they run.
+    /// Resizes the CPU and memory of a running Pod's containers in place. Fails if the Pod's UID has changed.
     pub async fn resize_pod(&self, pod: &Identity, containers: Vec<Value>) -> Result<()> {
         let change = json!({ "metadata": { "uid": pod.uid }, "spec": { "containers": containers } });
         self.patch_subresource::<Pod>(("resize", "resize"), pod, Patch::Strategic(change)).await
@@ -162,7 +164,7 @@ mod tests {
 
     #[tokio::test]
     async fn where_openshift_has_users_for_a_namespace_a_pod_names_none() {
-        // As it refuses one of restricted-v2.
+        // Rejects a Pod as OpenShift's restricted-v2 constraint does.
         let admit = async |body: String| match serde_json::from_str::<Value>(&body).unwrap() {
             pod if pod["spec"]["securityContext"]["runAsUser"].is_null() => (StatusCode::CREATED, body),
             _ => {
@@ -187,11 +189,11 @@ mod tests {
         writer.make::<Pod>(&pod(&context)).await.unwrap();
         assert!(writer.stores.pods.get("a", "demo-a").is_some());
         let own = json!({ "runAsUser": 5 });
-        assert!(writer.make::<Pod>(&pod(&own)).await.is_err(), "a person chose that one");
+        assert!(writer.make::<Pod>(&pod(&own)).await.is_err(), "an explicitly chosen user is kept");
     }
 
     #[test]
-    fn what_an_answer_to_a_deletion_says() {
+    fn a_delete_response_shows_whether_the_object_still_exists() {
         let held = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0, "finalizers": ["a/b"]});
         for (meta, there) in [
             (json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}), true),
@@ -200,7 +202,7 @@ mod tests {
             (json!({}), false),
         ] {
             let left: ObjectMeta = serde_json::from_value(meta.clone()).unwrap();
-            assert_eq!(ends_later(&left), there, "{meta}");
+            assert_eq!(still_exists(&left), there, "{meta}");
         }
     }
 }

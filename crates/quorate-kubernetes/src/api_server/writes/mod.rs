@@ -1,10 +1,10 @@
-//! Every write to the API server, and the fresh reads that destructive ones follow.
+//! All writes to the API server, and the uncached reads that precede destructive writes.
 //!
-//! A write is made once: an answer that got lost is found out about by reading, never by writing again. What a write
-//! answers goes into the stores, so that no later look is older than it.
+//! A write is never retried here. After a lost response, the outcome is determined by reading the object.
+//! The response to a write goes into the caches, so no later observation is older than the write.
 //!
-//! Every call here fails when the API server refuses it or does not answer; then a write may have been carried out all the
-//! same.
+//! Every method fails if the API server rejects the request or does not respond. A write that failed may
+//! still have been applied.
 
 mod backups;
 mod certificates;
@@ -35,18 +35,18 @@ use crate::{
 
 type Result<T> = std::result::Result<T, CallError>;
 
-/// What writes.
+/// Sends requests to the API server and keeps the caches up to date with the responses.
 #[derive(Clone)]
 pub struct ApiWriter {
     client: Client,
-    /// What the watches have shown.
+    /// The caches of the watched objects.
     pub stores: Arc<Stores>,
-    /// The namespaces in which nothing can be made any more.
+    /// The namespaces that recently rejected a create because they are terminating.
     pub terminating: Arc<TerminatingNamespaces>,
 }
 
 impl ApiWriter {
-    /// A writer that tells `stores` what it did.
+    /// Creates a writer that records the results of its writes in `stores`.
     pub fn new(client: Client, stores: Arc<Stores>) -> Self {
         Self { client, stores, terminating: Arc::default() }
     }
@@ -59,25 +59,25 @@ impl ApiWriter {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    /// Makes an object, and reads the answer as `K`, which may be the same with fewer fields.
+    /// Creates an object and parses the response as `K`, which may be a partial version of `T`.
     async fn create<K, T>(&self, object: &T) -> Result<K>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
         T: ResourceExt + Serialize,
     {
         let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-        let make = async {
+        let send = async {
             let body = serde_json::to_vec(object).map_err(kube::Error::SerdeError)?;
             let path = K::url_path(&(), object.namespace().as_deref());
             let mut request = Request::new(path).create(&params, body).map_err(kube::Error::BuildRequest)?;
             request.extensions_mut().insert("create");
             self.client.request(request).await
         };
-        let made = make.await.map_err(|source| failed::<K>("create", &object.name_any(), source));
-        self.noted(object.namespace(), made)
+        let created = send.await.map_err(|source| failed::<K>("create", &object.name_any(), source));
+        self.track_terminating(object.namespace(), created)
     }
 
-    /// Changes a subresource of an object, whose UID the change names.
+    /// Patches a subresource and caches the result. The patch must include the object's UID.
     async fn patch_subresource<K: Remembered>(
         &self,
         (verb, subresource): (&'static str, &str),
@@ -91,15 +91,15 @@ impl ApiWriter {
         Ok(())
     }
 
-    /// Takes what a write answered.
+    /// Caches the response to a write.
     fn remember<K: Remembered>(&self, object: K) {
         K::store(&self.stores).wrote(object.view());
     }
 
-    /// Notes a namespace in which nothing can be made any more.
-    fn noted<T>(&self, namespace: Option<String>, result: Result<T>) -> Result<T> {
+    /// Records the namespace if `result` shows that it is terminating, and returns `result` unchanged.
+    fn track_terminating<T>(&self, namespace: Option<String>, result: Result<T>) -> Result<T> {
         if let (Some(namespace), Err(error)) = (&namespace, &result)
-            && error.namespace_ends()
+            && error.namespace_terminating()
         {
             self.terminating.refused(namespace);
         }
@@ -111,7 +111,7 @@ impl ApiWriter {
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
         K::DynamicType: Default,
     {
-        // The API server refuses the change when the object of that name has another UID by now.
+        // With the UID in the patch, the API server rejects it if the object was recreated in the meantime.
         if let Some(fields) = change.as_object_mut() {
             let meta = fields.entry("metadata").or_insert_with(|| json!({}));
             if let Some(meta) = meta.as_object_mut() {

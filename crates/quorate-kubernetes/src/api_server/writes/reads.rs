@@ -1,4 +1,4 @@
-//! Reads past every cache: what a destructive call follows, and what no watch shows.
+//! Uncached reads, used before destructive writes and for objects that are not watched.
 
 use std::fmt::Debug;
 
@@ -18,7 +18,7 @@ use crate::{
     render::Certificate,
 };
 
-/// The object of that name, if there is one.
+/// Gets an object by name. Returns `None` if it does not exist.
 async fn find<K>(api: Api<K>, name: &str) -> Result<Option<K>>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
@@ -27,7 +27,8 @@ where
 }
 
 impl ApiWriter {
-    /// Reads a member's objects anew, past every cache. Answers whether they are as the stores had them.
+    /// Reads the EtcdCluster and a member's objects from the API server and updates the caches. Returns
+    /// whether the caches were already up to date.
     pub async fn refresh(&self, namespace: &str, cluster: &str, member: &str) -> Result<bool> {
         let (cluster, object, pod, claim) = futures::join!(
             self.read::<EtcdCluster>(namespace, cluster),
@@ -38,7 +39,7 @@ impl ApiWriter {
         Ok([cluster?, object?, pod?, claim?].into_iter().all(|same| same))
     }
 
-    /// The addresses and names that the load balancer of a Service has by now.
+    /// Returns the IP addresses and hostnames currently assigned to a Service's load balancer.
     pub async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
         let service = find(self.api::<k8s_openapi::api::core::v1::Service>(namespace), name).await?;
         let all = service.and_then(|service| service.status?.load_balancer?.ingress).unwrap_or_default();
@@ -49,10 +50,10 @@ impl ApiWriter {
         let store = K::store(&self.stores);
         let before = store.get(namespace, name);
         let found = find(self.api::<K>(namespace), name).await?;
-        // The stores may have learnt more while the answer was on its way.
+        // The cache may have been updated while the request was in flight.
         let known = store.get(namespace, name);
         let Some(found) = found.map(K::view) else {
-            // Only what was there before the read is gone: an object that was made since is not.
+            // Evict only the object that was cached before the read, not one that was created since.
             if let Some(gone) = &before {
                 store.forget(gone.identity());
             }
@@ -66,40 +67,43 @@ impl ApiWriter {
         Ok(same)
     }
 
-    /// The Secret of that name.
+    /// Gets a Secret.
     pub async fn secret(&self, namespace: &str, name: &str) -> Result<Option<Secret>> {
         find(self.api(namespace), name).await
     }
 
-    /// The Pod of that name, whoever's it is.
+    /// Gets a Pod, whether or not the operator manages it.
     pub async fn pod(&self, namespace: &str, name: &str) -> Result<Option<Pod>> {
         find(self.api(namespace), name).await
     }
 
-    /// The Certificate of that name; none either where nobody knows of cert-manager.
+    /// Gets a Certificate. Also returns `None` if cert-manager is not installed.
     pub async fn certificate(&self, namespace: &str, name: &str) -> Result<Option<Certificate>> {
         find(self.api(namespace), name).await
     }
 
-    /// The volume of that name.
+    /// Gets a PersistentVolume.
     pub async fn volume(&self, name: &str) -> Result<Option<PersistentVolume>> {
         find(Api::all(self.client.clone()), name).await
     }
 
-    /// The nodes that bear a label.
+    /// Lists the nodes on which `label` has this value.
     pub async fn nodes(&self, label: &str, value: &str) -> Result<Vec<Node>> {
-        let bearing = format!("{label}={value}");
-        let found = Api::<Node>::all(self.client.clone()).list(&ListParams::default().labels(&bearing)).await;
-        found.map(|list| list.items).map_err(|source| failed::<Node>("list", &bearing, source))
+        let selector = format!("{label}={value}");
+        let found =
+            Api::<Node>::all(self.client.clone()).list(&ListParams::default().labels(&selector)).await;
+        found
+            .map(|list| list.items)
+            .map_err(|source| failed::<Node>("list", &format!("objects with label {selector}"), source))
     }
 
-    /// The storage class of that name.
+    /// Gets a StorageClass.
     pub async fn class(&self, name: &str) -> Result<Option<StorageClass>> {
         find(Api::all(self.client.clone()), name).await
     }
 
-    /// Whether a Service or a PodDisruptionBudget that the watches don't show exists all the same: then it is not the
-    /// operator's.
+    /// Returns whether an object with this name exists without the cluster UID label, which means that the
+    /// operator does not manage it. Used for a Service or PodDisruptionBudget that is not in the cache.
     pub async fn foreign<K>(&self, namespace: &str, name: &str) -> Result<bool>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,

@@ -1,4 +1,4 @@
-//! The kinds of objects whose last state is kept in the stores.
+//! Traits for the kinds of objects that are cached.
 
 use std::{convert::identity, fmt::Debug};
 
@@ -18,21 +18,22 @@ use crate::{
     render,
 };
 
-/// An object of which a store keeps what is looked at.
+/// A kind of object that is cached as a [`View`].
 pub trait Remembered:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug
 {
-    /// What is kept of it.
+    /// The cached part of the object.
     type View: View;
 
-    /// Reads that from the object.
+    /// Converts the object into its cached form.
     fn view(self) -> Self::View;
 
-    /// Where it is kept.
+    /// Returns the cache for this kind.
     fn store(stores: &Stores) -> &Store<Self::View>;
 }
 
-/// One line a kind: its store, its view, and how that takes the object; `Ok` where it may also be one that can't be read.
+/// Implements [`Remembered`]. Each line names a kind, its store, its view, and the function that wraps the
+/// object for the view's constructor: `Ok` if the view can also hold a parse error.
 macro_rules! remembered {
     ($($kind:ty => $store:ident: $view:ty, $as:path;)+) => {
         $(impl Remembered for $kind {
@@ -56,15 +57,15 @@ remembered! {
     Pod => pods: PodView, identity;
 }
 
-/// An object that the operator makes for a member, and deletes.
+/// A kind of object that the operator creates and deletes for a member.
 pub trait OfMember: Remembered {
-    /// The same with all its fields, as it is made.
+    /// The full type, which is used to create the object.
     type Whole: ResourceExt + Serialize;
 
-    /// Whether it is deleted only in the very state that was read, rather than whenever it is still the same object.
+    /// Whether a delete requires the resourceVersion that was read, in addition to the UID.
     const EXACTLY: bool;
 
-    /// The object as its namespace may take it, which refused it as it is.
+    /// Returns a variant of a rejected object that the namespace may admit, if there is one.
     fn otherwise(_: &Self::Whole, _refusal: &CallError) -> Option<Self::Whole> {
         None
     }
@@ -85,7 +86,7 @@ impl OfMember for PersistentVolumeClaim {
 impl OfMember for Pod {
     type Whole = v1::Pod;
 
-    // The kubelet writes its status all the time, and a Pod holds nothing that could be lost.
+    // The kubelet updates a Pod's status constantly, and a Pod holds no data that could be lost.
     const EXACTLY: bool = false;
 
     fn otherwise(pod: &v1::Pod, refusal: &CallError) -> Option<v1::Pod> {

@@ -1,4 +1,4 @@
-//! What is shown of EtcdUsers.
+//! Writes to EtcdUsers.
 
 use kube::api::{Patch, PatchParams};
 use quorate_api::{EtcdUser, EtcdUserStatus};
@@ -8,13 +8,13 @@ use super::{ApiWriter, Result};
 use crate::{cache::store::Identity, error::failed};
 
 impl ApiWriter {
-    /// Shows what became of a user.
+    /// Updates the status of an EtcdUser.
     pub async fn show_user(&self, user: &Identity, status: &EtcdUserStatus) -> Result<()> {
         let change = Patch::Merge(json!({ "metadata": { "uid": user.uid }, "status": status }));
-        let shown = self
+        let patched = self
             .api::<EtcdUser>(&user.namespace)
             .patch_status(&user.name, &PatchParams::default(), &change)
             .await;
-        shown.map(drop).map_err(|source| failed::<EtcdUser>("patch the status of", &user.name, source))
+        patched.map(drop).map_err(|source| failed::<EtcdUser>("patch the status of", &user.name, source))
     }
 }

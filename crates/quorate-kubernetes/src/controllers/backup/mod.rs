@@ -1,4 +1,5 @@
-//! The backup controller: a Pod for each EtcdBackup (`pod`), and what `spec.backup` of each cluster asks for (`policy`).
+//! The backup controller. It runs a Pod for each EtcdBackup (`pod`) and implements each cluster's
+//! `spec.backup` (`policy`).
 
 mod pod;
 mod policy;

@@ -1,5 +1,5 @@
-//! What `spec.backup` asks for: an EtcdBackup when one is due, and a Pod that records changes. How both go is left in
-//! [`Shared::backups`] for the cluster's status.
+//! Implements `spec.backup`: creates scheduled EtcdBackups and runs the change log recorder Pod. The state of
+//! both is stored in [`Shared::backups`] for the cluster's status.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::{
     pod::voters,
-    schedule::{due, is_scheduled, outlived},
+    schedule::{due, expired, is_scheduled},
     status::{has_ended, of_backups, of_recorder},
 };
 use crate::{
@@ -24,12 +24,12 @@ use crate::{
     render,
 };
 
-/// The policies of the clusters of one namespace, or of all.
+/// Reconciles the backup policies of the clusters in one namespace, or in all namespaces.
 pub(super) struct Policies<'p> {
     shared: &'p Shared,
     queue: &'p WorkQueue,
     namespace: Option<&'p str>,
-    /// Whether there may be a recorder: clusters that never had one cost no call.
+    /// Whether a recorder Pod may exist. If none exists or is needed, the list request is skipped.
     any_recorder: bool,
     complaint: Complaint,
 }
@@ -39,11 +39,11 @@ impl<'p> Policies<'p> {
         Self { shared, queue, namespace, any_recorder: true, complaint: Complaint::default() }
     }
 
-    /// One look at all clusters, with all EtcdBackups that there are.
+    /// Reconciles every cluster's policy once. `backups` holds all EtcdBackups in scope.
     pub(super) async fn reconcile(&mut self, backups: &[Arc<EtcdBackup>]) {
         let clusters = self.clusters();
-        let wanted = clusters.iter().any(|(_, cluster)| continuous(cluster).is_some());
-        let listed = if wanted || self.any_recorder {
+        let desired = clusters.iter().any(|(_, cluster)| continuous(cluster).is_some());
+        let listed = if desired || self.any_recorder {
             self.shared.writer.recorders(self.namespace).await
         } else {
             Ok(Vec::new())
@@ -51,17 +51,21 @@ impl<'p> Policies<'p> {
         let recorders = match listed {
             Ok(recorders) => recorders,
             Err(error) if self.complaint.is_new(&error.to_string()) => {
-                return warn!(%error, "spec.backup can't be looked after; it is tried again");
+                return warn!(
+                    namespace = self.namespace,
+                    %error,
+                    "cannot reconcile spec.backup without the list of recorder Pods; retrying"
+                );
             }
             Err(_) => return,
         };
         self.complaint.settle();
-        self.any_recorder = wanted || !recorders.is_empty();
+        self.any_recorder = desired || !recorders.is_empty();
         for (key, cluster) in clusters {
-            let of_it = |one: &&Arc<EtcdBackup>| {
-                one.spec.cluster == key.name && one.namespace() == cluster.namespace()
+            let of_cluster = |backup: &&Arc<EtcdBackup>| {
+                backup.spec.cluster == key.name && backup.namespace() == cluster.namespace()
             };
-            let own: Vec<_> = backups.iter().filter(of_it).cloned().collect();
+            let own: Vec<_> = backups.iter().filter(of_cluster).cloned().collect();
             let mut known = of_backups(&own);
             if let Err(error) = self.schedule(&cluster, own).await {
                 known.failure = Some(error.to_string());
@@ -74,7 +78,7 @@ impl<'p> Policies<'p> {
         }
     }
 
-    /// The clusters that can be read. What was known of those that are gone is forgotten.
+    /// Returns the clusters in scope that can be parsed, and drops the backup state of deleted clusters.
     fn clusters(&self) -> Vec<(Key, Arc<EtcdCluster>)> {
         let store = &self.shared.writer.stores.clusters;
         let get = |key: &Key| store.get(&key.namespace, &key.name).filter(|view| !view.identity.deleting);
@@ -84,25 +88,31 @@ impl<'p> Policies<'p> {
         keys.filter_map(|key| get(&key)?.object.clone().ok().map(|cluster| (key, cluster))).collect()
     }
 
-    /// Makes the backup of a cluster that is due, and deletes the objects of old ones.
-    async fn schedule(&self, cluster: &EtcdCluster, mut made: Vec<Arc<EtcdBackup>>) -> Result<(), CallError> {
+    /// Creates an EtcdBackup if one is due, and deletes old scheduled EtcdBackups.
+    async fn schedule(
+        &self,
+        cluster: &EtcdCluster,
+        mut scheduled: Vec<Arc<EtcdBackup>>,
+    ) -> Result<(), CallError> {
         let Some(policy) =
             cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused && !cluster.spec.asleep)
         else {
             return Ok(());
         };
-        made.retain(|one| is_scheduled(one));
+        scheduled.retain(|backup| is_scheduled(backup));
         let created = cluster.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-        if let Some(due) = due(policy, &made, created, Timestamp::now()) {
+        if let Some(due) = due(policy, &scheduled, created, Timestamp::now()) {
             self.shared.writer.make_backup(&render::scheduled_backup(cluster, policy, due)).await?;
         }
-        for backup in outlived(&made) {
+        for backup in expired(&scheduled) {
             self.shared.writer.delete_of_backups(&*backup).await?;
         }
         Ok(())
     }
 
-    /// Leaves a cluster one recorder that is as the spec says, or none, and says how that does.
+    /// Ensures that a cluster has exactly one recorder Pod that matches the spec, or none if the spec asks
+    /// for none, and returns the recorder's state. Changes nothing while the cluster is paused, asleep or
+    /// unavailable.
     async fn record(
         &self,
         key: &Key,
@@ -124,25 +134,26 @@ impl<'p> Policies<'p> {
         {
             return Ok(state(pods.pop()));
         }
-        let wanted = continuous(cluster).and_then(|policy| {
+        let desired = continuous(cluster).and_then(|policy| {
             let members = voters(self.shared, &key.namespace, &key.name);
-            let members: Vec<_> = members.iter().map(|one| &one.object).collect();
+            let members: Vec<_> = members.iter().map(|backup| &backup.object).collect();
             render::recorder(cluster, policy, &members, &self.shared.surroundings(&key.namespace))
         });
-        let wanted = match wanted.transpose() {
-            Ok(wanted) => wanted,
+        let desired = match desired.transpose() {
+            Ok(desired) => desired,
             Err(error) => return Ok(Some(Recording::Fails(error.to_string()))),
         };
-        let mark = wanted.as_ref().and_then(|wanted| wanted.annotations().get(FINGERPRINT));
-        let fits =
-            |pod: &&Pod| mark.is_some() && pod.annotations().get(FINGERPRINT) == mark && !has_ended(pod);
+        let fingerprint = desired.as_ref().and_then(|desired| desired.annotations().get(FINGERPRINT));
+        let fits = |pod: &&Pod| {
+            fingerprint.is_some() && pod.annotations().get(FINGERPRINT) == fingerprint && !has_ended(pod)
+        };
         let kept = pods.iter().position(fits).map(|at| pods.remove(at));
         for pod in pods {
             self.shared.writer.delete_of_backups(pod).await?;
         }
-        if let (Some(wanted), None) = (&wanted, kept) {
-            let pod = self.shared.writer.make_backup_pod(wanted).await?.name_any();
-            info!(cluster = key.name, namespace = key.namespace, pod, "a recorder is made");
+        if let (Some(desired), None) = (&desired, kept) {
+            let pod = self.shared.writer.make_backup_pod(desired).await?.name_any();
+            info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
         }
         Ok(state(kept))
     }

@@ -1,4 +1,4 @@
-//! The watch of EtcdBackups, and the loop that it wakes.
+//! The EtcdBackup watch and the backup controller's reconcile loop.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,21 +15,21 @@ use tracing::warn;
 use super::{pod, policy::Policies};
 use crate::{controllers::queue::WorkQueue, platform::cluster::Shared};
 
-/// How often schedules and recorders are looked at.
+/// How often schedules and recorders are reconciled.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// How often a backup is looked at until it is over: no watch shows its Pod.
+/// How often an unfinished backup is polled. Backup Pods are not watched.
 const BUSY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What the controller works with.
+/// The dependencies of the backup controller.
 pub struct BackupController {
-    /// What all clusters share.
+    /// State shared by all controllers.
     pub shared: Arc<Shared>,
-    /// What wakes the task of a cluster.
+    /// Wakes the task of a cluster.
     pub queue: Arc<WorkQueue>,
 }
 
-/// Looks after the EtcdBackups of these namespaces, or of all, for ever. Where nobody installed their definition, or the operator
-/// may not read them, there are none until that changes.
+/// Runs the backup controller for these namespaces, or for all namespaces if the list is empty. If the
+/// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying.
 pub async fn run(controller: BackupController, client: Client, namespaces: Vec<String>) {
     if namespaces.is_empty() {
         return follow(Api::all(client), None, &controller).await;
@@ -39,7 +39,7 @@ pub async fn run(controller: BackupController, client: Client, namespaces: Vec<S
     join_all(all).await;
 }
 
-/// Those of one namespace, or of all.
+/// Watches and reconciles the EtcdBackups of one namespace, or of all namespaces.
 async fn follow(api: Api<EtcdBackup>, namespace: Option<&str>, controller: &BackupController) {
     let BackupController { shared, queue } = controller;
     let ((known, writer), changed) = (reflector::store(), Notify::new());
@@ -50,7 +50,7 @@ async fn follow(api: Api<EtcdBackup>, namespace: Option<&str>, controller: &Back
             match event {
                 Ok(_) => changed.notify_one(),
                 Err(error) if complaint.is_new(&error.to_string()) => {
-                    warn!(%error, "EtcdBackups can't be watched; it is tried again");
+                    warn!(namespace, %error, "failed to watch EtcdBackups; retrying");
                 }
                 Err(_) => {}
             }
@@ -58,19 +58,24 @@ async fn follow(api: Api<EtcdBackup>, namespace: Option<&str>, controller: &Back
     };
     let reconcile = async {
         let (mut policies, mut complaint) = (Policies::new(shared, queue, namespace), Complaint::default());
-        // Before they are listed it is not known which are due.
+        // Which backups are due is unknown until the existing EtcdBackups are listed.
         while known.wait_until_ready().await.is_ok() {
-            let (all, mut rest) = (known.state(), IDLE_INTERVAL);
-            for backup in all.iter().filter(|one| pod::is_open(one)) {
-                rest = BUSY_INTERVAL;
+            let (all, mut interval) = (known.state(), IDLE_INTERVAL);
+            for backup in all.iter().filter(|backup| pod::is_unfinished(backup)) {
+                interval = BUSY_INTERVAL;
                 if let Err(error) = pod::reconcile(backup, shared).await
                     && complaint.is_new(&error.to_string())
                 {
-                    warn!(backup = backup.name_any(), %error, "a backup can't be looked after; it is tried again");
+                    warn!(
+                        backup = backup.name_any(),
+                        namespace = backup.namespace(),
+                        %error,
+                        "failed to reconcile EtcdBackup; retrying"
+                    );
                 }
             }
             policies.reconcile(&all).await;
-            let _ = tokio::time::timeout(rest, changed.notified()).await;
+            let _ = tokio::time::timeout(interval, changed.notified()).await;
         }
     };
     tokio::join!(watch, reconcile);

@@ -1,4 +1,4 @@
-//! Which backups the schedules of clusters ask for, and which objects of them are old. Pure.
+//! Pure functions that decide when a scheduled backup is due and which old EtcdBackups to delete.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -9,37 +9,39 @@ use quorate_backup::schedule::next;
 
 use crate::labels;
 
-/// How many EtcdBackups of a schedule stay that went well, and how many that failed.
+/// How many completed scheduled EtcdBackups are kept, and how many failed ones.
 const HISTORY: usize = 3;
 
-/// Whether an EtcdBackup was made for the schedule of a cluster.
+/// Returns whether an EtcdBackup was created by a cluster's schedule.
 pub fn is_scheduled(backup: &EtcdBackup) -> bool {
     backup.labels().contains_key(labels::SCHEDULED)
 }
 
-/// The backup that is due now, by its time: the first one after the last that was made, or after the cluster was. None as long as
-/// one is not over.
+/// Returns the scheduled time of the backup that is due, if any. This is the first scheduled time after the
+/// newest EtcdBackup was created, or after the cluster was created if there is no EtcdBackup. Returns `None`
+/// while a backup is unfinished.
 pub fn due(
     policy: &BackupPolicy,
     made: &[Arc<EtcdBackup>],
     created: Timestamp,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
-    if !made.iter().all(|one| over(one)) {
+    let over = |backup: &EtcdBackup| backup.status.as_ref().is_some_and(|status| status.is_over());
+    if !made.iter().all(|backup| over(backup)) {
         return None;
     }
     let last =
-        made.iter().filter_map(|one| one.metadata.creation_timestamp.as_ref()).map(|time| time.0).max();
+        made.iter().filter_map(|backup| backup.metadata.creation_timestamp.as_ref()).map(|time| time.0).max();
     next(&policy.schedule, last.unwrap_or(created)).filter(|next| *next <= now)
 }
 
-/// The objects that nobody needs any more.
-pub fn outlived(made: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
+/// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit.
+pub fn expired(made: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     let mut all = made.to_vec();
-    all.sort_by_key(|one| Reverse(one.metadata.creation_timestamp.as_ref().map(|time| time.0)));
+    all.sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
     let ended = |kind: &'static str| {
-        let is = move |one: &&Arc<EtcdBackup>| one.status.as_ref().is_some_and(|status| status.is(kind));
+        let is =
+            move |backup: &&Arc<EtcdBackup>| backup.status.as_ref().is_some_and(|status| status.is(kind));
         all.iter().filter(is).skip(HISTORY).cloned().collect::<Vec<_>>()
     };
     [ended("Complete"), ended("Failed")].concat()
@@ -79,16 +81,16 @@ mod tests {
         assert_eq!(due(&[], now), Some(at("2026-12-20T03:00:00Z")));
         assert_eq!(due(&[made("2026-12-20T03:00:05Z", "Complete")], now), None);
         assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Failed")], now), Some(at("2026-12-19T03:00:00Z")));
-        assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Running")], now), None, "one is not over");
+        assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Running")], now), None, "a backup is unfinished");
         assert_eq!(super::due(&policy("0 25 * * *"), &[], created, now), None);
     }
 
     #[test]
-    fn a_few_objects_stay() {
+    fn only_the_newest_backups_are_kept() {
         let times = ["14", "15", "16", "17"].map(|day| format!("2026-12-{day}T03:00:00Z"));
         let all: Vec<_> =
             times.iter().map(|time| made(time, "Complete")).chain([made(&times[0], "Failed")]).collect();
-        let names: Vec<_> = outlived(&all).iter().map(|one| one.name_any()).collect();
+        let names: Vec<_> = expired(&all).iter().map(|backup| backup.name_any()).collect();
         assert_eq!(names, times[..1]);
     }
 }

@@ -1,4 +1,4 @@
-//! What is shown of backups and recorders, by what their Pods say. Pure.
+//! Pure functions that derive the status of backups and recorders from their Pods.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,57 +17,56 @@ use crate::{
     labels,
 };
 
-/// After this time a backup that does not run has failed, so that the next one of its schedule is made.
+/// A backup that has not started within this time fails, so that it does not block the next scheduled backup.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How far a backup is.
+/// The progress of a backup.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Stage {
-    /// Its Pod can't be made yet, for this reason.
+    /// The Pod cannot be created yet, for the given reason.
     Waits(String),
-    /// The Pod does not run yet, for this reason.
+    /// The Pod is not running yet, for the given reason.
     Starts(String),
-    /// The Pod runs.
+    /// The Pod is running.
     Runs,
-    /// It ended: with a backup, or without one for this reason.
+    /// The backup finished with an outcome, or failed for the given reason.
     Ended(Result<Box<Outcome>, String>),
 }
 
-/// How far the Pod is.
+/// Returns the stage that a backup or recorder Pod has reached.
 pub fn of_pod(pod: &Pod) -> Stage {
     let all = &pod.status.container_statuses;
     let container = container(pod);
     if let Some(end) = container.and_then(|one| one.state.terminated.as_ref()) {
-        return Stage::Ended(serde_json::from_str(&end.message).map(Box::new).map_err(|_| words(end)));
+        return Stage::Ended(serde_json::from_str(&end.message).map(Box::new).map_err(|_| exit_message(end)));
     }
-    let told = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
+    let reported = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
     if has_ended(pod) {
-        return Stage::Ended(Err(told().unwrap_or_else(|| "its Pod ended and does not say why".to_owned())));
+        return Stage::Ended(Err(
+            reported().unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned())
+        ));
     }
     if container.is_some_and(|one| one.state.running.is_some()) {
-        // On a node that is lost it would stay so for ever, and the schedule would wait for it.
+        // On a lost node the Pod would appear to run forever and block the schedule.
         let deleted = pod.metadata.deletion_timestamp.is_some();
         return if deleted {
-            Stage::Ended(Err("its Pod was deleted or evicted".into()))
+            Stage::Ended(Err("the Pod was deleted or evicted".into()))
         } else {
             Stage::Runs
         };
     }
     let waiting = |one: &ContainerStatus| one.state.waiting.clone().filter(|one| !one.message.is_empty());
-    let troubled = pod.status.init_container_statuses.iter().chain(all).find_map(waiting);
-    let troubled = troubled.map(|one| format!("{}: {}", one.reason, one.message));
+    let stuck = pod.status.init_container_statuses.iter().chain(all).find_map(waiting);
+    let stuck = stuck.map(|one| format!("{}: {}", one.reason, one.message));
     let unscheduled =
         pod.status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status == "False");
-    let unscheduled = unscheduled.map(|one| format!("its Pod can't be scheduled: {}", one.message));
-    Stage::Starts(
-        troubled
-            .or(unscheduled)
-            .or_else(told)
-            .unwrap_or_else(|| "its Pod is being started, which takes its Secret and its claim".to_owned()),
-    )
+    let unscheduled = unscheduled.map(|one| format!("the Pod cannot be scheduled: {}", one.message));
+    Stage::Starts(stuck.or(unscheduled).or_else(reported).unwrap_or_else(|| {
+        "the Pod is starting; if this persists, check that its Secrets and PVC exist".to_owned()
+    }))
 }
 
-/// Whether the kubelet starts nothing of a Pod any more.
+/// Returns whether a Pod is in a terminal phase.
 pub fn has_ended(pod: &Pod) -> bool {
     ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
 }
@@ -76,15 +75,16 @@ fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status.container_statuses.iter().find(|one| one.name == labels::BACKUP_CONTAINER)
 }
 
-/// Why a backup is not waited for any longer.
-pub fn given_up(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
+/// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
+pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
     let (Stage::Waits(why) | Stage::Starts(why)) = stage else { return None };
     let since = before.conditions.first()?.last_transition_time.parse().ok()?;
     (elapsed(since, now) > START_TIMEOUT)
-        .then(|| format!("it did not start within {} minutes: {why}", START_TIMEOUT.as_secs() / 60))
+        .then(|| format!("the backup did not start within {} minutes: {why}", START_TIMEOUT.as_secs() / 60))
 }
 
-/// How a recorder does. It ends with the reason when it gets nothing into the store, so one that has run for longer works.
+/// Returns the state of a recorder. A recorder exits with an error if it cannot write to the backup store
+/// within [`RECORDER_TIMEOUT`], so a recorder that has run well beyond that time is working.
 pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
     let long =
         |since: Option<Timestamp>| since.is_some_and(|since| elapsed(since, now) > RECORDER_TIMEOUT * 3 / 2);
@@ -94,13 +94,14 @@ pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
     }
     match (of_pod(pod), container.and_then(|one| one.last_state.terminated.as_ref())) {
         (Stage::Ended(Err(why)), _) => Recording::Fails(why),
-        (_, Some(end)) => Recording::Fails(words(end)),
+        (_, Some(end)) => Recording::Fails(exit_message(end)),
         (Stage::Starts(why), _) if long(pod.creation_timestamp().map(|time| time.0)) => Recording::Fails(why),
         _ => Recording::Starts,
     }
 }
 
-/// What the EtcdBackups of one cluster say together.
+/// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if the last backup to
+/// finish failed.
 pub fn of_backups(all: &[Arc<EtcdBackup>]) -> Backups {
     let shown = || all.iter().filter_map(|one| Some((one, one.status.as_ref()?)));
     let verified = shown().filter(|(_, status)| status.verified).filter_map(|(_, status)| {
@@ -119,14 +120,14 @@ pub fn of_backups(all: &[Arc<EtcdBackup>]) -> Backups {
     }
 }
 
-fn words(end: &Terminated) -> String {
+fn exit_message(end: &Terminated) -> String {
     match end.message.trim() {
-        "" => format!("its container ended with {} ({}) and says nothing", end.exit_code, end.reason),
+        "" => format!("the container exited with code {} ({}) and no message", end.exit_code, end.reason),
         text => text.trim_start_matches("error: ").to_owned(),
     }
 }
 
-/// What is shown then. The times of conditions change only with them.
+/// Returns the EtcdBackup status for a stage. A condition's transition time changes only with its status.
 pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdBackupStatus {
     let outcome = match stage {
         Stage::Ended(Ok(outcome)) => Some(outcome),
@@ -136,18 +137,23 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
     let (complete, failed, reason, message) = match stage {
         Stage::Waits(why) => (false, false, "Waiting", why.clone()),
         Stage::Starts(why) => (false, false, "Starting", why.clone()),
-        Stage::Runs => (false, false, "Running", "the log of its Pod says how far it is".to_owned()),
+        Stage::Runs => {
+            (false, false, "Running", "the backup is running; see the Pod's log for progress".to_owned())
+        }
         Stage::Ended(Err(why)) => (false, true, "Failed", why.clone()),
         Stage::Ended(Ok(outcome)) => match (&outcome.unproven, outcome.manifest.verified) {
             (Some(why), _) => (false, true, "VerificationFailed", why.clone()),
             (None, Some(_)) => {
-                let proof = "it was restored for a test, and holds what the cluster held".to_owned();
-                let older = outcome.older.iter().map(|older| format!("; of the others {older}"));
+                let proof = "a test restore of the backup matched the cluster's data".to_owned();
+                let older = outcome.older.iter().map(|older| format!("; other backups: {older}"));
                 (true, false, "Verified", [proof].into_iter().chain(older).collect())
             }
-            (None, None) => {
-                (true, false, "NotVerified", "nobody asked for a proof that it can be restored".to_owned())
-            }
+            (None, None) => (
+                true,
+                false,
+                "NotVerified",
+                "the backup is complete; verification was not requested".to_owned(),
+            ),
         },
     };
     let condition = |kind: &str, holds: bool| {
@@ -184,8 +190,8 @@ mod tests {
     fn shown(pod: Value) -> (String, bool, bool, String) {
         let pod: Pod = serde_json::from_value(json!({ "metadata": {}, "status": pod })).unwrap();
         let status = status(&of_pod(&pod), &EtcdBackupStatus::default(), Timestamp::UNIX_EPOCH);
-        let told = &status.conditions[0];
-        (told.reason.clone(), status.is("Complete"), status.is("Failed"), told.message.clone())
+        let reported = &status.conditions[0];
+        (reported.reason.clone(), status.is("Complete"), status.is("Failed"), reported.message.clone())
     }
 
     fn ended(message: &str, code: i32) -> Value {
@@ -201,9 +207,9 @@ mod tests {
     fn a_backup_that_never_starts_fails() {
         let starts = Stage::Starts("no such Secret".into());
         let before = status(&starts, &EtcdBackupStatus::default(), at(0));
-        assert_eq!(given_up(&starts, &before, at(500)), None);
-        assert!(given_up(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
-        assert_eq!(given_up(&Stage::Runs, &before, at(70_000)), None);
+        assert_eq!(start_timed_out(&starts, &before, at(500)), None);
+        assert!(start_timed_out(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
+        assert_eq!(start_timed_out(&Stage::Runs, &before, at(70_000)), None);
     }
 
     #[test]
@@ -227,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_what_its_pod_says() {
+    fn the_backup_status_follows_the_pod() {
         let manifest = json!({
             "format": 1, "time": "2026-12-24T15:00:00Z", "sha256": "", "size": 20512, "revision": 7, "highestRevision": 7,
             "etcdVersion": "3.6.16", "clusterId": "cdf8", "verified": "2026-12-24T15:00:09Z",
@@ -238,8 +244,8 @@ mod tests {
             all.to_string()
         };
         let waiting = json!({ "waiting": { "reason": "ErrImagePull", "message": "no such image" } });
-        for (pod, reason, complete, failed, words) in [
-            (json!({ "phase": "Pending" }), "Starting", false, false, "being started"),
+        for (pod, reason, complete, failed, expected) in [
+            (json!({ "phase": "Pending" }), "Starting", false, false, "the Pod is starting"),
             (
                 json!({ "phase": "Pending", "initContainerStatuses": [{ "name": "guard", "state": waiting }] }),
                 "Starting",
@@ -252,9 +258,9 @@ mod tests {
                 "Running",
                 false,
                 false,
-                "log of its Pod",
+                "the Pod's log",
             ),
-            (ended(&outcome(json!({})), 0), "Verified", true, false, "holds what the cluster held"),
+            (ended(&outcome(json!({})), 0), "Verified", true, false, "matched the cluster's data"),
             (
                 ended(&outcome(json!({ "unproven": "it differs" })), 1),
                 "VerificationFailed",
@@ -266,9 +272,9 @@ mod tests {
             (ended("", 137), "Failed", false, true, "137"),
             (json!({ "phase": "Failed", "message": "evicted" }), "Failed", false, true, "evicted"),
         ] {
-            let told = shown(pod.clone());
-            assert_eq!((told.0.as_str(), told.1, told.2), (reason, complete, failed), "{pod}");
-            assert!(told.3.contains(words), "{told:?}");
+            let actual = shown(pod.clone());
+            assert_eq!((actual.0.as_str(), actual.1, actual.2), (reason, complete, failed), "{pod}");
+            assert!(actual.3.contains(expected), "{actual:?}");
         }
     }
 }

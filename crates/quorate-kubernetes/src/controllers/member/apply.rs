@@ -1,4 +1,4 @@
-//! What one member has, made and put right: its labels, its certificates, its claim and its Pod.
+//! Creates and repairs the objects of one member: labels, certificates, PVC and Pod.
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
@@ -27,7 +27,7 @@ use crate::{
     render,
 };
 
-/// A member that is to be looked after, and what there is of it.
+/// A member that needs reconciling, with its cached objects.
 struct Found {
     member: Arc<MemberView>,
     cluster: Arc<ClusterView>,
@@ -40,7 +40,7 @@ struct Found {
 fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<Found> {
     let member = stores.members.get(namespace, name)?.readable()?;
     let cluster = stores.clusters.get(namespace, &member.object.spec.cluster)?;
-    // Without its cluster a member has no reason to be there; the garbage collector is about to take it.
+    // A member without its cluster is about to be garbage collected.
     let own = cluster.identity.uid == member.object.spec.cluster_uid && !cluster.identity.deleting;
     let paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
     (own && !paused).then(|| Found {
@@ -52,40 +52,40 @@ fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<Found> {
     })
 }
 
-/// Whether the member is still one that has a volume.
+/// Returns whether the member still exists and has not been discarded, so that it still needs a volume.
 fn stays(stores: &Stores, member: &MemberView) -> bool {
     let Identity { namespace, name, uid, .. } = &member.identity;
     let now = stores.members.get(namespace, name).and_then(|entry| entry.readable());
     now.is_some_and(|now| now.identity.uid == *uid && !now.object.spec.discarded)
 }
 
-/// A claim that is not bound yet.
+/// A PVC that is not bound yet.
 #[derive(Debug, Clone)]
 pub struct Binding {
     since: Instant,
-    /// The `volumeBindingMode` of its class, if that could be read.
+    /// The `volumeBindingMode` of the PVC's StorageClass, if it could be read.
     mode: Option<String>,
 }
 
-/// Makes what members have.
+/// Creates and repairs the objects of members.
 pub struct MemberController {
-    /// What all clusters share.
+    /// State shared by all controllers.
     pub shared: Arc<Shared>,
-    /// The members that wait to be looked at.
+    /// The queue of members to reconcile.
     pub queue: Arc<WorkQueue>,
-    /// New claims that the Pods of members wait for.
+    /// New PVCs that must be bound before their member's Pod is created.
     binding: Mutex<BTreeMap<Key, Binding>>,
     attempts: Attempts,
 }
 
 impl MemberController {
-    /// Nothing waits yet.
+    /// Creates the controller.
     pub fn new(shared: Arc<Shared>, queue: Arc<WorkQueue>) -> Self {
         Self { shared, queue, binding: Mutex::default(), attempts: Attempts::default() }
     }
 
-    /// Sees to it that a member has all that belongs to it.
-    pub(crate) async fn look_after(&self, key: &Key) -> Result<(), KubernetesError> {
+    /// Ensures that a member has all of its objects.
+    pub(crate) async fn reconcile(&self, key: &Key) -> Result<(), KubernetesError> {
         let stores = &self.shared.writer.stores;
         let Key { namespace, name } = key;
         if self.shared.writer.terminating.rest(namespace).is_some() {
@@ -98,11 +98,11 @@ impl MemberController {
         if plan::in_doubt(&member, pod.as_deref(), claim.as_deref(), started) {
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
         }
-        // One that can't be read says nothing new of certificates.
+        // An EtcdCluster that cannot be parsed has no certificate settings to apply.
         if let Ok(cluster) = &cluster.object {
             self.shared.certificates(cluster).ensure_member_secret(&member).await?;
         }
-        // It may have been discarded meanwhile, and nobody would delete a volume that is made for it now.
+        // The member may have been discarded in the meantime, and a PVC created for it would be leaked.
         let Some(found) = find(stores, key) else { return Ok(()) };
         self.complete(&found).await?;
         if let Some(owners) = render::owners_to_wait(&found.member.object) {
@@ -112,10 +112,11 @@ impl MemberController {
         Ok(())
     }
 
-    /// Makes what is missing of a member.
+    /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
     async fn complete(&self, found: &Found) -> Result<(), KubernetesError> {
         let Found { member, pod, claim, started, cluster } = found;
-        // One that never ran gets its Pod: a cluster forms, and a learner joins, before it sleeps.
+        // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
+        // hibernation.
         let asleep = *started
             && cluster.object.as_ref().is_ok_and(|one| one.spec.asleep && formed::formed(one).is_some());
         let Identity { namespace, name, .. } = &member.identity;
@@ -127,7 +128,8 @@ impl MemberController {
             if matches!(act, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
                 && let Some(left) = self.attempts.pause(&key, Instant::now())
             {
-                // A Pod that the kubelet refused stays there until then, and says why.
+                // During the backoff, a Pod that the kubelet rejected is kept so that its status shows the
+                // reason.
                 self.queue.requeue_member_after(key.clone(), left);
                 continue;
             }
@@ -138,7 +140,7 @@ impl MemberController {
                     }
                     let stores = &self.shared.writer.stores;
                     if !stays(stores, member) {
-                        // Whoever discarded the member meanwhile did not see this claim.
+                        // The member was discarded concurrently, by a step that did not see this PVC.
                         if let Some(claim) = stores.claims.get(namespace, name) {
                             self.shared
                                 .writer
@@ -153,7 +155,7 @@ impl MemberController {
                     let pod = render::pod(&member.object, *started, &self.shared.surroundings(namespace))?;
                     self.make::<Pod>(member, &pod).await?;
                     self.attempts.made(key.clone(), Instant::now());
-                    info!(member = name, namespace, "its Pod is made");
+                    info!(member = name, namespace, "created member Pod");
                 }
                 MemberPlan::LabelPod => {
                     if let Some(pod) = pod {
@@ -166,7 +168,7 @@ impl MemberController {
                     }
                 }
                 MemberPlan::DeletePod { why } => {
-                    info!(member = name, namespace, why, "its Pod ended for good and is made anew");
+                    info!(member = name, namespace, reason = why, "member Pod terminated; recreating it");
                     if let Some(pod) = pod {
                         self.shared.writer.delete_unused::<Pod>(&pod.identity).await?;
                     }
@@ -176,7 +178,7 @@ impl MemberController {
         Ok(())
     }
 
-    /// Gives an object of a member back the labels by which it is found.
+    /// Restores the cluster labels on one of a member's objects.
     async fn label<K: Remembered>(
         &self,
         object: &Identity,
@@ -186,11 +188,12 @@ impl MemberController {
         let own = json!({ labels::CLUSTER: spec.cluster, labels::CLUSTER_UID: spec.cluster_uid });
         self.shared.writer.change::<K>(object, json!({ "metadata": { "labels": own } })).await?;
         let Identity { name, namespace, .. } = object;
-        info!(kind = %K::kind(&()), name, namespace, "it has the labels of its cluster again, of which one was removed");
+        info!(kind = %K::kind(&()), name, namespace, "restored missing cluster labels");
         Ok(())
     }
 
-    /// Whether the Pod is made later, once its new claim is bound.
+    /// Returns whether creating the Pod should wait for its new PVC to be bound, and requeues the member if
+    /// so.
     async fn awaits_volume(&self, namespace: &str, name: &str) -> bool {
         let key = Key::new(namespace, name);
         let binding = || self.binding.lock();
@@ -206,7 +209,7 @@ impl MemberController {
             Some(known) => known,
             None => {
                 let since = Instant::now();
-                // One that can't be read is that of a Pod which says so.
+                // If the StorageClass cannot be read, create the Pod, whose status then shows any problem.
                 let class = self.shared.writer.class(class).await.ok().flatten();
                 let found = Binding { since, mode: class.map(|class| class.volume_binding_mode) };
                 binding().insert(key.clone(), found.clone());
@@ -220,7 +223,8 @@ impl MemberController {
         left.is_some()
     }
 
-    /// Makes an object of a member. One that is there already is read, so that the next look knows whose it is.
+    /// Creates one of a member's objects. If it already exists, reads it into the cache so that the next
+    /// reconciliation can check its owner.
     async fn make<K: OfMember>(&self, member: &MemberView, object: &K::Whole) -> Result<(), KubernetesError> {
         let made = self.shared.writer.make::<K>(object).await;
         if made.as_ref().is_err_and(CallError::already_exists) {

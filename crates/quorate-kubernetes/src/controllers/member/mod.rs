@@ -1,4 +1,4 @@
-//! The member controller: what is missing of a member's objects is planned from the caches alone, then made.
+//! The member controller, which finds a member's missing objects from the caches alone and creates them.
 
 pub(crate) mod apply;
 mod attempts;

@@ -1,5 +1,5 @@
-//! What keeps a known member there: its claim and its Pod. Pure, and ignorant of etcd, so that a deleted Pod is back in
-//! milliseconds, whatever else is going on.
+//! Pure functions that decide what a member's PVC and Pod need. They do not depend on etcd, so a deleted Pod
+//! is recreated within milliseconds, whatever the state of the cluster.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use crate::cache::{
     store::Identity,
 };
 
-/// One thing to do for a member.
+/// An action on one of a member's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberPlan {
-    /// Make its claim.
+    /// Create the PVC.
     MakeClaim,
-    /// Make its Pod.
+    /// Create the Pod.
     MakePod,
-    /// Give its Pod back the labels of its cluster, by which peers, clients and the watches find it.
+    /// Restore the Pod's cluster labels, which peers, clients and the watches need to find it.
     LabelPod,
-    /// The same for its claim.
+    /// Restore the PVC's cluster labels.
     LabelClaim,
-    /// Delete its Pod, which ended for good, at once: another one takes its place.
+    /// Delete a terminated Pod immediately so that it can be recreated.
     DeletePod {
-        /// Why.
+        /// Why the Pod terminated.
         why: String,
     },
 }
 
-/// Whether the watches can't tell what there is of a member: they don't see an object whose label was removed, and whoever
-/// believes them would take its volume for lost.
+/// Returns whether the member's objects must be read from the API server. The watches do not see an object
+/// whose label was removed, so the caches alone could make an existing volume appear lost.
 pub fn in_doubt(
     member: &MemberView,
     pod: Option<&PodView>,
@@ -36,15 +36,17 @@ pub fn in_doubt(
 ) -> bool {
     let unseen = |identity: &Identity| identity.cluster.is_none();
     let missing = started && claim.is_none() && !ephemeral(member);
-    missing || pod.is_some_and(|pod| unseen(&pod.identity)) || claim.is_some_and(|one| unseen(&one.identity))
+    missing
+        || pod.is_some_and(|pod| unseen(&pod.identity))
+        || claim.is_some_and(|claim| unseen(&claim.identity))
 }
 
 fn ephemeral(member: &MemberView) -> bool {
     member.object.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some())
 }
 
-/// What is missing of a member. `started` says whether etcd ever ran on its volume: then no empty volume is made in the
-/// place of a lost one, because an emptied voter would vote again about what it forgot.
+/// Returns the actions that a member needs. `started` is whether etcd ever ran on the member's volume. If so,
+/// a lost PVC is not recreated, because a voter with an empty volume would vote on writes that it has lost.
 pub fn decide(
     member: &MemberView,
     pod: Option<&PodView>,
@@ -55,43 +57,45 @@ pub fn decide(
     if spec.discarded || member.identity.deleting {
         return Vec::new();
     }
-    let mut acts = Vec::new();
+    let mut actions = Vec::new();
     match claim {
         _ if ephemeral(member) => {}
-        // It goes, and the Pod with it would only hold it up.
+        // The PVC is being deleted, and a Pod that mounts it would only block the deletion.
         Some(claim) if claim.identity.deleting => return Vec::new(),
-        // Another cluster's, or a former one's: the member says so, and nothing is mounted.
+        // Never mount the PVC of another or a previous cluster. The member's status reports the conflict.
         Some(claim) if claim.is_of_another(&spec.cluster_uid) => return Vec::new(),
         Some(claim) if claim.identity.cluster.is_none() || claim.cluster_uid.is_none() => {
-            acts.push(MemberPlan::LabelClaim);
+            actions.push(MemberPlan::LabelClaim);
         }
         Some(_) => {}
         None if started => return Vec::new(),
-        None => acts.push(MemberPlan::MakeClaim),
+        None => actions.push(MemberPlan::MakeClaim),
     }
     match pod {
-        None => acts.push(MemberPlan::MakePod),
+        None => actions.push(MemberPlan::MakePod),
         Some(pod) if pod.owner.as_ref() != Some(&member.identity.uid) => {}
-        // The kubelet would take it away too, but only after it has cleared up behind it, a second or more later.
-        Some(pod) if pod.ended() && !pod.released => acts.push(MemberPlan::DeletePod {
-            why: pod.message.clone().unwrap_or_else(|| format!("it is {}", pod.phase)),
+        // The kubelet would also remove a Pod that is being deleted, but its cleanup takes a second or more.
+        Some(pod) if pod.ended() && !pod.released => actions.push(MemberPlan::DeletePod {
+            why: pod.message.clone().unwrap_or_else(|| format!("the Pod's phase is {}", pod.phase)),
         }),
         Some(pod) if pod.identity.deleting => {}
-        Some(pod) if pod.identity.cluster.is_none() => acts.push(MemberPlan::LabelPod),
+        Some(pod) if pod.identity.cluster.is_none() => actions.push(MemberPlan::LabelPod),
         Some(_) => {}
     }
-    acts
+    actions
 }
 
-/// How long a Pod waits for a new volume. After that it is made all the same: what Kubernetes says of it tells people why
-/// there is none.
-const BINDING: Duration = Duration::from_secs(10);
+/// How long Pod creation waits for a new PVC to be bound. After that the Pod is created anyway, so that its
+/// status shows why there is no volume.
+const BINDING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a Pod is to wait yet for a claim that is not bound, by its class's `volumeBindingMode`; `None` when it is made
-/// now. Where claims are bound before anybody uses them, the scheduler may send a Pod to its node a moment before the
-/// kubelet sees the claim bound, and then the kubelet tries it again only ten seconds or more later.
+/// Returns how much longer Pod creation should wait for an unbound PVC, or `None` to create the Pod. `mode`
+/// is the `volumeBindingMode` of the StorageClass.
+///
+/// With `Immediate` binding, the scheduler may assign the Pod just before the kubelet sees that the PVC is
+/// bound. The kubelet then retries only after ten seconds or more.
 pub fn time_to_bind(mode: &str, waited: Duration) -> Option<Duration> {
-    BINDING.checked_sub(waited).filter(|left| mode == "Immediate" && !left.is_zero())
+    BINDING_TIMEOUT.checked_sub(waited).filter(|left| mode == "Immediate" && !left.is_zero())
 }
 
 #[cfg(test)]
@@ -119,16 +123,16 @@ mod tests {
         ClaimView { identity, cluster_uid: Some(cluster.into()), ..ClaimView::default() }
     }
 
-    fn acts(pod: Option<PodView>, claim: Option<ClaimView>, started: bool) -> Vec<MemberPlan> {
+    fn actions(pod: Option<PodView>, claim: Option<ClaimView>, started: bool) -> Vec<MemberPlan> {
         decide(&member(), pod.as_ref(), claim.as_ref(), started)
     }
 
     #[test]
-    fn what_is_missing_is_made() {
+    fn missing_objects_are_created() {
         let own = || Some(claim("c-1", false));
-        assert_eq!(acts(None, None, false), [MemberPlan::MakeClaim, MemberPlan::MakePod]);
-        assert_eq!(acts(None, own(), true), [MemberPlan::MakePod]);
-        assert_eq!(acts(Some(pod("Running")), own(), true), []);
+        assert_eq!(actions(None, None, false), [MemberPlan::MakeClaim, MemberPlan::MakePod]);
+        assert_eq!(actions(None, own(), true), [MemberPlan::MakePod]);
+        assert_eq!(actions(Some(pod("Running")), own(), true), []);
         let pod = |phase, deleting, released| {
             let pod = pod(phase);
             PodView { identity: Identity { deleting, ..pod.identity }, released, ..pod }
@@ -137,62 +141,62 @@ mod tests {
             (pod("Failed", false, false), true),
             (pod("Succeeded", true, false), true),
             (pod("Running", true, false), false),
-            // It is held by a finalizer, and nothing that is asked again makes it go.
+            // A finalizer holds the Pod, so deleting it again has no effect.
             (pod("Succeeded", true, true), false),
         ] {
-            let acts = acts(Some(pod.clone()), own(), true);
-            assert_eq!(matches!(&acts[..], [MemberPlan::DeletePod { .. }]), goes, "{pod:?}");
+            let actions = actions(Some(pod.clone()), own(), true);
+            assert_eq!(matches!(&actions[..], [MemberPlan::DeletePod { .. }]), goes, "{pod:?}");
         }
     }
 
     #[test]
-    fn a_pod_waits_for_a_volume_that_comes_by_itself() {
+    fn a_pod_waits_only_for_immediate_binding() {
         let second = Duration::from_secs(1);
         assert_eq!(time_to_bind("Immediate", second), Some(9 * second));
-        assert_eq!(time_to_bind("Immediate", 10 * second), None, "people are to see why");
-        assert_eq!(time_to_bind("WaitForFirstConsumer", second), None, "it comes for the Pod");
+        assert_eq!(time_to_bind("Immediate", 10 * second), None, "the Pod's status shows the cause");
+        assert_eq!(time_to_bind("WaitForFirstConsumer", second), None, "binding needs the Pod");
     }
 
     #[test]
     fn no_empty_volume_takes_the_place_of_a_lost_one() {
-        assert_eq!(acts(None, None, true), []);
-        assert_eq!(acts(None, Some(claim("c-1", true)), true), []);
+        assert_eq!(actions(None, None, true), []);
+        assert_eq!(actions(None, Some(claim("c-1", true)), true), []);
         assert_eq!(
-            acts(None, Some(claim("c-0", false)), false),
+            actions(None, Some(claim("c-0", false)), false),
             [],
             "another cluster's volume is not mounted"
         );
     }
 
     #[test]
-    fn what_lost_its_label_is_looked_for_and_gets_it_back() {
+    fn an_object_that_lost_its_label_is_read_and_relabeled() {
         let (mut pod, mut claim) = (pod("Running"), claim("c-1", false));
         let doubt = |pod: &PodView, claim: Option<&ClaimView>, started| {
             in_doubt(&member(), Some(pod), claim, started)
         };
         assert!(!doubt(&pod, Some(&claim), true) && !doubt(&pod, None, false));
-        assert!(doubt(&pod, None, true), "a volume is not taken for lost on the word of a watch");
+        assert!(doubt(&pod, None, true), "the cache alone does not prove that a volume is lost");
         pod.identity.cluster = None;
         assert!(doubt(&pod, Some(&claim), true));
-        assert_eq!(acts(Some(pod.clone()), Some(claim.clone()), true), [MemberPlan::LabelPod]);
+        assert_eq!(actions(Some(pod.clone()), Some(claim.clone()), true), [MemberPlan::LabelPod]);
         claim.identity.cluster = None;
         assert_eq!(
-            acts(Some(pod.clone()), Some(claim), true),
+            actions(Some(pod.clone()), Some(claim), true),
             [MemberPlan::LabelClaim, MemberPlan::LabelPod]
         );
         let nameless = ClaimView { cluster_uid: None, ..super::tests::claim("c-1", false) };
-        assert_eq!(acts(None, Some(nameless), true), [MemberPlan::LabelClaim, MemberPlan::MakePod]);
+        assert_eq!(actions(None, Some(nameless), true), [MemberPlan::LabelClaim, MemberPlan::MakePod]);
         let foreign = PodView { owner: Some("other".into()), ..pod };
-        assert!(doubt(&foreign, None, false), "nobody else tells when it is gone");
-        assert_eq!(acts(Some(foreign), Some(super::tests::claim("c-1", false)), true), []);
+        assert!(doubt(&foreign, None, false), "no watch reports the deletion of this Pod");
+        assert_eq!(actions(Some(foreign), Some(super::tests::claim("c-1", false)), true), []);
     }
 
     #[test]
-    fn nothing_is_made_for_a_member_that_goes_or_in_the_place_of_a_foreign_pod() {
+    fn nothing_is_created_for_a_discarded_member_or_over_a_foreign_pod() {
         let mut gone = member();
         gone.object.spec.discarded = true;
         assert_eq!(decide(&gone, None, None, false), []);
         let foreign = PodView { owner: Some("other".into()), ..pod("Failed") };
-        assert_eq!(acts(Some(foreign), Some(claim("c-1", false)), true), []);
+        assert_eq!(actions(Some(foreign), Some(claim("c-1", false)), true), []);
     }
 }

@@ -1,4 +1,4 @@
-//! The fast controller: the Pod and the claim of every known member are there. It never talks to etcd.
+//! The member controller's loop, which keeps every member's Pod and PVC in place. It never contacts etcd.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,12 +18,12 @@ use crate::{cache::store::Key, controllers::backoff::BackOff};
 
 /// The name of this controller in metrics.
 const NAME: &str = "members";
-/// The pauses before a member whose objects can't be made is tried again.
-const PAUSES: BackOff = BackOff { first: Duration::from_millis(400), longest: Duration::from_secs(15) };
-/// How often every member is looked at without any event: nothing is read or written for that.
+/// The retry delays after a member's objects could not be created.
+const BACKOFF: BackOff = BackOff { first: Duration::from_millis(400), longest: Duration::from_secs(15) };
+/// How often every member is reconciled without an event. This needs no requests if nothing is missing.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Looks after all members for ever. Each has its own turn, and one that fails delays no other.
+/// Runs the member controller. Members are reconciled independently, so a failing member delays no other.
 pub async fn run(
     controller: Arc<MemberController>,
     metrics: Arc<Metrics>,
@@ -43,14 +43,14 @@ pub async fn run(
                 None => return,
             },
             Some(done) = running.join_next(), if !running.is_empty() => {
-                let Ok((key, well)) = done else { return };
+                let Ok((key, succeeded)) = done else { return };
                 busy.remove(&key);
-                if well {
+                if succeeded {
                     failures.remove(&key);
                 } else {
                     let count = failures.entry(key.clone()).or_default();
                     *count += 1;
-                    controller.queue.requeue_member_after(key.clone(), PAUSES.after(*count, &key));
+                    controller.queue.requeue_member_after(key.clone(), BACKOFF.after(*count, &key));
                 }
                 if !again.remove(&key) {
                     continue;
@@ -73,11 +73,12 @@ pub async fn run(
                 let _waiting = metrics.operator().waiting(NAME);
                 slots.acquire_owned().await
             };
-            // In a box, so that the hundreds that wait for their turn after a round do not take the room of a look.
-            let result = Box::pin(controller.look_after(&key)).await;
+            // Boxed so that the hundreds of tasks that a resync queues do not each hold a reconciliation's
+            // memory.
+            let result = Box::pin(controller.reconcile(&key)).await;
             metrics.operator().reconciled(NAME, if result.is_ok() { "done" } else { "failed" });
             if let Err(error) = &result {
-                warn!(member = key.name, namespace = key.namespace, %error, "its objects are not as they should be; tried again");
+                warn!(member = key.name, namespace = key.namespace, %error, "failed to reconcile member; retrying");
             }
             let mut setbacks = controller.shared.setbacks.lock();
             match &result {

@@ -1,4 +1,5 @@
-//! The controller of EtcdUsers: their Secrets and their status. What etcd has of them is the work of their clusters' passes.
+//! The user controller, which maintains the Secret and status of each EtcdUser. The users and roles in etcd
+//! are managed by the cluster's reconcile passes.
 
 pub mod secrets;
 pub mod watch;

@@ -1,4 +1,4 @@
-//! The Secret and the status of every EtcdUser.
+//! Reconciles the Secret and status of every EtcdUser.
 
 use std::{
     collections::BTreeMap,
@@ -22,16 +22,17 @@ use crate::{
     platform::cluster::Shared,
 };
 
-/// How often all users are looked at without any event, and how soon again after one.
+/// How often all users are reconciled without an event.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
-const BREATH: Duration = Duration::from_millis(250);
-/// How long a Secret counts as being what was written: nothing watches Secrets.
+/// The minimum delay between two rounds.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a Secret is assumed to be unchanged after it was checked. Secrets are not watched.
 const TRUSTED_FOR: Duration = Duration::from_secs(600);
 
-/// Why a user is not ready, as a reason and a message. `None` while that is not known.
+/// The reason and message for a user that is not ready, or `None` if its state is not known yet.
 type Unready = Option<(&'static str, String)>;
 
-/// What came of the last look at a user's Secret.
+/// The result of the last check of a user's Secret.
 struct Checked {
     at: Instant,
     /// The user's generation and [`UserSource::mark`].
@@ -39,16 +40,16 @@ struct Checked {
     expires: Result<Option<Timestamp>, String>,
 }
 
-/// One look at all users.
+/// One round of reconciling all users.
 #[derive(Default)]
 struct Round {
-    /// By their UIDs.
+    /// The previous round's checks, keyed by user UID.
     before: BTreeMap<String, Checked>,
     checked: BTreeMap<String, Checked>,
     sources: BTreeMap<Key, UserSource>,
 }
 
-/// Looks after all users for ever.
+/// Runs the user controller indefinitely.
 pub async fn run(shared: Arc<Shared>) {
     let (mut round, mut complaint) = (Round::default(), Complaint::default());
     loop {
@@ -58,25 +59,26 @@ pub async fn run(shared: Arc<Shared>) {
             else {
                 continue;
             };
-            let Some(status) = status(&user, Box::pin(round.look_after(&shared, &user)).await) else {
+            let Some(status) = status(&user, Box::pin(round.reconcile(&shared, &user)).await) else {
                 continue;
             };
             if status != user.status
                 && let Err(error) = shared.writer.show_user(&user.identity, &status).await
                 && complaint.is_new(&error.to_string())
             {
-                warn!(%error, "the status of a user could not be shown");
+                warn!(user = key.name, namespace = key.namespace, %error, "failed to update the EtcdUser status");
             }
         }
         round = Round { before: round.checked, ..Round::default() };
-        tokio::time::sleep(BREATH).await;
+        tokio::time::sleep(MIN_INTERVAL).await;
         let _ = tokio::time::timeout(RESYNC_INTERVAL, shared.users.changed.notified()).await;
     }
 }
 
 impl Round {
-    /// Answers when the user's certificate ends, and whether authentication is on.
-    async fn look_after(
+    /// Ensures the user's Secret. Returns the certificate's expiry time and whether authentication is
+    /// enabled.
+    async fn reconcile(
         &mut self,
         shared: &Shared,
         user: &UserView,
@@ -112,17 +114,18 @@ impl Round {
     }
 }
 
-/// One that is not there and one that does not take the user read the same: what other namespaces have is theirs to know.
+/// Returns the same result for a missing cluster as for a cluster that does not allow the user's namespace,
+/// so that the status does not reveal which clusters exist in other namespaces.
 fn no_cluster(user: &UserView) -> Unready {
     let Key { namespace, name } = &user.cluster;
-    let mut message = format!("there is no EtcdCluster {name} in namespace {namespace}");
+    let mut message = format!("EtcdCluster {name} not found in namespace {namespace}");
     if *namespace != user.identity.namespace {
-        message += " whose spec.auth.allowedNamespaces names this one";
+        message += ", or its spec.auth.allowedNamespaces does not list this namespace";
     }
     Some(("NoCluster", message))
 }
 
-/// The auth store, once etcd has the user as it is wanted.
+/// Returns the cluster's auth store once the user in etcd matches the spec.
 fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<Arc<AuthStore>, Unready> {
     if !user.is_allowed(cluster) {
         return Err(no_cluster(user));
@@ -135,11 +138,14 @@ fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<Ar
     let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
     match store.state(&user.name(), &user.permissions) {
         UserState::Ready => Ok(store),
-        // The generation of its condition says so, and a status for each of a thousand would hold them up.
+        // The condition's stale observedGeneration already shows this, and an extra status update for each of
+        // a thousand users would slow them down.
         UserState::Pending => Err(None),
-        UserState::Taken => {
-            Err(Some(("NameTaken", "etcd has a user of this name that people made; it is left alone".into())))
-        }
+        UserState::Taken => Err(Some((
+            "NameTaken",
+            "etcd already has a user with this name that no EtcdUser manages; the user is left unchanged"
+                .into(),
+        ))),
     }
 }
 
@@ -147,10 +153,13 @@ fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) 
     let expires =
         outcome.as_ref().ok().and_then(|(expires, _)| *expires).map(|expires| format!("{expires:.0}"));
     let (status, (reason, message)) = match outcome {
-        Ok((_, true)) => ("True", ("Granted", "etcd has the user, and its Secret is there".into())),
+        Ok((_, true)) => ("True", ("Granted", "the user exists in etcd and its Secret is ready".into())),
         Ok((_, false)) => (
             "True",
-            ("AuthDisabled", "its Secret is there, and opens all keys while authentication is off".into()),
+            (
+                "AuthDisabled",
+                "the Secret is ready, but grants access to all keys while authentication is disabled".into(),
+            ),
         ),
         Err(unready) => ("False", unready?),
     };

@@ -1,4 +1,4 @@
-//! The watch of EtcdUsers.
+//! The EtcdUser watch.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -20,7 +20,8 @@ use crate::{
     platform::cluster::Shared,
 };
 
-/// Follows them for ever. Where nobody installed their definition, or the operator may not read them, etcd's users stay as they are.
+/// Watches EtcdUsers indefinitely. If the EtcdUser CRD is not installed or the operator may not list
+/// EtcdUsers, the users in etcd are left unchanged.
 pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client) {
     let namespaces = shared.users.unlisted.lock().clone();
     join_all(namespaces.into_iter().map(|namespace| follow(&shared, &queue, client.clone(), namespace)))
@@ -60,7 +61,7 @@ async fn follow(shared: &Shared, queue: &WorkQueue, client: Client, namespace: O
                 queue.wake(&user.cluster);
             }
             Err(error) if complaint.is_new(&error.to_string()) => {
-                warn!(%error, "EtcdUsers can't be watched; it is tried again");
+                warn!(namespace = namespace.as_deref(), %error, "failed to watch EtcdUsers; retrying");
             }
             Err(_) => {}
         }
