@@ -1,4 +1,4 @@
-//! The authorities of a side, in a Secret of the cluster's own: read, added and changed.
+//! Reads and updates the Secrets in which a cluster keeps its peer CAs and its client CAs.
 
 use std::time::Duration;
 
@@ -7,25 +7,28 @@ use kube::ResourceExt;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{Policy, Side};
 
-use super::{ClusterCertificates, SecretView, foreign, is_own, secrets::FRESH};
+use super::{ClusterCertificates, SecretView, foreign_secret_message, is_own, secrets::PASS_MAX_AGE};
 use crate::{
     error::{KubernetesError, LeafError},
     labels, render,
 };
 
 impl ClusterCertificates<'_> {
-    /// Reads the authorities of a side. What can't be read is told as their problem: members that run need none of it.
+    /// Reads the peer or client CAs. A failure is recorded as their problem instead of being returned,
+    /// because running members do not depend on this Secret.
     pub(super) async fn authorities(&self, side: Side, age: Duration) -> Authorities {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
         match self.secret(&name, age).await {
             Ok(None) => Authorities::default(),
-            Ok(Some(secret)) if !is_own(&secret, &self.uid()) => Authorities::unusable(foreign(&name)),
+            Ok(Some(secret)) if !is_own(&secret, &self.uid()) => {
+                Authorities::unusable(foreign_secret_message(&name))
+            }
             Ok(Some(secret)) => Authorities::of(&secret.held).kept_in(&format!("Secret {name}")),
-            Err(error) => Authorities::unusable(format!("the Secret can't be read: {error}")),
+            Err(error) => Authorities::unusable(format!("cannot read Secret {name}: {error}")),
         }
     }
 
-    /// Makes a new authority.
+    /// Generates an additional CA, and creates the Secret if necessary.
     pub(crate) async fn add_authority(&self, side: Side) -> Result<(), KubernetesError> {
         let (name, found) = self.authority_secret(side).await?;
         let known = found.as_ref().map(|secret| Authorities::of(&secret.held)).unwrap_or_default();
@@ -34,13 +37,13 @@ impl ClusterCertificates<'_> {
         let entries = known.with_another(&common_name, Timestamp::now(), life).map_err(LeafError::from)?;
         let make = |held| render::authority_secret(self.cluster, name.clone(), held);
         match self.write(found.as_ref(), entries, make).await {
-            // Made by this very step, whose answer got lost: the next look shows it.
+            // An earlier attempt created the Secret and its response was lost. The next pass observes it.
             Err(KubernetesError::Call(error)) if error.already_exists() => Ok(()),
             result => result,
         }
     }
 
-    /// Keeps those of a cluster that is about to be joined.
+    /// Stores the CAs of a cluster that is about to be migrated.
     pub(crate) async fn take_over_authorities(
         &self,
         side: Side,
@@ -50,7 +53,7 @@ impl ClusterCertificates<'_> {
         self.write(found.as_ref(), entries, |held| render::authority_secret(self.cluster, name, held)).await
     }
 
-    /// Changes the authorities.
+    /// Applies `entries` to the CA Secret, which must exist.
     pub(crate) async fn change_authorities(
         &self,
         side: Side,
@@ -63,7 +66,7 @@ impl ClusterCertificates<'_> {
 
     async fn authority_secret(&self, side: Side) -> Result<(String, Option<SecretView>), KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
-        match self.secret(&name, FRESH).await? {
+        match self.secret(&name, PASS_MAX_AGE).await? {
             Some(secret) if !is_own(&secret, &self.uid()) => {
                 Err(KubernetesError::Foreign { kind: "Secret", name })
             }

@@ -1,6 +1,7 @@
-//! The mode CertManager: Certificates of cert-manager that ask an issuer for what members and clients show.
+//! The TLS mode `CertManager`: cert-manager Certificates that request member and client certificates from
+//! an issuer.
 //!
-//! What cert-manager makes of them are Secrets like those that a person keeps, and they are used in the same way.
+//! The Secrets that cert-manager writes are used in the same way as user-provided Secrets.
 
 use std::time::{Duration, Instant};
 
@@ -9,25 +10,25 @@ use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
 use tracing::debug;
 
-use super::{ClusterCertificates, secrets::FRESH};
+use super::{ClusterCertificates, secrets::PASS_MAX_AGE};
 use crate::{
     error::KubernetesError,
     labels,
     render::{self, Certificate, CertificateSpec},
 };
 
-/// How long Certificates that were seen to be right count as right, once their Secrets are there as well.
-const TRUSTED_FOR: Duration = Duration::from_secs(60);
+/// How long Certificates are not checked again once they match the spec and their Secrets exist.
+const RECHECK_AFTER: Duration = Duration::from_secs(60);
 
-/// What was asked of cert-manager for one cluster, last.
+/// The result of the last reconciliation of a cluster's Certificates.
 #[derive(Debug, Default)]
-pub(crate) struct CertificateRequests(Mutex<Asked>);
+pub(crate) struct CertificateRequests(Mutex<State>);
 
 #[derive(Debug, Default)]
-struct Asked {
-    /// What was seen to be there, and until when that is believed.
-    right: Option<(Instant, Vec<CertificateSpec>)>,
-    /// Why it could not be asked.
+struct State {
+    /// When the last check expires, and the specs that it covered.
+    verified: Option<(Instant, Vec<CertificateSpec>)>,
+    /// Why the last reconciliation failed.
     problem: Option<String>,
 }
 
@@ -35,65 +36,68 @@ fn owner(meta: &ObjectMeta) -> Option<&str> {
     Some(meta.owner_references.as_ref()?.first()?.uid.as_str())
 }
 
-/// Whether a Certificate that is there belongs to the same cluster as the one that is wanted. One without an owner is what a
-/// cluster of this name left whose EtcdCluster was deleted alone.
-fn is_own(found: &ObjectMeta, wanted: &ObjectMeta) -> bool {
+/// Returns whether an existing Certificate belongs to the same cluster as the desired one. A Certificate
+/// without an owner counts if its cluster label matches: `kubectl delete --cascade=orphan` left it behind.
+fn is_own(found: &ObjectMeta, desired: &ObjectMeta) -> bool {
     let cluster = |meta: &ObjectMeta| meta.labels.as_ref()?.get(labels::CLUSTER).cloned();
     match owner(found) {
-        Some(uid) => owner(wanted) == Some(uid),
-        None => cluster(found).is_some() && cluster(found) == cluster(wanted),
+        Some(uid) => owner(desired) == Some(uid),
+        None => cluster(found).is_some() && cluster(found) == cluster(desired),
     }
 }
 
 impl CertificateRequests {
-    /// Makes the Certificates, and corrects those that are not as they should be.
+    /// Creates missing Certificates, and updates those that differ from the spec.
     pub(crate) async fn ensure(&self, certificates: &ClusterCertificates<'_>) {
-        let made = self.make(certificates).await;
+        let result = self.reconcile(certificates).await;
         self.0.lock().problem =
-            made.err().map(|error| format!("cert-manager could not be asked for certificates: {error}"));
+            result.err().map(|error| format!("cannot request certificates from cert-manager: {error}"));
     }
 
-    /// Why cert-manager could not be asked, last.
+    /// Returns why the last call of [`Self::ensure`] failed, if it did.
     pub(super) fn problem(&self) -> Option<String> {
         self.0.lock().problem.clone()
     }
 
-    async fn make(&self, certificates: &ClusterCertificates<'_>) -> Result<(), KubernetesError> {
-        let wanted = render::certificates(certificates.cluster, certificates.cluster_domain);
-        let specs: Vec<_> = wanted.iter().map(|one| one.spec.clone()).collect();
-        let is_right = |(until, seen): &(Instant, Vec<_>)| *seen == specs && Instant::now() < *until;
-        if wanted.is_empty() || self.0.lock().right.as_ref().is_some_and(is_right) {
+    async fn reconcile(&self, certificates: &ClusterCertificates<'_>) -> Result<(), KubernetesError> {
+        let desired = render::certificates(certificates.cluster, certificates.cluster_domain);
+        let specs: Vec<_> = desired.iter().map(|certificate| certificate.spec.clone()).collect();
+        let is_verified = |(until, seen): &(Instant, Vec<_>)| *seen == specs && Instant::now() < *until;
+        if desired.is_empty() || self.0.lock().verified.as_ref().is_some_and(is_verified) {
             return Ok(());
         }
         let writer = &certificates.secrets.writer;
-        let mut trusted_for = TRUSTED_FOR;
-        for one in &wanted {
-            match writer.certificate(&certificates.namespace(), &one.name_any()).await? {
-                None => writer.make_certificate(one).await?,
-                Some(found) if !is_own(found.meta(), one.meta()) => {
-                    return Err(KubernetesError::Foreign { kind: "Certificate", name: one.name_any() });
+        let mut recheck_after = RECHECK_AFTER;
+        for certificate in &desired {
+            match writer.certificate(&certificates.namespace(), &certificate.name_any()).await? {
+                None => writer.make_certificate(certificate).await?,
+                Some(found) if !is_own(found.meta(), certificate.meta()) => {
+                    return Err(KubernetesError::Foreign {
+                        kind: "Certificate",
+                        name: certificate.name_any(),
+                    });
                 }
-                Some(found) if found.spec == one.spec && owner(found.meta()).is_some() => {
+                Some(found) if found.spec == certificate.spec && owner(found.meta()).is_some() => {
                     if own_secret(certificates, &found).await? {
                         continue;
                     }
                 }
-                Some(found) => writer.change_certificate(&found, one).await?,
+                Some(found) => writer.change_certificate(&found, certificate).await?,
             }
-            trusted_for = FRESH;
+            recheck_after = PASS_MAX_AGE;
         }
-        self.0.lock().right = Some((Instant::now() + trusted_for, specs));
+        self.0.lock().verified = Some((Instant::now() + recheck_after, specs));
         Ok(())
     }
 }
 
-/// Has the Secret that cert-manager made go with its Certificate, and so with the cluster: cert-manager itself leaves it behind
-/// unless it is told otherwise. Answers whether that is so.
+/// Makes a Certificate the owner of its Secret, so that the Secret is deleted with the cluster. By default,
+/// cert-manager leaves it behind. Returns whether the Secret exists and has an owner.
 async fn own_secret(
     certificates: &ClusterCertificates<'_>,
     certificate: &Certificate,
 ) -> Result<bool, KubernetesError> {
-    let found = certificates.secret(&certificate.spec.secret_name, FRESH).await?;
+    let found = certificates.secret(&certificate.spec.secret_name, PASS_MAX_AGE).await?;
     let Some(secret) = found else { return Ok(false) };
     if secret.owner.is_some() {
         return Ok(true);
@@ -101,8 +105,8 @@ async fn own_secret(
     let (uid, owner) = (certificates.uid(), render::owner(certificate));
     let owned = certificates.secrets.own(&secret.identity, &uid, &owner).await;
     if let Err(error) = &owned {
-        // The certificate is as good without; cert-manager may just have written it.
-        debug!(%error, "a Secret of cert-manager does not go with its Certificate yet");
+        // The certificate is usable anyway. The write may have raced with cert-manager.
+        debug!(secret = secret.identity.name, %error, "failed to set the owner of a cert-manager Secret");
     }
     Ok(owned.is_ok())
 }
@@ -122,7 +126,7 @@ mod tests {
     use super::*;
     use crate::{api_server::writes::ApiWriter, certificates::Secrets};
 
-    /// Objects by path. What is made gets a UID, and changes merge into the metadata.
+    /// The mock API server's objects, by path. A POST assigns a UID, and a patch merges into the metadata.
     type Objects = Arc<Mutex<BTreeMap<String, Value>>>;
 
     async fn serve(
@@ -152,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cert_manager_made_goes_with_its_certificate() {
+    async fn an_issued_secret_is_owned_by_its_certificate() {
         let objects = Objects::default();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
@@ -166,8 +170,8 @@ mod tests {
         .unwrap();
         let secret = "/api/v1/namespaces/ns/secrets/demo-peer-issued";
         let owners = |objects: &Objects| objects.lock()[secret]["metadata"]["ownerReferences"].clone();
-        // Each time by an operator that knows of nothing yet.
-        let look = async || {
+        // Each call starts with empty caches, like a restarted operator.
+        let reconcile = async || {
             let secrets = Secrets::new(ApiWriter::new(client.clone(), Arc::default()));
             let certificates =
                 ClusterCertificates { secrets: &secrets, cluster: &cluster, cluster_domain: "cluster.local" };
@@ -175,22 +179,22 @@ mod tests {
             requests.ensure(&certificates).await;
             assert_eq!(requests.problem(), None);
         };
-        look().await;
+        reconcile().await;
         let made = json!({ "metadata": { "name": "demo-peer-issued", "namespace": "ns", "uid": "s" } });
         objects.lock().insert(secret.to_owned(), made);
-        look().await;
+        reconcile().await;
         let owner = owners(&objects)[0].clone();
         assert_eq!(
             (&owner["kind"], &owner["uid"]),
             (&json!("Certificate"), &json!("uid-of-demo-peer-issued"))
         );
         objects.lock().get_mut(secret).unwrap()["metadata"]["ownerReferences"][0]["uid"] = json!("other");
-        look().await;
-        assert_eq!(owners(&objects)[0]["uid"], "other", "it goes with somebody already");
+        reconcile().await;
+        assert_eq!(owners(&objects)[0]["uid"], "other", "an existing owner is kept");
     }
 
     #[test]
-    fn what_a_cluster_that_was_deleted_alone_left_is_this_ones() {
+    fn an_orphaned_certificate_belongs_to_the_cluster_of_the_same_name() {
         let meta = |label: Option<&str>, owner: Option<&str>| {
             let owner =
                 owner.map(|uid| json!({ "apiVersion": "v1", "kind": "x", "name": "demo", "uid": uid }));
@@ -199,16 +203,16 @@ mod tests {
             serde_json::from_value::<ObjectMeta>(json!({ "labels": labels, "ownerReferences": owners }))
                 .unwrap()
         };
-        let wanted = meta(Some("demo"), Some("new"));
+        let desired = meta(Some("demo"), Some("new"));
         for (case, label, owner, expected) in [
             ("its own", Some("demo"), Some("new"), true),
             ("its own, without its label", None, Some("new"), true),
             ("left behind", Some("demo"), None, true),
-            ("about to go with a former cluster", Some("demo"), Some("old"), false),
+            ("owned by a deleted cluster", Some("demo"), Some("old"), false),
             ("another cluster's", Some("other"), None, false),
-            ("a person's", None, None, false),
+            ("created by a user", None, None, false),
         ] {
-            assert_eq!(is_own(&meta(label, owner), &wanted), expected, "{case}");
+            assert_eq!(is_own(&meta(label, owner), &desired), expected, "{case}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Under which names a Secret has a certificate, its key, and whom its holder trusts.
+//! The names of the Secret entries that hold a certificate, its private key and the trusted CAs.
 
 use quorate_etcd::Identity;
 use quorate_member::guard::protocol::{authorities_file, certificate_file, key_file};
@@ -7,21 +7,21 @@ use quorate_plan::Side;
 
 use crate::render::Held;
 
-/// The entries of a certificate, its key, and whom its holder trusts.
+/// The entry names of a certificate, its private key and the CA bundle.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Files {
+pub(super) struct EntryNames {
     pub(super) certificate: &'static str,
     pub(super) key: &'static str,
     pub(super) authorities: &'static str,
 }
 
-impl Files {
-    /// Those of a side in the Secret of a member.
+impl EntryNames {
+    /// Returns the names of the peer or client entries in a member's Secret.
     pub(super) fn of_member(side: Side) -> Self {
         Self { certificate: certificate_file(side), key: key_file(side), authorities: authorities_file(side) }
     }
 
-    /// What is held under these names, if all of it is there.
+    /// Reads the three entries. Returns `None` if any is missing.
     pub(super) fn of(self, held: &Held) -> Option<Identity> {
         Some(Identity {
             certificate: held.get(self.certificate)?.clone(),
@@ -31,6 +31,6 @@ impl Files {
     }
 }
 
-/// Those in the Secret of clients.
-pub(super) const CLIENT_FILES: Files =
-    Files { certificate: "tls.crt", key: "tls.key", authorities: "ca.crt" };
+/// The entry names in the client Secret.
+pub(super) const CLIENT_ENTRIES: EntryNames =
+    EntryNames { certificate: "tls.crt", key: "tls.key", authorities: "ca.crt" };

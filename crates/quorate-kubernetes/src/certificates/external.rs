@@ -1,4 +1,4 @@
-//! Certificates that others make, as the cluster of one EtcdCluster finds them in Secrets.
+//! Reads and validates externally issued certificates (the TLS modes `Secret` and `CertManager`).
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl ClusterCertificates<'_> {
-    /// What others keep for one side, as it was at most `age` ago.
+    /// Reads the external peer or client certificates from Secrets that were cached at most `age` ago.
     pub(super) async fn external(&self, side: Side, place: &Place, age: Duration) -> CertificateSource {
         let name = self.cluster.name_any();
         let (members, clients) = match place {
@@ -25,9 +25,11 @@ impl ClusterCertificates<'_> {
             }
             Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_secret(&name, side)),
         };
-        let maker = |secret: &str| match place {
-            Place::Secrets { .. } => "make it, with ca.crt, tls.crt and tls.key".to_owned(),
-            Place::Issuer(_) => format!("cert-manager makes it: see kubectl describe certificate {secret}"),
+        let remedy = |secret: &str| match place {
+            Place::Secrets { .. } => "create it with the keys ca.crt, tls.crt and tls.key".to_owned(),
+            Place::Issuer(_) => {
+                format!("cert-manager creates it; check `kubectl describe certificate {secret}`")
+            }
         };
         let now = Timestamp::now();
         let unusable = |why| CertificateSource {
@@ -37,7 +39,7 @@ impl ClusterCertificates<'_> {
         };
         let held = match self.external_secret(&members, age).await {
             Ok(Some(held)) => held,
-            Ok(None) => return unusable(format!("Secret {members} is missing: {}", maker(&members))),
+            Ok(None) => return unusable(format!("Secret {members} is missing: {}", remedy(&members))),
             Err(why) => return unusable(why),
         };
         let found = ExternalCertificate::of(&held, now);
@@ -48,15 +50,19 @@ impl ClusterCertificates<'_> {
         }
         let mut source = CertificateSource { given: true, ..CertificateSource::default() };
         if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
-            match self.external_clients(&clients, &held, &maker(&clients), age).await {
+            match self.external_clients(&clients, &held, &remedy(&clients), age).await {
                 Ok(leaf) => source.clients = Some(leaf),
                 Err(why) => _ = problem.get_or_insert(why),
             }
         }
         if problem.is_none() {
-            // Clients get in with it all the same, so it is used: without the next one they would be cut off one day.
+            // Clients can still connect, so the certificate is used. Rejecting a renewal would cut them off
+            // when the current certificate expires.
             source.shortcoming = found.lacks(&[], true, true).map(|why| {
-                format!("Secret {members}: {why}; until then etcd's JSON gateway fails, and etcdctl in members' Pods")
+                format!(
+                    "Secret {members}: {why}; until then, etcd's JSON gateway and etcdctl in member Pods do \
+                     not work"
+                )
             });
             source.members = found.leaf;
         }
@@ -68,17 +74,17 @@ impl ClusterCertificates<'_> {
         source
     }
 
-    /// The certificate that clients show, beside whom members trust.
+    /// Reads the client certificate from Secret `name`, and validates it against the CAs in `members`.
     async fn external_clients(
         &self,
         name: &str,
         members: &Held,
-        maker: &str,
+        remedy: &str,
         age: Duration,
     ) -> Result<(LeafFacts, Issued), String> {
         let own = self.external_secret(name, age).await?;
-        let mut entries = own.ok_or_else(|| format!("Secret {name} is missing: {maker}"))?;
-        // Whom members trust is said in one place.
+        let mut entries = own.ok_or_else(|| format!("Secret {name} is missing: {remedy}"))?;
+        // Only the members' Secret defines which CAs are trusted.
         entries.remove("ca.crt");
         entries.extend(members.get("ca.crt").map(|text| ("ca.crt".to_owned(), text.clone())));
         let found = ExternalCertificate::of(&entries, Timestamp::now());
@@ -86,25 +92,29 @@ impl ClusterCertificates<'_> {
         match (problem, found.leaf) {
             (None, Some(leaf)) => Ok(leaf),
             (Some(why), _) => Err(format!("Secret {name}: {why}")),
-            (None, None) => Err(format!("Secret {name}: tls.crt is that of an authority, not of a client")),
+            (None, None) => {
+                Err(format!("Secret {name}: tls.crt is a CA certificate, not a client certificate"))
+            }
         }
     }
 
-    /// What a Secret of others holds.
+    /// Returns the entries of an external Secret. A Secret that the operator manages is an error.
     async fn external_secret(&self, name: &str, age: Duration) -> Result<Option<Held>, String> {
         let cluster = self.cluster.name_any();
         let issued = Side::ALL.map(|side| labels::issued_secret(&cluster, side));
-        // Those of cert-manager bear the label too.
-        let given = issued.iter().any(|one| one == name) || name == labels::issued_client_secret(&cluster);
+        // The Secrets that cert-manager issues carry the cluster's UID label too.
+        let given =
+            issued.iter().any(|secret| secret == name) || name == labels::issued_client_secret(&cluster);
         match self.secret(name, age).await {
-            // By its label alone: people may have their own Secrets owned by the cluster, so that they go with it.
+            // Only the label counts. Users may make the cluster the owner of their own Secrets, so that
+            // they are deleted with it.
             Ok(Some(secret))
                 if !given && secret.cluster_uid.is_some() && secret.cluster_uid == self.cluster.uid() =>
             {
-                Err(format!("Secret {name} is one that the operator makes itself; name another one"))
+                Err(format!("Secret {name} is managed by the operator; name a different Secret in spec.tls"))
             }
             Ok(secret) => Ok(secret.map(|secret| secret.held)),
-            Err(error) => Err(format!("Secret {name} can't be read: {error}")),
+            Err(error) => Err(format!("cannot read Secret {name}: {error}")),
         }
     }
 }
@@ -125,7 +135,7 @@ mod tests {
 
     const YEAR: std::time::Duration = std::time::Duration::from_secs(365 * 24 * 3600);
 
-    /// One for clients to talk to, that a member can't show as a client itself.
+    /// Issues a server certificate that lacks the `clientAuth` usage.
     fn for_servers(authority: &Authority) -> Issued {
         let names = ["*.demo-peers.ns.svc.cluster.local", "demo.ns.svc.cluster.local", "127.0.0.1"];
         let signs = KeyPair::from_pem(authority.key().reveal()).unwrap();
@@ -139,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_that_is_none_for_clients_is_told_and_used() {
+    async fn a_certificate_without_client_auth_is_reported_and_used() {
         let authority = Authority::generate("ours", Timestamp::now(), YEAR).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let client = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
@@ -172,7 +182,10 @@ mod tests {
         let source = certificates.external(Side::Client, &place, Duration::ZERO).await;
         assert_eq!(source.authorities.observed().problem, None);
         assert!(source.members.is_some() && source.clients.is_some());
-        let told = source.shortcoming.unwrap();
-        assert!(told.starts_with("Secret my-server: tls.crt is not for clients (clientAuth"), "{told}");
+        let warning = source.shortcoming.unwrap();
+        assert!(
+            warning.starts_with("Secret my-server: tls.crt lacks the extended key usage clientAuth"),
+            "{warning}"
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! What the Secrets with certificates of members and clients have to hold. Pure but for randomness and a clock that comes in
-//! as a value.
+//! Computes the contents of member and client certificate Secrets.
+//!
+//! This module does no I/O apart from logging. It uses randomness, and the caller passes in the time.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,20 +15,20 @@ use quorate_plan::{
 };
 
 use super::{
-    entries::{CLIENT_FILES, Files},
+    entries::{CLIENT_ENTRIES, EntryNames},
     source::CertificateSource,
 };
 use crate::{error::LeafError, render::Held};
 
-/// The sides of a member that listen under TLS.
+/// Returns the sides (peer, client) on which a member listens with TLS.
 pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
     Side::ALL.into_iter().filter(|side| member.spec.transport.get(*side).listen != Listen::Plain)
 }
 
-/// The entries of a member's Secret that have to be written, given those that it has; none when it is as it should be.
+/// Returns the entries to write to a member's Secret. The result is empty if the Secret is up to date.
 ///
-/// Whom the member trusts follows its EtcdMember alone, so that a container that is started again in the middle of a
-/// rotation finds what it had.
+/// The CA bundle depends only on the EtcdMember, so a container that restarts during a CA rotation finds
+/// the same bundle as before.
 pub(super) fn of_member(
     member: &EtcdMember,
     held: &Held,
@@ -40,24 +41,24 @@ pub(super) fn of_member(
     let holder = member.metadata.name.clone().unwrap_or_default();
     for side in sides(member) {
         let source = known.get(side);
-        let files = Files::of_member(side);
+        let files = EntryNames::of_member(side);
         let trust = &member.spec.transport.get(side).trust;
         let bundle = bundle(side, trust, &source.authorities, held.get(files.authorities))?;
         if held.get(files.authorities) != Some(&bundle) {
             entries.insert(files.authorities.to_owned(), Some(bundle));
         }
         entries.extend(match &source.members {
-            Some(leaf) => handed_on(side, files, held, source, leaf)?,
+            Some(leaf) => copy_external(side, files, held, source, leaf)?,
             None => {
                 let request = Request { common_name: holder.clone(), names: names(side) };
-                signed(side, files, held, source, &request, now, life)?
+                issue_if_due(side, files, held, source, &request, now, life)?
             }
         });
     }
     Ok(entries)
 }
 
-/// The same for the Secret of clients.
+/// Returns the entries to write to the client Secret. The result is empty if the Secret is up to date.
 pub(super) fn of_clients(
     held: &Held,
     source: &CertificateSource,
@@ -65,34 +66,34 @@ pub(super) fn of_clients(
     life: Duration,
 ) -> Result<Entries, LeafError> {
     let mut entries = match &source.clients {
-        Some(leaf) => handed_on(Side::Client, CLIENT_FILES, held, source, leaf)?,
+        Some(leaf) => copy_external(Side::Client, CLIENT_ENTRIES, held, source, leaf)?,
         None => {
             let request = Request { common_name: CLIENT.to_owned(), names: Vec::new() };
-            signed(Side::Client, CLIENT_FILES, held, source, &request, now, life)?
+            issue_if_due(Side::Client, CLIENT_ENTRIES, held, source, &request, now, life)?
         }
     };
     let bundle = match source.given {
         false => source.authorities.bundle(),
-        // Others may have taken an authority away that members still show certificates of.
+        // The external Secret may have dropped a CA that signed certificates which members still present.
         true => {
-            let known = held.get(CLIENT_FILES.authorities).and_then(|pem| pki::bundle(pem).ok());
-            let former = known.into_iter().flatten().map(|one| one.id);
-            let former = former.filter(|id| source.ever_trusted.contains(id));
-            let given = source.authorities.certificates().into_iter().map(|one| one.id);
+            let known = held.get(CLIENT_ENTRIES.authorities).and_then(|pem| pki::bundle(pem).ok());
+            let former = known.into_iter().flatten().map(|ca| ca.id);
+            let former = former.filter(|id| source.trusted_by_any.contains(id));
+            let given = source.authorities.certificates().into_iter().map(|ca| ca.id);
             let all: BTreeSet<_> = given.chain(former).collect();
-            bundle(Side::Client, &all, &source.authorities, held.get(CLIENT_FILES.authorities))?
+            bundle(Side::Client, &all, &source.authorities, held.get(CLIENT_ENTRIES.authorities))?
         }
     };
-    if held.get(CLIENT_FILES.authorities) != Some(&bundle) {
-        entries.insert(CLIENT_FILES.authorities.to_owned(), Some(bundle));
+    if held.get(CLIENT_ENTRIES.authorities) != Some(&bundle) {
+        entries.insert(CLIENT_ENTRIES.authorities.to_owned(), Some(bundle));
     }
     Ok(entries)
 }
 
-/// A certificate and its key, if they are due.
-fn signed(
+/// Issues a certificate and key if the current certificate is missing, unusable or due for renewal.
+fn issue_if_due(
     side: Side,
-    files: Files,
+    files: EntryNames,
     held: &Held,
     source: &CertificateSource,
     request: &Request,
@@ -107,17 +108,18 @@ fn signed(
         };
     };
     let Some(why) = issuer.renews(&kept, request, now) else { return Ok(Entries::new()) };
-    if !source.may_use(issuer.id()) {
-        return waits(&kept, side, issuer.id());
+    if !source.all_members_trust(issuer.id()) {
+        return keep_until_trusted(&kept, side, issuer.id());
     }
-    tracing::info!(holder = request.common_name, side = side.name(), why, "a certificate is made");
-    Ok(certificate_entries(files, &issuer.issue(request, now, life)?))
+    let issued = issuer.issue(request, now, life)?;
+    tracing::info!(holder = request.common_name, usage = side.name(), reason = why, "issued certificate");
+    Ok(certificate_entries(files, &issued))
 }
 
-/// A certificate that others made, if it is another one than that which is held.
-fn handed_on(
+/// Returns the entries that copy an external certificate, unless the Secret already holds it.
+fn copy_external(
     side: Side,
-    files: Files,
+    files: EntryNames,
     held: &Held,
     source: &CertificateSource,
     (facts, issued): &(LeafFacts, Issued),
@@ -127,37 +129,38 @@ fn handed_on(
     if same && held.get(files.key).is_some_and(|own| own == key) {
         return Ok(Entries::new());
     }
-    if !source.may_use(&facts.issuer) {
-        return waits(&kept(held, files, &source.authorities), side, &facts.issuer);
+    if !source.all_members_trust(&facts.issuer) {
+        return keep_until_trusted(&kept(held, files, &source.authorities), side, &facts.issuer);
     }
-    tracing::info!(side = side.name(), until = %facts.not_after, "a certificate that others made is taken");
+    tracing::info!(usage = side.name(), expires = %facts.not_after, "copying external certificate");
     Ok(certificate_entries(files, issued))
 }
 
-/// A certificate is not used before every member takes it.
-fn waits(kept: &Kept, side: Side, issuer: &AuthorityId) -> Result<Entries, LeafError> {
+/// Keeps the current certificate until every member trusts `issuer`. Fails if there is no usable one.
+fn keep_until_trusted(kept: &Kept, side: Side, issuer: &AuthorityId) -> Result<Entries, LeafError> {
     match kept {
         Kept::Leaf(_) => Ok(Entries::new()),
         _ => Err(LeafError::NotTrusted { side, id: issuer.clone() }),
     }
 }
 
-fn certificate_entries(files: Files, issued: &Issued) -> Entries {
+fn certificate_entries(files: EntryNames, issued: &Issued) -> Entries {
     Entries::from([
         (files.certificate.to_owned(), Some(issued.certificate.clone())),
         (files.key.to_owned(), Some(issued.key.reveal().to_owned())),
     ])
 }
 
-fn kept(held: &Held, files: Files, authorities: &Authorities) -> Kept {
+fn kept(held: &Held, files: EntryNames, authorities: &Authorities) -> Kept {
     let key = held.get(files.key).map(|text| SecretKey::new(text.as_str()));
-    // It may be signed by one that is not to be trusted any more.
+    // The certificate may be signed by a CA that is being retired.
     let former = held.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
     let known: Vec<_> = authorities.certificates().into_iter().chain(former).collect();
     pki::kept(held.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
 }
 
-/// The certificates that a member is to trust: those of the authorities that are known, and those that it has already.
+/// Builds the PEM bundle of the CAs in `trust`. Each CA is taken from `authorities` or, failing that, from
+/// the bundle that the Secret already holds.
 fn bundle<'a>(
     side: Side,
     trust: impl IntoIterator<Item = &'a AuthorityId>,
@@ -177,14 +180,19 @@ fn bundle<'a>(
     Ok(all)
 }
 
-/// The certificate of a member on a side, as the plan sees it.
-pub(super) fn seen(holder: &str, held: &Held, side: Side, authorities: &Authorities) -> Option<Leaf> {
-    pki::in_use(&kept(held, Files::of_member(side), authorities), holder)
+/// Returns a member's peer or client certificate as the planner sees it.
+pub(super) fn observe_member_leaf(
+    holder: &str,
+    held: &Held,
+    side: Side,
+    authorities: &Authorities,
+) -> Option<Leaf> {
+    pki::in_use(&kept(held, EntryNames::of_member(side), authorities), holder)
 }
 
-/// The same for that of clients.
-pub(super) fn seen_of_clients(held: &Held, authorities: &Authorities) -> Option<Leaf> {
-    pki::in_use(&kept(held, CLIENT_FILES, authorities), CLIENT)
+/// Returns the certificate in the client Secret as the planner sees it.
+pub(super) fn observe_client_leaf(held: &Held, authorities: &Authorities) -> Option<Leaf> {
+    pki::in_use(&kept(held, CLIENT_ENTRIES, authorities), CLIENT)
 }
 
 #[cfg(test)]

@@ -1,22 +1,23 @@
-//! Certificates of clusters on Kubernetes, in Secrets of their own namespaces:
+//! Manages a cluster's certificates and credentials, which are stored in these Secrets:
 //!
-//! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the authorities of a side, see [`quorate_pki::Authorities`];
-//! * `<member>-tls`: what is mounted into a member's Pod, see [`quorate_member::guard::protocol`];
-//! * `<cluster>-client`: a certificate for clients, and whom they are to trust;
-//! * `<cluster>-login`: a user and a password in its place, in plain text;
-//! * `<user>-etcd`: the same for one EtcdUser, in its namespace.
+//! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the peer and client CAs (see [`quorate_pki::Authorities`]).
+//! * `<member>-tls`: the files mounted into a member's Pod (see [`quorate_member::guard::protocol`]).
+//! * `<cluster>-client`: a client certificate, its key and the CA bundle.
+//! * `<cluster>-login`: the admin user name and password, which replace that certificate without TLS.
+//! * `<user>-etcd`: the credentials of an EtcdUser. This Secret is in the user's namespace, the others are in
+//!   the cluster's.
 //!
-//! What others make (the modes Secret and CertManager) is copied into those of members and clients, once it is seen to be of use: whatever
-//! becomes of the original, members and clients have something that works.
+//! External certificates (the modes `Secret` and `CertManager`) are validated and then copied into the member
+//! and client Secrets. Members and clients therefore keep working if the original is deleted or damaged.
 //!
-//! The cluster controller keeps the authorities and the Secret for clients, the member controller the Secret of each member.
+//! The cluster controller manages the CA and client Secrets. The member controller manages member Secrets.
 
+mod admin_credentials;
 mod authorities;
 mod cert_manager;
 mod entries;
 mod external;
 mod leaves;
-mod login;
 mod secrets;
 mod source;
 mod users;
@@ -28,8 +29,8 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 
 pub(super) use cert_manager::CertificateRequests;
-use entries::{CLIENT_FILES, Files};
-use secrets::{FRESH, KNOWN};
+use entries::{CLIENT_ENTRIES, EntryNames};
+use secrets::{CACHE_TTL, PASS_MAX_AGE};
 pub use secrets::{SecretView, Secrets};
 pub(super) use users::UserSource;
 
@@ -48,41 +49,42 @@ use super::{
     render::{self, Held},
 };
 
-/// The certificates of one cluster, and the Secrets that they are kept in.
+/// Access to the certificate Secrets of one cluster.
 #[derive(Clone, Copy)]
 pub(super) struct ClusterCertificates<'c> {
     pub(super) secrets: &'c Secrets,
     pub(super) cluster: &'c EtcdCluster,
-    /// The domain of the Kubernetes cluster.
+    /// The DNS domain of the Kubernetes cluster.
     pub(super) cluster_domain: &'c str,
 }
 
-/// What is known of the certificates of a cluster.
+/// The observed state of a cluster's certificates.
 #[derive(Default)]
-pub(super) struct Known {
-    /// What the operator talks to members with.
+pub(super) struct ObservedCertificates {
+    /// The identities with which the operator connects to members.
     pub(super) own: Sides<OperatorIdentity>,
-    /// What the plan is told.
+    /// The input for the planner.
     pub(super) certificates: Sides<Certificates>,
-    /// The members whose Secrets are not as they should be.
+    /// The members whose Secrets need an update.
     pub(super) outdated: Vec<Key>,
 }
 
-/// Whether a Secret was made for the cluster, or for the member, with this UID. One that lost its label still has its owner.
+/// Returns whether a Secret belongs to the cluster or member with this UID. Either the label or the owner
+/// reference is enough.
 fn is_own(secret: &SecretView, uid: &str) -> bool {
-    [&secret.cluster_uid, &secret.owner].into_iter().flatten().any(|one| one == uid)
+    [&secret.cluster_uid, &secret.owner].into_iter().flatten().any(|candidate| candidate == uid)
 }
 
-/// Whether a Secret was made for a member.
+/// Returns whether a Secret belongs to a member or to the member's cluster.
 fn is_of_member(secret: &SecretView, member: &MemberView) -> bool {
     is_own(secret, &member.object.spec.cluster_uid) || is_own(secret, &member.identity.uid)
 }
 
-fn foreign(name: &str) -> String {
+fn foreign_secret_message(name: &str) -> String {
     format!(
-        "Secret {name} is there and is not this cluster's (its label {} has another value, or none); it is left as it is: \
-         set spec.bootstrap.adopt to true if it is of a former cluster that is to come back, or else delete or rename it, or \
-         rename the cluster",
+        "Secret {name} already exists and does not belong to this cluster (label {} is missing or differs), \
+         so it is left unchanged; set spec.bootstrap.adopt to true to bring back the former cluster that it \
+         belongs to, or else delete or rename the Secret, or rename the cluster",
         labels::CLUSTER_UID
     )
 }
@@ -96,27 +98,28 @@ impl ClusterCertificates<'_> {
         self.cluster.uid().unwrap_or_default()
     }
 
-    /// A Secret of the cluster's namespace, as it was at most so long ago.
+    /// Returns a Secret in the cluster's namespace, from the cache if it was read less than `age` ago.
     async fn secret(&self, name: &str, age: Duration) -> Result<Option<SecretView>, KubernetesError> {
         Ok(self.secrets.get(&self.namespace(), name, age).await?)
     }
 
-    /// Makes what a member's Secret has to hold, before its Pod is made and whenever it is due.
+    /// Creates or updates a member's Secret. Runs before the Pod is created and whenever an update is due.
     pub(super) async fn ensure_member_secret(&self, member: &MemberView) -> Result<(), KubernetesError> {
         if leaves::sides(&member.object).next().is_none() {
             return Ok(());
         }
-        let (peer, client) = futures::join!(self.source(Side::Peer, KNOWN), self.source(Side::Client, KNOWN));
+        let (peer, client) =
+            futures::join!(self.source(Side::Peer, CACHE_TTL), self.source(Side::Client, CACHE_TTL));
         let known = Sides { peer, client };
         let holder = &member.identity.name;
         let name = labels::member_secret(holder);
-        let found = self.secret(&name, KNOWN).await?;
+        let found = self.secret(&name, CACHE_TTL).await?;
         if found.as_ref().is_some_and(|secret| !is_of_member(secret, member)) {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let (cluster, namespace) = (&member.object.spec.cluster, &member.identity.namespace);
-        let outside = self.names_from_outside().await?;
+        let outside = self.external_names().await?;
         let names = |side| {
             let mut names = render::certificate_names(cluster, namespace, self.cluster_domain, holder, side);
             names.extend(outside.iter().filter(|_| side == Side::Client).cloned());
@@ -128,8 +131,8 @@ impl ClusterCertificates<'_> {
         self.write(found.as_ref(), entries, make).await
     }
 
-    /// The extra names of the spec, and the addresses of a load balancer for clients.
-    async fn names_from_outside(&self) -> Result<Vec<String>, KubernetesError> {
+    /// Returns the spec's extra certificate names, and the addresses of the client Service's load balancer.
+    async fn external_names(&self) -> Result<Vec<String>, KubernetesError> {
         let spec = &self.cluster.spec;
         let mut names = Tls::extra_names(spec.tls.as_ref());
         let kind =
@@ -141,17 +144,17 @@ impl ClusterCertificates<'_> {
         Ok(names)
     }
 
-    /// Keeps the Secret for clients, as long as clients are to talk under TLS.
+    /// Creates or updates the client Secret if client TLS is enabled.
     pub(super) async fn ensure_client_secret(&self, desired: &Desired) -> Result<(), KubernetesError> {
         if desired.tls.client == Source::None {
             return Ok(());
         }
-        let source = self.source(Side::Client, FRESH).await;
+        let source = self.source(Side::Client, PASS_MAX_AGE).await;
         let name = labels::client_secret(&self.cluster.name_any());
-        let found = self.secret(&name, FRESH).await?;
-        // The condition says so; members go on.
-        let nobody = source.authorities.issuer().is_none() && source.clients.is_none();
-        if nobody || found.as_ref().is_some_and(|secret| !is_own(secret, &self.uid())) {
+        let found = self.secret(&name, PASS_MAX_AGE).await?;
+        // A status condition reports both cases, and the members keep running.
+        let no_certificate = source.authorities.issuer().is_none() && source.clients.is_none();
+        if no_certificate || found.as_ref().is_some_and(|secret| !is_own(secret, &self.uid())) {
             return Ok(());
         }
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
@@ -160,7 +163,7 @@ impl ClusterCertificates<'_> {
         self.write(found.as_ref(), entries, make).await
     }
 
-    /// Writes entries of a Secret, which is made when it is not there.
+    /// Writes entries to a Secret, and creates the Secret if it does not exist.
     async fn write(
         &self,
         found: Option<&SecretView>,
@@ -177,15 +180,15 @@ impl ClusterCertificates<'_> {
         }
     }
 
-    /// What is known of the certificates, of each side that is to be under TLS or has a member that is.
+    /// Observes the peer and client certificates. Skips a side on which TLS is neither desired nor in use.
     pub(super) async fn observe(
         &self,
         desired: &Desired,
         members: &[Arc<MemberView>],
         requests: &CertificateRequests,
-    ) -> Known {
-        let mut known = Known::default();
-        // One after the other: both sides of a member are in one Secret, which is read once then.
+    ) -> ObservedCertificates {
+        let mut known = ObservedCertificates::default();
+        // Sequential on purpose: one Secret holds both sides of a member, so the second read hits the cache.
         for side in Side::ALL {
             self.observe_side(desired, members, side, &mut known).await;
         }
@@ -202,50 +205,50 @@ impl ClusterCertificates<'_> {
         desired: &Desired,
         members: &[Arc<MemberView>],
         side: Side,
-        known: &mut Known,
+        known: &mut ObservedCertificates,
     ) {
         let listening: Vec<_> =
-            members.iter().filter(|one| leaves::sides(&one.object).any(|of| of == side)).collect();
+            members.iter().filter(|member| leaves::sides(&member.object).any(|of| of == side)).collect();
         if *desired.tls.get(side) == Source::None && listening.is_empty() {
             return;
         }
-        let source = self.source(side, FRESH).await;
+        let source = self.source(side, PASS_MAX_AGE).await;
         let mut certificates = source.authorities.observed();
         certificates.shortcoming.clone_from(&source.shortcoming);
         let mut kept = None;
         for member in listening {
             let holder = &member.identity.name;
             let name = labels::member_secret(holder);
-            match self.secret(&name, FRESH).await {
+            match self.secret(&name, PASS_MAX_AGE).await {
                 Ok(Some(secret)) if !is_of_member(&secret, member) => {
-                    certificates.problem.get_or_insert_with(|| foreign(&name));
+                    certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
                 }
                 Ok(secret) => {
                     let held = secret.map(|secret| secret.held).unwrap_or_default();
-                    let leaf = leaves::seen(holder, &held, side, &source.authorities);
-                    if leaf.is_none() || source.hands_on_another(&held, side) {
+                    let leaf = leaves::observe_member_leaf(holder, &held, side, &source.authorities);
+                    if leaf.is_none() || source.needs_external_copy(&held, side) {
                         known.outdated.push(member.identity.key());
                     }
                     certificates.leaves.extend(leaf);
                     if side == Side::Peer {
-                        kept = kept.or_else(|| Files::of_member(side).of(&held));
+                        kept = kept.or_else(|| EntryNames::of_member(side).of(&held));
                     }
                 }
                 Err(error) => {
-                    certificates
-                        .problem
-                        .get_or_insert_with(|| format!("Secret {name} can't be read: {error}"));
+                    certificates.problem.get_or_insert_with(|| format!("cannot read Secret {name}: {error}"));
                 }
             }
         }
         if side == Side::Client {
             let name = labels::client_secret(&self.cluster.name_any());
-            if let Ok(Some(secret)) = self.secret(&name, FRESH).await {
+            if let Ok(Some(secret)) = self.secret(&name, PASS_MAX_AGE).await {
                 if is_own(&secret, &self.uid()) {
-                    certificates.leaves.extend(leaves::seen_of_clients(&secret.held, &source.authorities));
-                    kept = CLIENT_FILES.of(&secret.held);
+                    certificates
+                        .leaves
+                        .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
+                    kept = CLIENT_ENTRIES.of(&secret.held);
                 } else {
-                    certificates.problem.get_or_insert_with(|| foreign(&name));
+                    certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
                 }
             }
         }
@@ -253,7 +256,7 @@ impl ClusterCertificates<'_> {
         *known.certificates.get_mut(side) = certificates;
     }
 
-    /// How members are talked to.
+    /// Returns the TLS credentials with which the operator connects to members.
     pub(super) fn credentials(
         &self,
         made: &OperatorCredentials,
@@ -280,7 +283,7 @@ mod tests {
             ("without its label", None, Some("c"), true),
             ("without its owner", Some("c"), None, true),
             ("a former cluster's", Some("old"), Some("old"), false),
-            ("a person's", None, None, false),
+            ("created by a user", None, None, false),
         ] {
             let (cluster_uid, owner) = (label.map(str::to_owned), owner.map(str::to_owned));
             let secret =

@@ -1,4 +1,5 @@
-//! Secrets by name, read again after a while: nothing lists or watches them, so that the operator has no right to.
+//! A short-lived cache of Secrets. Secrets are read by name only, so the operator needs no permission to list
+//! or watch them.
 
 use std::{
     collections::BTreeMap,
@@ -21,23 +22,25 @@ use crate::{
     render::Held,
 };
 
-/// How long what was read counts as what is there, for the passes over a cluster.
-pub(super) const FRESH: Duration = Duration::from_secs(5);
-/// The same for the member controller: longer than passes over a cluster at rest are apart, so that those alone read its
-/// Secrets. A write on what is older is refused, and a pass that finds something amiss has the member controller look. After that time what
-/// was read is forgotten.
-pub(super) const KNOWN: Duration = Duration::from_secs(75);
+/// The maximum age of a cached Secret in a cluster's reconcile pass.
+pub(super) const PASS_MAX_AGE: Duration = Duration::from_secs(5);
+/// The maximum age of a cached Secret in the member controller. Older entries are evicted.
+///
+/// This exceeds the interval between the reconcile passes of an idle cluster, so only those passes read its
+/// Secrets. Stale entries are safe: the API server rejects a write that is based on one, and a pass that
+/// finds an outdated Secret queues the member.
+pub(super) const CACHE_TTL: Duration = Duration::from_secs(75);
 
-/// A Secret. It prints without what it holds.
+/// The parts of a Secret that the operator reads. The `Debug` output omits the values.
 #[derive(Clone)]
 pub struct SecretView {
-    /// Who it is.
+    /// The Secret's name, UID and other identifying metadata.
     pub identity: Identity,
-    /// The UID of the EtcdCluster it was made for.
+    /// The UID of the EtcdCluster that the Secret was created for, from its label.
     pub cluster_uid: Option<String>,
-    /// The UID of its owner.
+    /// The UID of the Secret's first owner.
     pub owner: Option<String>,
-    /// Its entries that are text.
+    /// The entries that are valid UTF-8.
     pub held: Held,
 }
 
@@ -49,7 +52,7 @@ impl fmt::Debug for SecretView {
 }
 
 impl SecretView {
-    /// Keeps the parts of a Secret that the operator reads.
+    /// Extracts the parts of a Secret that the operator reads.
     pub fn of(secret: Secret) -> Self {
         let labels = secret.metadata.labels.as_ref();
         let data = secret.data.unwrap_or_default().into_iter();
@@ -63,23 +66,23 @@ impl SecretView {
     }
 }
 
-/// The Secrets that were read, and what writes them.
+/// Reads and writes Secrets through a cache.
 pub struct Secrets {
     pub(super) writer: ApiWriter,
-    /// What was read, and when.
-    read: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
+    /// The result of each read or write, with its time. `None` records that the Secret does not exist.
+    cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
 }
 
 impl Secrets {
-    /// None was read yet.
+    /// Creates an empty cache.
     pub fn new(writer: ApiWriter) -> Self {
-        Self { writer, read: Mutex::default() }
+        Self { writer, cache: Mutex::default() }
     }
 
-    /// The Secret of that name, as it was at most so long ago.
+    /// Returns the named Secret, from the cache if it was read less than `age` ago.
     ///
     /// # Errors
-    /// When the API server does not answer, or refuses.
+    /// Fails if the API server is unreachable or rejects the request.
     pub async fn get(
         &self,
         namespace: &str,
@@ -87,42 +90,42 @@ impl Secrets {
         age: Duration,
     ) -> Result<Option<SecretView>, CallError> {
         let key = Key::new(namespace, name);
-        let known = self.read.lock().get(&key).cloned();
+        let known = self.cache.lock().get(&key).cloned();
         match known {
             Some((at, secret)) if at.elapsed() < age => Ok(secret),
             _ => {
                 let found = self.writer.secret(namespace, name).await?.map(SecretView::of);
-                self.note(key, found.clone());
+                self.cache_result(key, found.clone());
                 Ok(found)
             }
         }
     }
 
-    /// Makes one.
+    /// Creates a Secret.
     ///
     /// # Errors
-    /// When the API server refuses, or its answer got lost.
+    /// Fails if the API server rejects the request or its response is lost.
     pub async fn make(&self, secret: &Secret) -> Result<(), CallError> {
         let metadata = &secret.metadata;
         let key = Identity::of(metadata).key();
         let made = self.writer.make_secret(secret).await;
-        self.noted(key, made)
+        self.cache_write(key, made)
     }
 
-    /// Changes entries of one that is still in the very state that was read.
+    /// Updates entries of a Secret, provided that it has not changed since it was read.
     ///
     /// # Errors
-    /// As [`Self::make`].
+    /// See [`Self::make`].
     pub async fn change(&self, secret: &Identity, entries: &Entries) -> Result<(), CallError> {
         let changed = self.writer.change_secret(secret, entries).await;
-        self.noted(secret.key(), changed)
+        self.cache_write(secret.key(), changed)
     }
 
-    /// Gives a Secret of a former cluster to the one of its name and to an owner, unless it is about to be deleted with another
-    /// owner.
+    /// Adopts a Secret that a former cluster of the same name left behind, and sets its owner. Skips a Secret
+    /// that has a different owner, because it is about to be garbage collected.
     ///
     /// # Errors
-    /// As [`Self::make`].
+    /// See [`Self::make`].
     pub async fn adopt(
         &self,
         cluster: &EtcdCluster,
@@ -134,13 +137,13 @@ impl Secrets {
             let free = secret.owner.as_ref().is_none_or(|uid| *uid == owner.uid);
             free && secret.identity.cluster == cluster.metadata.name && !is_own(secret, &uid)
         };
-        match self.get(&namespace, name, FRESH).await?.filter(orphaned) {
+        match self.get(&namespace, name, PASS_MAX_AGE).await?.filter(orphaned) {
             Some(secret) => self.own(&secret.identity, &uid, owner).await,
             None => Ok(()),
         }
     }
 
-    /// Gives a Secret to the cluster with this UID and to an owner, with which it goes.
+    /// Sets a Secret's cluster UID label and its owner reference.
     pub(super) async fn own(
         &self,
         secret: &Identity,
@@ -148,26 +151,27 @@ impl Secrets {
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
         let owned = self.writer.own_secret(secret, cluster_uid, owner).await;
-        self.noted(secret.key(), owned)
+        self.cache_write(secret.key(), owned)
     }
 
-    /// Keeps what a write answered; after one that failed it is read anew.
-    fn noted(&self, key: Key, written: Result<Secret, CallError>) -> Result<(), CallError> {
+    /// Caches the result of a write. A failed write evicts the entry, so the next read goes to the API
+    /// server.
+    fn cache_write(&self, key: Key, written: Result<Secret, CallError>) -> Result<(), CallError> {
         match written {
             Ok(secret) => {
-                self.note(key, Some(SecretView::of(secret)));
+                self.cache_result(key, Some(SecretView::of(secret)));
                 Ok(())
             }
             Err(error) => {
-                self.read.lock().remove(&key);
+                self.cache.lock().remove(&key);
                 Err(error)
             }
         }
     }
 
-    fn note(&self, key: Key, secret: Option<SecretView>) {
-        let mut all = self.read.lock();
-        all.retain(|_, (at, _)| at.elapsed() < KNOWN);
+    fn cache_result(&self, key: Key, secret: Option<SecretView>) {
+        let mut all = self.cache.lock();
+        all.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
         all.insert(key, (Instant::now(), secret));
     }
 }
@@ -179,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_secret_holds_is_printed() {
+    fn debug_output_omits_the_values() {
         let data = [("peer.key".to_owned(), ByteString(b"-----BEGIN PRIVATE KEY-----".to_vec()))];
         let secret = Secret { data: Some(data.into()), ..Secret::default() };
         let printed = format!("{:?}", SecretView::of(secret));

@@ -1,4 +1,4 @@
-//! What the certificates of one side are made from: the cluster's own authorities, or Secrets that others keep.
+//! The source of a cluster's peer or client certificates: its own CAs, or external Secrets.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -12,45 +12,47 @@ use quorate_plan::{
     transport::{AuthorityId, Listen},
 };
 
-use super::{ClusterCertificates, entries::Files};
+use super::{ClusterCertificates, entries::EntryNames};
 use crate::{cache::cached::MemberView, render::Held};
 
-/// What the certificates of one side are made from.
+/// The source of the certificates of one side (peer or client).
 #[derive(Debug, Default)]
 pub(super) struct CertificateSource {
-    /// Whom to trust, who signs, and what is wrong.
+    /// The trusted CAs, the signing CA, and any problem with them.
     pub(super) authorities: Authorities,
-    /// Of others: what all members show each other or clients, where nobody signs here.
+    /// The external certificate that all members present. `None` if the operator issues them.
     pub(super) members: Option<(LeafFacts, Issued)>,
-    /// Of others: what clients show, where nobody signs here.
+    /// The external certificate that clients present. `None` if the operator issues it.
     pub(super) clients: Option<(LeafFacts, Issued)>,
-    /// Whom every member trusts that listens under TLS; `None` while none does. What another one signed would be refused.
+    /// The CAs that every TLS member trusts, or `None` if no member uses TLS. Some member would reject a
+    /// certificate from any other CA.
     pub(super) trusted: Option<BTreeSet<AuthorityId>>,
-    /// Whom any of them trusts.
-    pub(super) ever_trusted: BTreeSet<AuthorityId>,
-    /// Whether others keep it.
+    /// The CAs that at least one member trusts.
+    pub(super) trusted_by_any: BTreeSet<AuthorityId>,
+    /// Whether the source is external.
     pub(super) given: bool,
-    /// What fails with what members show, in words.
+    /// A warning about features that do not work with the members' certificate.
     pub(super) shortcoming: Option<String>,
 }
 
 impl CertificateSource {
-    /// Whether every member takes what an authority signed.
-    pub(super) fn may_use(&self, issuer: &AuthorityId) -> bool {
+    /// Returns whether every member accepts certificates signed by `issuer`.
+    pub(super) fn all_members_trust(&self, issuer: &AuthorityId) -> bool {
         self.trusted.as_ref().is_none_or(|trusted| trusted.contains(issuer))
     }
 
-    /// Whether a member's Secret holds another certificate than the one that others made.
-    pub(super) fn hands_on_another(&self, held: &Held, side: Side) -> bool {
+    /// Returns whether a member's Secret lacks the external certificate although every member trusts its CA.
+    pub(super) fn needs_external_copy(&self, held: &Held, side: Side) -> bool {
         let Some((facts, issued)) = &self.members else { return false };
-        let same = Files::of_member(side).of(held).is_some_and(|own| own.certificate == issued.certificate);
-        !same && self.may_use(&facts.issuer)
+        let same =
+            EntryNames::of_member(side).of(held).is_some_and(|own| own.certificate == issued.certificate);
+        !same && self.all_members_trust(&facts.issuer)
     }
 
-    /// What the operator talks to members with, which may be what is `kept`: one that is signed now by somebody whom not
-    /// every member trusts would be refused.
+    /// Returns the identity with which the operator connects to members. Falls back to the stored identity,
+    /// `kept`, if the source is external or some member does not trust the signing CA yet.
     pub(super) fn operator_identity(self, kept: Option<Identity>) -> OperatorIdentity {
-        let signs = self.authorities.issuer().is_some_and(|issuer| self.may_use(issuer.id()));
+        let signs = self.authorities.issuer().is_some_and(|issuer| self.all_members_trust(issuer.id()));
         match kept {
             _ if signs && !self.given => OperatorIdentity::Signed(Box::new(self.authorities)),
             Some(kept) => OperatorIdentity::Kept(kept),
@@ -58,15 +60,15 @@ impl CertificateSource {
         }
     }
 
-    /// Notes whom members trust on a side.
-    fn among(mut self, members: &[Arc<MemberView>], side: Side) -> Self {
+    /// Records which CAs the members trust on this side.
+    fn with_member_trust(mut self, members: &[Arc<MemberView>], side: Side) -> Self {
         let channels = members
             .iter()
-            .filter(|one| !one.object.spec.discarded)
-            .map(|one| one.object.spec.transport.get(side))
+            .filter(|member| !member.object.spec.discarded)
+            .map(|member| member.object.spec.transport.get(side))
             .filter(|channel| channel.listen != Listen::Plain);
         for channel in channels {
-            self.ever_trusted.extend(channel.trust.iter().cloned());
+            self.trusted_by_any.extend(channel.trust.iter().cloned());
             self.trusted = Some(match self.trusted {
                 Some(all) => all.intersection(&channel.trust).cloned().collect(),
                 None => channel.trust.clone(),
@@ -77,8 +79,9 @@ impl CertificateSource {
 }
 
 impl ClusterCertificates<'_> {
-    /// Reads what the certificates of a side are made from, from Secrets as they were at most so long ago. What can't be read
-    /// or used is told as a problem: members that run need none of it.
+    /// Reads the peer or client certificate source from Secrets that were cached at most `age` ago. A failure
+    /// is recorded as a problem instead of being returned, because running members do not depend on the
+    /// source.
     pub(super) async fn source(&self, side: Side, age: Duration) -> CertificateSource {
         let source = match Tls::given(self.cluster.spec.tls.as_ref(), side) {
             Some(place) => self.external(side, &place, age).await,
@@ -88,6 +91,6 @@ impl ClusterCertificates<'_> {
             }
         };
         let members = self.secrets.writer.stores.members_of(&self.namespace(), &self.cluster.name_any());
-        source.among(&members, side)
+        source.with_member_trust(&members, side)
     }
 }

@@ -1,4 +1,4 @@
-//! The Secrets of EtcdUsers. There may be thousands, so none is kept in memory.
+//! Manages the Secrets of EtcdUsers. There may be thousands, so they are not cached.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -6,10 +6,10 @@ use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
 use quorate_pki::{Authorities, Certificate, Password};
 use quorate_plan::{Policy, Scheme, Side};
 
-use super::{ClusterCertificates, KNOWN, SecretView};
+use super::{CACHE_TTL, ClusterCertificates, SecretView};
 use crate::{cache::users::UserView, labels, render};
 
-/// What the Secrets of all users of a cluster are made from.
+/// The inputs that the Secrets of all users of a cluster share.
 pub(crate) struct UserSource {
     authorities: Authorities,
     password: Option<Password>,
@@ -17,7 +17,7 @@ pub(crate) struct UserSource {
 }
 
 impl UserSource {
-    /// A text that is another one whenever users need other Secrets.
+    /// Returns a fingerprint that changes whenever the users' Secrets need an update.
     pub fn mark(&self) -> String {
         [
             self.authorities.mark(),
@@ -29,13 +29,14 @@ impl UserSource {
 }
 
 impl ClusterCertificates<'_> {
-    /// `None` while some member does not trust the one who signs yet, or the password can't be read.
+    /// Returns the inputs for user Secrets. Returns `None` if some member does not trust the signing CA yet,
+    /// the password cannot be read, or the cluster has no status.
     pub(crate) async fn of_users(&self, with_passwords: bool) -> Option<UserSource> {
-        let source = self.source(Side::Client, KNOWN).await;
+        let source = self.source(Side::Client, CACHE_TTL).await;
         let password = if with_passwords { Some(self.password().await.ok()??) } else { None };
         let members = &self.cluster.status.as_ref()?.members;
         let plain = with_passwords
-            && members.iter().any(|one| Scheme::of(&one.client_url) == Scheme::Http && one.ready);
+            && members.iter().any(|member| Scheme::of(&member.client_url) == Scheme::Http && member.ready);
         let (scheme, port) = if plain || source.trusted.is_none() {
             ("http", CLIENT_PORT)
         } else {
@@ -46,11 +47,11 @@ impl ClusterCertificates<'_> {
             labels::client_service(&self.cluster.name_any()),
             self.namespace()
         );
-        let trusted = source.authorities.issuer().is_none_or(|issuer| source.may_use(issuer.id()));
+        let trusted = source.authorities.issuer().is_none_or(|issuer| source.all_members_trust(issuer.id()));
         trusted.then_some(UserSource { authorities: source.authorities, password, endpoints })
     }
 
-    /// Keeps the Secret of a user, and answers when its certificate ends, if it has one.
+    /// Creates or updates a user's Secret. Returns the expiry time of its certificate, if it has one.
     pub(crate) async fn ensure_user_secret(
         &self,
         user: &UserView,
@@ -64,10 +65,13 @@ impl ClusterCertificates<'_> {
             .map_err(|error| error.to_string())?
             .map(SecretView::of);
         if found.as_ref().is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid)) {
-            return Err(format!("Secret {name} is there and is not this user's; it is left as it is"));
+            return Err(format!(
+                "Secret {name} already exists and is not owned by this EtcdUser, so it is left unchanged; \
+                 delete the Secret or rename the EtcdUser"
+            ));
         }
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let wanted = source.authorities.user_files(
+        let desired = source.authorities.user_files(
             &user.name(),
             &source.endpoints,
             source.password.as_ref(),
@@ -75,21 +79,21 @@ impl ClusterCertificates<'_> {
             Timestamp::now(),
             Policy::kubernetes().leaf_life,
         );
-        let mut wanted = wanted.map_err(|error| error.to_string())?;
-        let certificate = wanted.get("tls.crt").and_then(|pem| Certificate::read(pem).ok());
-        wanted.retain(|name, text| held.get(name) != Some(text));
+        let mut desired = desired.map_err(|error| error.to_string())?;
+        let certificate = desired.get("tls.crt").and_then(|pem| Certificate::read(pem).ok());
+        desired.retain(|name, text| held.get(name) != Some(text));
         let written = match found {
             None => writer
-                .make_secret(&render::user_secret(&owner.namespace, name, (&owner.name, &owner.uid), wanted))
+                .make_secret(&render::user_secret(&owner.namespace, name, (&owner.name, &owner.uid), desired))
                 .await
                 .map(drop),
-            Some(_) if wanted.is_empty() => Ok(()),
+            Some(_) if desired.is_empty() => Ok(()),
             Some(secret) => {
-                let entries = wanted.into_iter().map(|(name, text)| (name, Some(text))).collect();
+                let entries = desired.into_iter().map(|(name, text)| (name, Some(text))).collect();
                 writer.change_secret(&secret.identity, &entries).await.map(drop)
             }
         };
         written.map_err(|error| error.to_string())?;
-        Ok(certificate.map(|one| one.until))
+        Ok(certificate.map(|certificate| certificate.until))
     }
 }

@@ -1,4 +1,4 @@
-//! The steps of the engine, carried out on the objects of one cluster.
+//! Carries out the reconciler's steps on the Kubernetes objects of one cluster.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -81,7 +81,7 @@ impl Platform for KubernetesPlatform {
                 self.objects.claim(&name.0).map(|claim| claim.transport.clone()).unwrap_or_default();
             return self.adopt(name, false, &transport).await;
         };
-        // A Pod that is missing is the member controller's concern.
+        // The member controller creates a missing Pod.
         let Some(pod) = self.objects.pod(&name.0) else { return Ok(()) };
         let answer = self.shared.guards.ask(&pod).await;
         let waits = answer.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
@@ -91,7 +91,7 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
-    /// Deletes the Pod; the member controller makes the next one from the same EtcdMember.
+    /// Deletes the Pod. The member controller creates a new one from the same EtcdMember.
     async fn stop(&self, name: &MemberName) -> Result<(), KubernetesError> {
         let pod = self
             .objects
@@ -103,8 +103,8 @@ impl Platform for KubernetesPlatform {
         }
     }
 
-    /// The EtcdMember first: a crash in between leaves a Pod whose mark does not fit its EtcdMember, and so does a lost
-    /// answer. Either shows as a difference at the next look.
+    /// Updates the EtcdMember, then deletes the Pod. A crash or a lost response in between leaves a Pod whose
+    /// fingerprint does not match its EtcdMember, which the next pass detects.
     async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
         let member = self.objects.existing_member(name)?;
@@ -125,14 +125,14 @@ impl Platform for KubernetesPlatform {
         let moves = spec.version != recipe.version || spec.transport != recipe.transport;
         if let Some(claim) = self.objects.claim(&name.0).filter(|_| moves) {
             let transport = render::transport_annotation(&recipe.transport);
-            let marks = json!({ labels::VERSION: recipe.version, labels::TRANSPORT: transport });
-            let change = json!({ "metadata": { "annotations": marks } });
+            let annotations = json!({ labels::VERSION: recipe.version, labels::TRANSPORT: transport });
+            let change = json!({ "metadata": { "annotations": annotations } });
             self.objects.writer.change::<PersistentVolumeClaim>(&claim.identity, change).await?;
         }
         if old != new {
-            // A merge keeps what it does not name, so each field is emptied where it is not wanted any more.
+            // A merge patch keeps the fields that it omits, so removed fields are set to null.
             let mut change = patch::replacing(&old, new);
-            // Until it serves with that.
+            // The member stays drained until it is serving with the new template.
             let since = spec.draining.clone().unwrap_or_else(|| format!("{:.3}", Timestamp::now()));
             if let Some(fields) = change.as_object_mut() {
                 fields.insert("draining".to_owned(), json!(since));
@@ -145,7 +145,7 @@ impl Platform for KubernetesPlatform {
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
         let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
         let uid = &member.identity.uid;
-        // A guard is told in plain text, so only one whose etcd is told passwords that way too.
+        // Requests to the guard are unencrypted, so send the password only if etcd receives it that way too.
         let in_plain_text = member.object.spec.transport.client.listen.has(Scheme::Http);
         let password = self.password.lock().clone().flatten().filter(|_| in_plain_text);
         Ok(self.shared.guards.snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password }).await?)
@@ -161,17 +161,17 @@ impl Platform for KubernetesPlatform {
         Ok(self.objects.writer.change::<EtcdMember>(&member.identity, json!({ "spec": change })).await?)
     }
 
-    /// Deleted in an order that can be gone on with after a crash at any place: the EtcdMember, which brings the next
-    /// look back here, goes last.
+    /// Deletes a member's objects in an order that is safe to resume after a crash. The EtcdMember is deleted
+    /// last, because it causes the next pass to repeat this step.
     async fn discard(&self, name: &MemberName) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        let succeeds = |one: Arc<MemberView>| render::succeeds(&one.object, &cluster);
+        let succeeds = |member: Arc<MemberView>| render::succeeds(&member.object, &cluster);
         let replaced = formed::formed(&cluster).is_some()
             && render::data_request(&cluster).is_some()
             && !self.objects.member(name).is_some_and(succeeds);
         if let Some(member) = self.objects.member(name) {
             let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse::<i64>().ok());
-            let newest = self.objects.members().iter().map(|one| one.object.spec.serial).max()
+            let newest = self.objects.members().iter().map(|member| member.object.spec.serial).max()
                 == Some(member.object.spec.serial);
             if newest && written < Some(member.object.spec.serial) {
                 let serial = member.object.spec.serial.to_string();
@@ -206,7 +206,7 @@ impl Platform for KubernetesPlatform {
 
     async fn add_authority(&self, side: Side) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        self.members_follow(self.shared.certificates(&cluster).add_authority(side).await)
+        self.enqueue_members(self.shared.certificates(&cluster).add_authority(side).await)
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
@@ -221,7 +221,7 @@ impl Platform for KubernetesPlatform {
         let cluster = self.objects.cluster()?;
         let formed = formed::annotation(&self.objects.uid, cluster_id);
         let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
-        // Both at once: what was asked for is there.
+        // The request to replace the data is fulfilled, so the same write removes it.
         if render::data_request(&cluster).is_some() {
             annotations.insert(labels::REPLACE_DATA, None);
         }
@@ -250,7 +250,7 @@ impl Platform for KubernetesPlatform {
             if pod.in_service.unwrap_or(false) != open {
                 let reason = if open { "Voter" } else { "Leaving" };
                 match self.objects.writer.set_in_service(&pod.identity, open, reason).await {
-                    // A Pod that went meanwhile is nobody's to serve.
+                    // The Pod was deleted or replaced in the meantime.
                     Err(error) if error.not_found() || error.conflict() => {}
                     result => result?,
                 }
@@ -259,7 +259,7 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
-    /// The controller of users does it, beside the passes.
+    /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
         self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
         if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
@@ -268,7 +268,7 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn publish(&self, status: &ClusterStatus) -> Result<(), KubernetesError> {
-        // Also of one whose spec can't be read: people look at its status then.
+        // Publish even if the spec cannot be parsed, because the status is where users see that error.
         Ok(self
             .objects
             .writer
@@ -284,12 +284,16 @@ impl Platform for KubernetesPlatform {
 impl KubernetesPlatform {
     async fn change_authorities(&self, side: Side, entries: Entries) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        self.members_follow(self.shared.certificates(&cluster).change_authorities(side, entries).await)
+        self.enqueue_members(self.shared.certificates(&cluster).change_authorities(side, entries).await)
     }
 
-    /// Has the members' certificates follow a change of the authorities at once, also one whose answer got lost.
-    fn members_follow(&self, changed: Result<(), KubernetesError>) -> Result<(), KubernetesError> {
-        self.objects.members().into_iter().for_each(|one| self.shared.enqueue_member(one.identity.key()));
+    /// Queues all members, so that their certificates follow a CA change immediately. Does so after an error
+    /// too, because the write may have succeeded.
+    fn enqueue_members(&self, changed: Result<(), KubernetesError>) -> Result<(), KubernetesError> {
+        self.objects
+            .members()
+            .into_iter()
+            .for_each(|member| self.shared.enqueue_member(member.identity.key()));
         changed
     }
 }

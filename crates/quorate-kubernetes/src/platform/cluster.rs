@@ -1,4 +1,4 @@
-//! One cluster on Kubernetes: what it shares with others, its objects, and what is remembered of them between passes.
+//! The state that all clusters share, and the state that each cluster keeps between reconcile passes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,30 +19,30 @@ use crate::{
     resources::update_in_place::InPlaceUpdates,
 };
 
-/// What all clusters share.
+/// The clients, caches and settings that all clusters share.
 pub struct Shared {
-    /// What writes, and what the watches have shown.
+    /// Writes to the API server, and holds the watch caches.
     pub writer: ApiWriter,
-    /// What the members' guards are asked with.
+    /// The HTTP client for the members' guards.
     pub guards: Guards,
     /// The operator's own image.
     pub image: String,
-    /// The domain of the Kubernetes cluster.
+    /// The DNS domain of the Kubernetes cluster.
     pub cluster_domain: String,
-    /// The Secrets that were read.
+    /// The Secret cache.
     pub secrets: Secrets,
-    /// The members that the member controller has to look at.
+    /// Queues members for the member controller.
     pub members_due: mpsc::UnboundedSender<Key>,
-    /// What kept the objects of a member from being made, last.
+    /// The last error that prevented each member's objects from being created.
     pub setbacks: Mutex<BTreeMap<Key, String>>,
-    /// How the backups of each cluster go, once the backup controller has looked.
+    /// The backup status of each cluster that the backup controller has observed.
     pub backups: Mutex<BTreeMap<Key, Backups>>,
-    /// The EtcdUsers.
+    /// The EtcdUser cache.
     pub users: UserStore,
 }
 
 impl Shared {
-    /// What the Pods of a namespace depend on beside their EtcdMembers.
+    /// Returns the operator settings that are needed to render Pods in a namespace.
     pub(crate) fn surroundings(&self, namespace: &str) -> Surroundings {
         Surroundings {
             namespace: namespace.to_owned(),
@@ -51,38 +51,39 @@ impl Shared {
         }
     }
 
-    /// The certificates of a cluster.
+    /// Returns access to a cluster's certificates.
     pub(crate) fn certificates<'c>(&'c self, cluster: &'c EtcdCluster) -> ClusterCertificates<'c> {
         ClusterCertificates { secrets: &self.secrets, cluster, cluster_domain: &self.cluster_domain }
     }
 
-    /// Has the member controller look at a member.
+    /// Queues a member for the member controller.
     pub(super) fn enqueue_member(&self, member: Key) {
-        // The receiver ends with the process only.
+        // The receiver lives as long as the process.
         let _ = self.members_due.send(member);
     }
 }
 
-/// One cluster on Kubernetes.
+/// The Kubernetes platform for one cluster.
 pub struct KubernetesPlatform {
     pub(super) shared: Arc<Shared>,
     pub(super) objects: ClusterObjects,
-    /// Notified of what happens to its objects.
+    /// Notified when any of the cluster's objects changes.
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
-    /// Since when which member's data is seen to be lost; counted anew by the next operator.
+    /// When each member's data was first observed to be lost. An operator restart resets these times.
     pub(super) lost: Mutex<BTreeMap<MemberName, Timestamp>>,
-    /// Since when each Pod, by its UID, is seen to be ready or not.
+    /// When each Pod was first observed in its current readiness state, keyed by UID and that state.
     pub(super) seen: Mutex<BTreeMap<(String, bool), Timestamp>>,
     pub(super) credentials: OperatorCredentials,
-    /// That of its administrator, if it has one; `None` until that was looked for.
+    /// The admin password, if the cluster has one. The outer `None` means that it has not been read yet.
     pub(super) password: Mutex<Option<Option<Password>>>,
     pub(super) in_place: InPlaceUpdates,
     pub(super) requests: CertificateRequests,
 }
 
 impl KubernetesPlatform {
-    /// Takes the cluster of that name and UID; `changed` is notified of what happens to its objects.
+    /// Creates the platform for the cluster with this key and UID. The caller must notify `changed` when any
+    /// of the cluster's objects changes.
     pub fn new(shared: Arc<Shared>, key: &Key, uid: String, changed: Arc<Notify>) -> Self {
         Self {
             objects: ClusterObjects::new(shared.writer.clone(), key, uid),
@@ -98,7 +99,7 @@ impl KubernetesPlatform {
         }
     }
 
-    /// The status that is shown, also while one of the cluster's members can't be read.
+    /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.
     pub fn shown(&self) -> Option<ClusterStatus> {
         self.objects.status()
     }

@@ -1,4 +1,4 @@
-//! The spec of an EtcdCluster, checked, in the words of the plan.
+//! Validates an EtcdCluster's spec and converts it to the planner's desired state.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::{
     labels, render,
 };
 
-/// The time that an annotation of an EtcdCluster says.
+/// Parses an annotation of an EtcdCluster as a timestamp.
 pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp> {
     cluster.annotations().get(name)?.parse().ok()
 }
 
-/// The spec, checked, in the words of the plan.
+/// Validates the spec and returns the desired state.
 pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result<Desired, KubernetesError> {
     let record = record(cluster);
     let spec = cluster.spec.completed(
@@ -32,13 +32,14 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
         KubernetesError::Refused { name: objects.name.clone(), why }
     })?;
     desired.tls = sources(objects, cluster);
-    // One that came with a copied manifest would end an older authority that is taken over, and its clients' certificates.
-    let made = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);
-    desired.rotate = annotation(cluster, labels::ROTATE).filter(|asked| Some(*asked) >= made);
+    // During and after a migration, ignore a rotation request that predates the EtcdCluster. It came with a
+    // copied manifest, and would retire the imported CA and invalidate its clients' certificates.
+    let created = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);
+    desired.rotate = annotation(cluster, labels::ROTATE).filter(|requested| Some(*requested) >= created);
     desired.restores = render::first_data(cluster).is_some();
     desired.not_applied = render::not_applied(&cluster.spec);
     if let Some(Err(why)) = render::data_request(cluster) {
-        desired.not_applied.push(format!("the annotation {} is not applied: {why}", labels::REPLACE_DATA));
+        desired.not_applied.push(format!("annotation {} is not applied: {why}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
     desired.join_request = own_json(cluster, labels::JOIN_REQUEST);
@@ -50,34 +51,39 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
     Ok(desired)
 }
 
-/// What the members have of that which a spec may leave open. The newest version counts: while it is being changed, only some
-/// have it.
+/// Returns the members' current values for the settings that a spec may omit. The newest version is used,
+/// because only some members run it during an upgrade.
 fn kept(objects: &ClusterObjects) -> Option<Kept> {
     let members = objects.members();
-    let of_members = members.iter().map(|one| one.object.spec.version);
-    // A volume keeps its version when everything else of a member is gone.
+    let of_members = members.iter().map(|member| member.object.spec.version);
+    // A PVC records its version even after the member's other objects are gone.
     let claims = objects.claims();
     let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
     let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
-    let oldest = members.iter().min_by_key(|one| one.object.spec.serial);
-    Some(Kept::of_members(version, &oldest.map(|one| one.object.spec.options.clone()).unwrap_or_default()))
+    let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
+    Some(Kept::of_members(
+        version,
+        &oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default(),
+    ))
 }
 
-/// Who the certificates of each side are from.
+/// Returns where the peer and client certificates come from.
 pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<Source> {
     let members = objects.members();
-    // Volumes that are being deleted are no more than an attempt to form that was thrown away.
+    // A PVC that is being deleted is only the remainder of an abandoned bootstrap attempt.
     let left = |claim: &&Arc<ClaimView>| {
-        let member = members.iter().find(|one| one.identity.name == claim.identity.name);
-        let over_data = |told: &Admission| told.is_over_data();
-        let returns = |one: &Arc<MemberView>| one.object.spec.admission.as_ref().is_some_and(over_data);
+        let member = members.iter().find(|member| member.identity.name == claim.identity.name);
+        let over_data = |admission: &Admission| admission.is_over_data();
+        let returns = |member: &Arc<MemberView>| member.object.spec.admission.as_ref().is_some_and(over_data);
         !claim.identity.deleting && member.is_none_or(returns)
     };
     let claims = objects.claims();
     Sides::each(|side| {
-        let members: Vec<_> = members.iter().map(|one| one.object.spec.transport.get(side).listen).collect();
-        let left: Vec<_> = claims.iter().filter(left).map(|one| one.transport.get(side).listen).collect();
-        let asked = Tls::asked(cluster.spec.tls.as_ref(), side);
-        Source::of(asked, formed(cluster).is_some(), &members, &left)
+        let members: Vec<_> =
+            members.iter().map(|member| member.object.spec.transport.get(side).listen).collect();
+        let left: Vec<_> =
+            claims.iter().filter(left).map(|member| member.transport.get(side).listen).collect();
+        let requested = Tls::asked(cluster.spec.tls.as_ref(), side);
+        Source::of(requested, formed(cluster).is_some(), &members, &left)
     })
 }

@@ -1,4 +1,5 @@
-//! What is put right before a look: the objects that a cluster has once, and what its members have beside etcd.
+//! The first stage of a reconcile pass: maintains the per-cluster objects, and applies the Pod and PVC
+//! changes that need no restart.
 
 use std::sync::Arc;
 
@@ -18,11 +19,14 @@ use crate::{
 };
 
 impl KubernetesPlatform {
-    /// Makes the objects, or changes them to what they should be; nothing is written while they are. Answers what clients and
-    /// drains of nodes have to do without, in words: the members are looked after all the same.
+    /// Creates or updates the cluster's objects. Writes nothing if they are up to date.
+    ///
+    /// Returns a message for each failure that does not prevent the members from being managed, such as a
+    /// rejected client Service or PodDisruptionBudget.
     ///
     /// # Errors
-    /// When the API server is away, or members can't find each other.
+    /// Fails if the API server is unavailable, or if the peer Service, through which members find each other,
+    /// cannot be written.
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
         let cluster = self.objects.cluster()?;
         if cluster.spec.join().is_some() && formed(&cluster).is_none() && self.objects.members().is_empty() {
@@ -38,19 +42,16 @@ impl KubernetesPlatform {
         }
         let Stores { services, budgets, .. } = &*self.objects.writer.stores;
         ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
-        // Clients use those of a former cluster that run on as well.
+        // Clients also use the members of a former cluster that are still running.
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
-        let voters = members.iter().filter(|one| one.votes()).count();
+        let voters = members.iter().filter(|member| member.votes()).count();
         let surroundings = self.shared.surroundings(&self.objects.namespace);
         let has_no_pod = |member: &MemberView| self.setback(member).is_some();
         let ensured = [
-            (
-                "a Pod that runs",
-                self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await,
-            ),
-            ("the Service for clients", self.ensure_client_service(&cluster, &members).await),
-            ("the Secret with the password", Box::pin(self.ensure_login_secret(&cluster)).await),
-            ("the Secret for clients", self.ensure_client_secret(&cluster).await),
+            ("a running Pod", self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await),
+            ("the client Service", self.ensure_client_service(&cluster, &members).await),
+            ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster)).await),
+            ("the client Secret", self.ensure_client_secret(&cluster).await),
             (
                 "the PodDisruptionBudget",
                 ensure(&self.objects, budgets, &render::budget(&cluster, voters)).await,
@@ -59,10 +60,10 @@ impl KubernetesPlatform {
         let mut refused = Vec::new();
         for (what, result) in ensured {
             match result {
-                // Whatever the spec says that does not fit is named already.
+                // `render::not_applied` already reports invalid templates.
                 Ok(()) | Err(KubernetesError::Render(_)) => {}
                 Err(KubernetesError::Call(error)) if error.passes() => return Err(error.into()),
-                Err(error) => refused.push(format!("{what} is not as it should be: {error}")),
+                Err(error) => refused.push(format!("cannot reconcile {what}: {error}")),
             }
         }
         let mut claims = self.objects.claims();
@@ -73,7 +74,7 @@ impl KubernetesPlatform {
         Ok(refused)
     }
 
-    /// Adopts the authorities of a former cluster, which its members trust, and the Secret for clients.
+    /// Adopts a former cluster's client Secret and its CA Secrets, whose CAs its members still trust.
     async fn adopt_secrets(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
         let name = &self.objects.name;
         let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
@@ -104,10 +105,10 @@ impl KubernetesPlatform {
         cluster: &EtcdCluster,
         members: &[Arc<MemberView>],
     ) -> Result<(), KubernetesError> {
-        let in_use = members.iter().filter(|one| !one.object.spec.discarded);
-        let mut listens: Vec<_> = in_use.map(|one| one.object.spec.transport.client.listen).collect();
+        let in_use = members.iter().filter(|member| !member.object.spec.discarded);
+        let mut listens: Vec<_> = in_use.map(|member| member.object.spec.transport.client.listen).collect();
         if listens.is_empty() {
-            // As those that are about to be made will.
+            // Match the members that are about to be created.
             listens.push(match sources(&self.objects, cluster).client.under_tls() {
                 false => Listen::Plain,
                 true => Listen::Tls,

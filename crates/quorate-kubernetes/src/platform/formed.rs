@@ -1,5 +1,7 @@
-//! That a cluster formed, and under which ID: written on its EtcdCluster, with the UID of the object that it is true of.
-//! Annotations go wherever a manifest goes, so an object that is made from a backup bears those of another cluster.
+//! Records on an EtcdCluster that the cluster has formed, and with which cluster ID.
+//!
+//! The annotation includes the UID of the EtcdCluster. Annotations are copied with a manifest, so an object
+//! that was restored from a backup carries the annotations of a different cluster.
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
@@ -8,42 +10,44 @@ use serde::de::DeserializeOwned;
 
 use crate::{cache::cached::ClusterView, labels, render};
 
-/// The ID under which the cluster is recorded to have formed. What its status shows counts as well: people and programs that
-/// apply a manifest again put the annotations back to what that says.
+/// Returns the cluster ID if the cluster has formed. Falls back to the status, because reapplying a manifest
+/// can reset the annotations.
 pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
     let uid = cluster.uid()?;
     let own = |written: &String| id(written.strip_prefix(&uid)?.strip_prefix('/')?);
-    cluster.annotations().get(labels::FORMED).and_then(own).or_else(|| shown(cluster))
+    cluster.annotations().get(labels::FORMED).and_then(own).or_else(|| id_in_status(cluster))
 }
 
-/// The same, with how it was joined.
+/// Returns the cluster ID and the migration state.
 pub(super) fn record(cluster: &EtcdCluster) -> Record {
     let join = own_json(cluster, labels::JOIN).or_else(|| cluster.status.as_ref()?.join.clone());
     Record { cluster_id: formed(cluster), join, ..Record::default() }
 }
 
-/// What an annotation says after the UID of this very object.
+/// Parses an annotation of the form `<uid>/<json>`. Returns `None` unless the UID is this object's.
 pub(super) fn own_json<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
     serde_json::from_str(cluster.annotations().get(name)?.strip_prefix(&cluster.uid()?)?.strip_prefix('/')?)
         .ok()
 }
 
-/// The same of the cluster that a member is of: the one that is to take the place of another has not formed yet.
+/// Returns the ID of the cluster that a member belongs to. Returns `None` for a member that was created to
+/// replace the cluster's data, because its cluster has not formed yet.
 pub(crate) fn formed_with(cluster: &EtcdCluster, member: &EtcdMember) -> Option<ClusterId> {
     formed(cluster).filter(|_| !render::succeeds(member, cluster))
 }
 
-/// Whether a member may have data. Of a cluster that can't be read nobody can say that it has none.
+/// Returns whether a member's cluster may have formed, in which case the member may have data. Assumes so if
+/// the EtcdCluster cannot be parsed.
 pub(crate) fn may_have_formed(cluster: &ClusterView, member: &EtcdMember) -> bool {
     cluster.object.as_ref().ok().is_none_or(|cluster| formed_with(cluster, member).is_some())
 }
 
-/// What the annotation [`labels::FORMED`] says then.
+/// Formats the value of the annotation [`labels::FORMED`].
 pub(crate) fn annotation(uid: &str, id: ClusterId) -> String {
     format!("{uid}/{id}")
 }
 
-fn shown(cluster: &EtcdCluster) -> Option<ClusterId> {
+fn id_in_status(cluster: &EtcdCluster) -> Option<ClusterId> {
     id(cluster.status.as_ref()?.cluster_id.as_ref()?)
 }
 
@@ -58,28 +62,28 @@ mod tests {
 
     use super::*;
 
-    fn cluster(annotations: Value, shown: Option<&str>) -> EtcdCluster {
-        let status = shown.map(|id| json!({ "clusterId": id }));
+    fn cluster(annotations: Value, in_status: Option<&str>) -> EtcdCluster {
+        let status = in_status.map(|id| json!({ "clusterId": id }));
         let metadata = json!({ "name": "demo", "uid": "new", "annotations": annotations });
         serde_json::from_value(json!({ "metadata": metadata, "spec": { "size": 3 }, "status": status }))
             .unwrap()
     }
 
     #[test]
-    fn what_is_recorded_of_another_object_is_not_true_of_this_one() {
-        let formed = |annotation: &str, shown| {
-            formed(&cluster(json!({ labels::FORMED: annotation }), shown)).map(|id| id.0)
+    fn an_annotation_copied_from_another_object_is_ignored() {
+        let formed = |annotation: &str, in_status| {
+            formed(&cluster(json!({ labels::FORMED: annotation }), in_status)).map(|id| id.0)
         };
-        for (case, annotation, shown, expected) in [
+        for (case, annotation, in_status, expected) in [
             ("its own", "new/1a", None, Some(0x1a)),
-            ("its own before what is shown", "new/1a", Some("2b"), Some(0x1a)),
-            ("that of the object it was exported from", "old/1a", None, None),
-            ("a manifest that is applied again to a cluster that formed", "old/1a", Some("2b"), Some(0x2b)),
-            ("emptied by hand", "", Some("2b"), Some(0x2b)),
+            ("the annotation wins over the status", "new/1a", Some("2b"), Some(0x1a)),
+            ("copied from an exported object", "old/1a", None, None),
+            ("a manifest reapplied to a formed cluster", "old/1a", Some("2b"), Some(0x2b)),
+            ("cleared manually", "", Some("2b"), Some(0x2b)),
             ("no number", "new/x", Some("2b"), Some(0x2b)),
             ("no UID", "1a", None, None),
         ] {
-            assert_eq!(formed(annotation, shown), expected, "{case}");
+            assert_eq!(formed(annotation, in_status), expected, "{case}");
         }
         assert_eq!(formed(&annotation("new", ClusterId(0x1a)), None), Some(0x1a));
     }
@@ -100,7 +104,7 @@ mod tests {
         member.metadata.annotations = Some([(labels::REPLACE_DATA.to_owned(), "{}".to_owned())].into());
         assert!(
             !may_have_formed(&ClusterView::of(Ok(replaced())), &member),
-            "it is of the cluster that comes"
+            "the member belongs to the successor cluster"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Talking to the guards in the members' Pods.
+//! The HTTP client for guards, the supervisor processes in member Pods.
 
 use std::{
     net::IpAddr,
@@ -13,10 +13,10 @@ use quorate_plan::{Admission, Scheme};
 
 use crate::{cache::cached::PodView, error::GuardError};
 
-/// How long a guard may take to answer. It only looks at two files.
+/// The timeout of a request to a guard. It is short because the guard only checks two files.
 const DEADLINE: Duration = Duration::from_millis(800);
 
-/// `http://address:port`, with brackets around an IPv6 address.
+/// Formats `scheme://address:port`, with brackets around an IPv6 address.
 pub fn url(scheme: Scheme, address: &str, port: u16) -> String {
     let scheme = scheme.name();
     match address.parse() {
@@ -25,41 +25,41 @@ pub fn url(scheme: Scheme, address: &str, port: u16) -> String {
     }
 }
 
-/// What guards are asked and told with.
+/// An HTTP client for guards.
 #[derive(Debug)]
 pub struct Guards {
-    once: Http,
-    kept: Http,
+    one_shot: Http,
+    keep_alive: Http,
     keep: AtomicBool,
 }
 
 impl Default for Guards {
     fn default() -> Self {
-        Self { once: Http::new(), kept: Http::keeping(), keep: AtomicBool::new(false) }
+        Self { one_shot: Http::new(), keep_alive: Http::keeping(), keep: AtomicBool::new(false) }
     }
 }
 
 impl Guards {
-    /// Whether connections are kept for the next time that a guard is asked.
+    /// Sets whether [`Self::ask`] keeps its connections open for reuse.
     pub fn keep(&self, keep: bool) {
         self.keep.store(keep, Ordering::Relaxed);
     }
 
-    /// What the guard in a Pod says, and the time that it was there then; `None` when it does not answer, or not in words that
-    /// are known.
+    /// Returns the state of the guard in a Pod, and the time on the guard's clock. Returns `None` if the
+    /// guard does not respond or its response cannot be parsed.
     pub async fn ask(&self, pod: &PodView) -> Option<(GuardState, Option<Timestamp>)> {
         let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
-        let http = if self.keep.load(Ordering::Relaxed) { &self.kept } else { &self.once };
+        let http = if self.keep.load(Ordering::Relaxed) { &self.keep_alive } else { &self.one_shot };
         let reply =
             http.get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE).await.ok()?;
         let state = (reply.status == 200).then(|| serde_json::from_slice(&reply.body).ok()).flatten()?;
         Some((state, reply.date))
     }
 
-    /// Gives the word to start for the first time.
+    /// Tells the guard to start etcd for the first time.
     ///
     /// # Errors
-    /// When the guard can't be reached, or has a reason against it.
+    /// Fails if the guard is unreachable or refuses the request.
     pub async fn start(
         &self,
         pod: Option<&PodView>,
@@ -68,25 +68,25 @@ impl Guards {
         admission: &Admission,
     ) -> Result<(), GuardError> {
         let body = serde_json::to_vec(&Start { admission: admission.clone() }).unwrap_or_default();
-        self.tell(pod, name, uid, "start", body).await
+        self.post(pod, name, uid, "start", body).await
     }
 
-    /// Has a snapshot of the data taken and kept on the member's volume.
+    /// Tells the guard to save a snapshot on the member's volume.
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// See [`Self::start`].
     pub async fn snapshot(
         &self,
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
-        wanted: &TakeSnapshot,
+        request: &TakeSnapshot,
     ) -> Result<(), GuardError> {
-        let body = serde_json::to_vec(wanted).unwrap_or_default();
-        self.tell(pod, name, uid, "snapshot", body).await
+        let body = serde_json::to_vec(request).unwrap_or_default();
+        self.post(pod, name, uid, "snapshot", body).await
     }
 
-    async fn tell(
+    async fn post(
         &self,
         pod: Option<&PodView>,
         name: &str,
@@ -97,7 +97,7 @@ impl Guards {
         let address =
             pod.and_then(|pod| pod.address.as_ref()).ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
-            .once
+            .one_shot
             .post(&format!("{}/{what}", url(Scheme::Http, address, GUARD_PORT)), uid, body, DEADLINE)
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;

@@ -1,4 +1,4 @@
-//! The beginning of a join, and its record on the EtcdCluster.
+//! Begins the migration of an existing cluster, and records its state on the EtcdCluster.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use super::{cluster::KubernetesPlatform, formed};
 use crate::{cache::store::Identity, error::KubernetesError, labels};
 
 impl KubernetesPlatform {
-    /// Looks at the old cluster, claims it, and takes its authorities over.
+    /// Inspects the source cluster, claims it for this EtcdCluster, and imports its CAs.
     pub(super) async fn begin_join(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
         let Some(spec) = cluster.spec.join() else { return Ok(()) };
         let access = self.access(spec).await?;
         let old = Inspection::of(&spec.endpoints, &access).await?;
-        self.check_rivals(old.cluster_id, |_| true)?;
+        self.check_conflicts(old.cluster_id, |_| true)?;
         let certificates = self.shared.certificates(cluster);
         let password = certificates.ensure_password(None).await?;
         let begun = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false }
@@ -32,7 +32,7 @@ impl KubernetesPlatform {
         self.write_join(&begun.join).await
     }
 
-    /// Records it, and with it that the cluster has formed.
+    /// Records the migration state and, in the same write, that the cluster has formed.
     pub(super) async fn write_join(&self, join: &Join) -> Result<(), KubernetesError> {
         let (cluster, uid) = (self.objects.cluster()?, &self.objects.uid);
         let annotations = json!({ labels::FORMED: formed::annotation(uid, join.cluster_id), labels::JOIN: format!("{uid}/{}", json!(join)) });
@@ -43,30 +43,30 @@ impl KubernetesPlatform {
     async fn access(&self, spec: &JoinSpec) -> Result<Access, KubernetesError> {
         let mut access = Access::default();
         for (place, entries) in Access::places(spec) {
-            let name = place
-                .secret_name
-                .as_ref()
-                .ok_or_else(|| JoinError("there are no folders here: name a Secret".into()))?;
+            let name = place.secret_name.as_ref().ok_or_else(|| {
+                JoinError("`folder` is not supported on Kubernetes; use `secretName`".into())
+            })?;
             let found = self.shared.secrets.get(&self.objects.namespace, name, Duration::ZERO).await?;
-            let held = found.ok_or_else(|| JoinError(format!("there is no Secret {name}")))?.held;
+            let held = found.ok_or_else(|| JoinError(format!("Secret {name} does not exist")))?.held;
             access.0.extend(held.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
         }
         Ok(access)
     }
 
-    /// Whoever may edit an EtcdCluster can write its record by hand, so the check of the beginning is made in every pass. Of two that
-    /// join the same members, the older one goes on.
+    /// Checks that no other EtcdCluster manages the cluster that is being migrated. This runs in every pass,
+    /// because anyone who can edit an EtcdCluster can forge its migration annotation. If two EtcdClusters
+    /// migrate the same members, the older one continues.
     pub(super) fn check_join(&self, cluster: &EtcdCluster) -> Result<(), JoinError> {
         let Some(id) = formed::record(cluster).open_join().map(|join| join.cluster_id) else { return Ok(()) };
-        self.check_rivals(id, |other| {
+        self.check_conflicts(id, |other| {
             formed::record(other).open_join().is_none()
                 || other.creation_timestamp() <= cluster.creation_timestamp()
         })
     }
 
-    /// Two EtcdClusters would fight over the members.
-    fn check_rivals(&self, id: ClusterId, wins: impl Fn(&EtcdCluster) -> bool) -> Result<(), JoinError> {
-        let is_rival = |other: &EtcdCluster| {
+    /// Fails if another EtcdCluster has the same cluster ID and `wins`. The two would fight over the members.
+    fn check_conflicts(&self, id: ClusterId, wins: impl Fn(&EtcdCluster) -> bool) -> Result<(), JoinError> {
+        let conflicts = |other: &EtcdCluster| {
             let record = formed::record(other);
             other.uid().as_ref() != Some(&self.objects.uid)
                 && record.cluster_id == Some(id)
@@ -74,8 +74,10 @@ impl KubernetesPlatform {
         };
         let clusters = &self.objects.writer.stores.clusters;
         let mut all = clusters.keys().into_iter().filter_map(|key| clusters.get(&key.namespace, &key.name));
-        match all.any(|one| one.object.as_ref().is_ok_and(|other| is_rival(other) && wins(other))) {
-            true => Err(JoinError("another EtcdCluster has these members, or is joining them".into())),
+        match all.any(|view| view.object.as_ref().is_ok_and(|other| conflicts(other) && wins(other))) {
+            true => {
+                Err(JoinError("another EtcdCluster already manages or is migrating these members".into()))
+            }
             false => Ok(()),
         }
     }

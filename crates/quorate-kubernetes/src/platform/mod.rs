@@ -1,4 +1,4 @@
-//! The engine's [`Platform`](quorate_engine::Platform) on Kubernetes: one cluster and its members, by their objects.
+//! The Kubernetes implementation of the reconciler's [`Platform`](quorate_engine::Platform).
 
 pub(crate) mod act;
 pub mod cluster;

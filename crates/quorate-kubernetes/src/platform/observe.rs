@@ -1,4 +1,4 @@
-//! One look at everything of a cluster. It writes nothing.
+//! Observes a cluster and its members. Writes nothing to the API server.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl KubernetesPlatform {
-    /// What the engine is told of the cluster.
+    /// Returns the observed state of the cluster for the reconciler.
     pub(crate) async fn observe_cluster(&self) -> Result<Observed, KubernetesError> {
         let cluster = self.objects.cluster()?;
         self.check_join(&cluster)?;
@@ -44,7 +44,8 @@ impl KubernetesPlatform {
         desired.not_applied.extend(volumes.refused);
         let certificates = self.shared.certificates(&cluster);
         let known = certificates.observe(&desired, &members, &self.requests).await;
-        // Whatever the spec says now, authentication may be on from before. Members are looked after without it too.
+        // Authentication may still be enabled from an earlier spec. A failure to read the password does not
+        // stop the members from being managed.
         let unread = self.password.lock().is_none() && formed(&cluster).is_some();
         if unread && let Ok(found) = Box::pin(certificates.password()).await {
             *self.password.lock() = Some(found);
@@ -53,37 +54,39 @@ impl KubernetesPlatform {
             .credentials(&self.credentials, &known.own)?
             .with_password(self.password.lock().clone().flatten());
         known.outdated.into_iter().for_each(|member| self.shared.enqueue_member(member));
-        self.note_readiness();
+        self.record_readiness();
         let clients = if desired.tls.client.under_tls() { Scheme::Https } else { Scheme::Http };
-        let looks = join_all(
+        let observations = join_all(
             members
                 .iter()
-                .map(|one| self.observe_member(one, &cluster, clients, &domain, &volumes.misplaced)),
+                .map(|member| self.observe_member(member, &cluster, clients, &domain, &volumes.misplaced)),
         )
         .await;
-        desired.not_applied.extend(members.iter().filter_map(|one| self.deferred(one)));
-        let name = |one: &ObservedMember| one.incarnation.name.clone();
-        let endpoints = looks.iter().filter_map(|one| Some((name(one), one.endpoint.clone()?))).collect();
-        let snapshots = looks.iter().flat_map(|one| one.snapshots.clone()).collect();
-        let restored = looks.iter().find_map(|one| one.restored.clone());
-        let ready_by_kubelet = looks.iter().filter(|one| one.ready).map(name).collect();
-        let first_starts = looks.iter().filter(|one| one.first_start).map(name).collect();
-        let mut incarnations: Vec<_> = looks.into_iter().map(|one| one.incarnation).collect();
-        let unmanned = own.iter().filter(|claim| {
-            !claim.identity.deleting && !members.iter().any(|one| one.identity.name == claim.identity.name)
+        desired.not_applied.extend(members.iter().filter_map(|member| self.deferred(member)));
+        let name = |member: &ObservedMember| member.incarnation.name.clone();
+        let endpoints =
+            observations.iter().filter_map(|member| Some((name(member), member.endpoint.clone()?))).collect();
+        let snapshots = observations.iter().flat_map(|member| member.snapshots.clone()).collect();
+        let restored = observations.iter().find_map(|member| member.restored.clone());
+        let ready_by_kubelet = observations.iter().filter(|member| member.ready).map(name).collect();
+        let first_starts = observations.iter().filter(|member| member.first_start).map(name).collect();
+        let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
+        let without_member = own.iter().filter(|claim| {
+            !claim.identity.deleting
+                && !members.iter().any(|member| member.identity.name == claim.identity.name)
         });
         let mut orphaned = BTreeSet::new();
         if formed(&cluster).is_some() {
-            incarnations.extend(unmanned.map(|claim| self.orphan(claim, &domain, &desired)));
+            incarnations.extend(without_member.map(|claim| self.orphan(claim, &domain, &desired)));
         } else {
-            let former = former.iter().filter(|claim| !claim.identity.deleting).chain(unmanned);
+            let former = former.iter().filter(|claim| !claim.identity.deleting).chain(without_member);
             orphaned.extend(former.map(|claim| MemberName(claim.identity.name.clone())));
             orphaned.extend(
-                self.objects.orphaned_members().iter().map(|one| MemberName(one.identity.name.clone())),
+                self.objects.orphaned_members().iter().map(|member| MemberName(member.identity.name.clone())),
             );
         }
         let successor = successor(&cluster, &members, &mut incarnations);
-        self.note_losses(&mut incarnations);
+        self.record_data_loss(&mut incarnations);
         incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
         Ok(Observed {
             cluster: self.objects.name.clone(),
@@ -112,16 +115,16 @@ impl KubernetesPlatform {
         })
     }
 
-    /// What the kubelet puts off of a change of a member's Pod, in words.
+    /// Returns a message if the kubelet has deferred an in-place resize of the member's Pod.
     fn deferred(&self, member: &MemberView) -> Option<String> {
         let name = &member.identity.name;
         let pod = self.objects.pod(name)?;
         let (reason, why) = pod.unresized.as_ref()?;
-        (reason == "Deferred").then(|| format!("{name} keeps its processor and memory for now: {why}"))
+        (reason == "Deferred").then(|| format!("the CPU and memory resize of {name} is deferred: {why}"))
     }
 }
 
-/// The cluster that is to take the place of this one; its member is taken out of those of this one.
+/// Returns the cluster that is to replace this cluster's data, and removes its member from `incarnations`.
 fn successor(
     cluster: &EtcdCluster,
     members: &[Arc<MemberView>],
@@ -129,18 +132,18 @@ fn successor(
 ) -> Option<Successor> {
     formed(cluster)?;
     let request = render::data_request(cluster)?.ok()?;
-    let next = members.iter().find(|one| render::succeeds(&one.object, cluster));
-    let at = next.and_then(|next| incarnations.iter().position(|one| one.name.0 == next.identity.name));
+    let next = members.iter().find(|member| render::succeeds(&member.object, cluster));
+    let at = next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
     let member = at.map(|at| incarnations.remove(at));
     let volume = request.from.store.claim_name;
-    let waits_for_volume = incarnations.iter().any(|one| Some(&one.name.0) == volume.as_ref());
+    let waits_for_volume = incarnations.iter().any(|member| Some(&member.name.0) == volume.as_ref());
     Some(Successor { member, waits_for_volume })
 }
 
-/// The newest serial that was given out.
+/// Returns the highest member serial that has been assigned.
 fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], claims: &[Arc<ClaimView>]) -> u64 {
     let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse().ok());
-    let of_members = members.iter().map(|one| one.object.spec.serial.cast_unsigned());
+    let of_members = members.iter().map(|member| member.object.spec.serial.cast_unsigned());
     let of_claims = claims.iter().filter_map(|claim| claim.serial);
     of_members.chain(of_claims).chain(written).max().unwrap_or_default()
 }

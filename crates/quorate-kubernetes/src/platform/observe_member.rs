@@ -1,4 +1,4 @@
-//! One look at the members of a cluster on Kubernetes: their objects and their guards.
+//! Observes the members of a cluster through their Kubernetes objects and their guards.
 
 use std::collections::BTreeMap;
 
@@ -26,47 +26,48 @@ use crate::{
     labels, render,
 };
 
-/// One look at a member.
+/// The observed state of one member.
 pub(crate) struct ObservedMember {
-    /// The member in the words of the plan.
+    /// The member as the planner sees it.
     pub(crate) incarnation: Incarnation,
-    /// Where it is reached, once its Pod has an address.
+    /// The URLs at which the operator reaches the member, once its Pod has an IP address.
     pub(crate) endpoint: Option<Endpoint>,
-    /// The snapshots on its volume.
+    /// The snapshots on the member's volume.
     pub(crate) snapshots: Vec<Snapshot>,
-    /// What came back, if the cluster began with its data.
+    /// A description of the restored data, if the cluster was restored through this member.
     pub(crate) restored: Option<String>,
-    /// Whether the kubelet says that it serves.
+    /// Whether the kubelet reports the Pod as ready.
     pub(crate) ready: bool,
-    /// Whether etcd was started on its volume, and no record says so yet.
+    /// Whether etcd was started on the member's volume and this has not been recorded yet.
     pub(crate) first_start: bool,
 }
 
-/// Whether it is still to be recorded that etcd was started on a member's volume, for the time when its guard can't say so.
-/// Those that form a cluster need no such record: that it formed says it of all of them.
+/// Returns whether the first start of etcd on a member's volume still has to be recorded. The record is used
+/// when the guard does not respond. Initial members need none, because a formed cluster implies their start.
 fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
     let admission = member.object.spec.admission.as_ref();
-    let joined = admission.is_some_and(|told| told.state == ClusterState::Existing);
+    let joined = admission.is_some_and(|admission| admission.state == ClusterState::Existing);
     joined && !member.started() && guard.is_some_and(|guard| guard.started && guard.present)
 }
 
-/// How the Pod of a member differs from what its EtcdMember says: the operator ended between the two.
+/// Detects a Pod that is older than its EtcdMember's spec. This happens if the operator exits between
+/// updating the EtcdMember and deleting the Pod.
 fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<String> {
     let made_from = pod.filter(|pod| !pod.identity.deleting)?.fingerprint.as_ref()?;
     (*made_from != render::pod_fingerprint(&member.object))
-        .then(|| "its Pod was made before its last change".to_owned())
+        .then(|| "its Pod was created before the last change to its EtcdMember".to_owned())
 }
 
-/// What was changed since a member was made that only another one can have.
-fn made_otherwise(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
-    let changed = |field: &str| Some(format!("{field} was changed after it was made"));
-    if fit::made_otherwise(member.spec.storage.as_ref(), cluster.spec.storage.as_ref()) {
+/// Names a spec field that changed after the member was created and that only a new member can apply.
+fn changed_since_creation(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
+    let changed = |field: &str| Some(format!("{field} changed after the member was created"));
+    if fit::volume_spec_differs(member.spec.storage.as_ref(), cluster.spec.storage.as_ref()) {
         return changed("spec.storage");
     }
     if member.spec.restores != render::first_data(cluster) { changed("spec.bootstrap.from") } else { None }
 }
 
-/// Where the operator reaches a member: in plain text, as long as it listens so.
+/// Returns the URL at which the operator reaches a member. Prefers HTTP as long as the member listens on it.
 fn url(address: &str, listen: Listen, plain: u16, secure: u16) -> String {
     match listen.has(Scheme::Http) {
         true => guards::url(Scheme::Http, address, plain),
@@ -75,14 +76,16 @@ fn url(address: &str, listen: Listen, plain: u16, secure: u16) -> String {
 }
 
 impl KubernetesPlatform {
-    /// What kept the objects of a member from being made, last.
+    /// Returns the last error that prevented a member's objects from being created.
     pub(crate) fn setback(&self, member: &MemberView) -> Option<String> {
         let all = self.shared.setbacks.lock();
         all.get(&member.identity.key()).cloned()
     }
 
-    /// What a member's objects and guard say, put together. `clients`: how clients are to talk to it; `misplaced`: by name,
-    /// how storage differs where only another volume mends that.
+    /// Observes a member's objects and queries its guard.
+    ///
+    /// `clients` is the scheme that clients should use. `misplaced` maps member names to storage differences
+    /// that require a new volume.
     pub(crate) async fn observe_member(
         &self,
         member: &MemberView,
@@ -120,8 +123,8 @@ impl KubernetesPlatform {
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced: match formed {
                 Some(_) => misplaced.get(name).cloned(),
-                // Nothing is lost with the members of a cluster that never formed.
-                None => made_otherwise(&member.object, cluster),
+                // The cluster has never formed, so replacing the member loses no data.
+                None => changed_since_creation(&member.object, cluster),
             },
             clients,
             domain,
@@ -141,7 +144,7 @@ impl KubernetesPlatform {
         ObservedMember { incarnation, endpoint, snapshots, restored, ready, first_start }
     }
 
-    /// Whether the Pods of all that form a cluster with this member have addresses.
+    /// Returns whether the Pods of all initial members have IP addresses. True for a member that joins later.
     pub(crate) fn peers_placed(&self, member: &MemberView) -> bool {
         let Some(admission) = &member.object.spec.admission else { return true };
         admission.state == ClusterState::Existing
@@ -151,7 +154,7 @@ impl KubernetesPlatform {
                 .all(|peer| self.objects.pod(&peer.name).is_some_and(|pod| pod.address.is_some()))
     }
 
-    /// A claim of a cluster that formed, whose EtcdMember was deleted by somebody else: a member whose data is there.
+    /// Describes a member of a formed cluster whose EtcdMember was deleted externally, but whose PVC remains.
     pub(crate) fn orphan(&self, claim: &ClaimView, domain: &PeerDomain, desired: &Desired) -> Incarnation {
         let name = MemberName(claim.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, claim.transport.peer.listen);
@@ -159,8 +162,9 @@ impl KubernetesPlatform {
         let (options, transport) = (desired.options.clone(), claim.transport.clone());
         let created = claim.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
-        let why =
-            format!("its EtcdMember was deleted and is made again over its claim in namespace {namespace}");
+        let why = format!(
+            "its EtcdMember was deleted and is being recreated from its PVC in namespace {namespace}"
+        );
         let process = Process::Blocked { why, at: Timestamp::UNIX_EPOCH };
         let data = Data { started: true, present: true };
         Incarnation {
@@ -171,8 +175,9 @@ impl KubernetesPlatform {
         }
     }
 
-    /// Writes down since when each Pod is seen to be ready or not: Kubernetes tells only in which second that came about.
-    pub(crate) fn note_readiness(&self) {
+    /// Records when each Pod was first observed in its current readiness state. Kubernetes records the
+    /// transition only in whole seconds.
+    pub(crate) fn record_readiness(&self) {
         let pods = self.objects.writer.stores.pods.of_cluster(&self.objects.namespace, &self.objects.name);
         let mut seen = self.seen.lock();
         let (before, now) = (std::mem::take(&mut *seen), Timestamp::now());
@@ -188,14 +193,14 @@ impl KubernetesPlatform {
         seen.get(&(pod.identity.uid.clone(), pod.ready.is)).copied()
     }
 
-    /// Writes down since when which data is seen to be lost.
-    pub(crate) fn note_losses(&self, incarnations: &mut [Incarnation]) {
+    /// Records when each member's data was first observed to be lost, and sets `lost_since`.
+    pub(crate) fn record_data_loss(&self, incarnations: &mut [Incarnation]) {
         let mut lost = self.lost.lock();
-        for one in incarnations.iter_mut() {
-            if one.data.started && !one.data.present {
-                one.lost_since = Some(*lost.entry(one.name.clone()).or_insert_with(Timestamp::now));
+        for member in incarnations.iter_mut() {
+            if member.data.started && !member.data.present {
+                member.lost_since = Some(*lost.entry(member.name.clone()).or_insert_with(Timestamp::now));
             } else {
-                lost.remove(&one.name);
+                lost.remove(&member.name);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The Pods that make backups and record changes.
+//! Renders backup Pods, the change log recorder's Pod and scheduled EtcdBackups.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 
 use super::{
     Surroundings, merge, meta,
-    names::{CERTIFICATES_MODE, CERTIFICATES_VOLUME, PROGRAM},
+    names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
-    pod::{confined, guard, literal, program, program_volume, user},
+    pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
     restore::store_volumes,
     secret::client_urls,
     template,
@@ -23,17 +23,17 @@ use crate::{
     labels,
 };
 
-/// The volume on which a backup is tried out.
+/// The scratch volume on which a backup is verified.
 const WORK: &str = "work";
-/// Where etcd is in its image.
+/// The default path of the etcd binary in its image.
 const ETCD: &str = "/usr/local/bin/etcd";
-/// What the members' template says of where Pods may run and whose images they may have is true of this one, too.
+/// The Pod spec fields that backup and recorder Pods inherit from the members' Pod template.
 const SHARED: [&str; 4] = ["imagePullSecrets", "nodeSelector", "securityContext", "tolerations"];
 
-/// The Pod that makes a backup through one of these members; `None` without any.
+/// Renders the Pod that takes a backup from one of `members`. Returns `None` if there are no members.
 ///
 /// # Errors
-/// When the podTemplate is not the template of a Pod.
+/// Fails if `podTemplate` is not a valid Pod template.
 pub fn backup_pod(
     backup: &EtcdBackup,
     members: &[&EtcdMember],
@@ -42,8 +42,8 @@ pub fn backup_pod(
     let spec = &backup.spec;
     let peers = peer_domain(&spec.cluster, &around.namespace, &around.cluster_domain);
     let mut arguments = vec!["pod".to_owned()];
-    arguments.extend(members.iter().filter_map(|one| {
-        let urls = client_urls(&one.name_any(), &peers, one.spec.transport.client.listen);
+    arguments.extend(members.iter().filter_map(|member| {
+        let urls = client_urls(&member.name_any(), &peers, member.spec.transport.client.listen);
         urls.first().map(|url| format!("--member={url}"))
     }));
     arguments.extend(spec.keep.as_ref().map(|keep| format!("--keep={keep}")));
@@ -56,15 +56,15 @@ pub fn backup_pod(
         },
         "spec": {"restartPolicy": "Never"},
     });
-    let common = common_part(arguments, &spec.store, members, around)?;
+    let common = base_pod(arguments, &spec.store, members, around)?;
     Some(merged(common, spec.pod_template.as_ref(), &own, format!("Pod {}", backup.name_any())))
 }
 
-/// The Pod that records what happens to a cluster between backups; `None` without members. It talks to the Service, so it
-/// outlives each of them.
+/// Renders the Pod that records a cluster's change log between backups. Returns `None` if there are no
+/// members. The recorder connects through the client Service, so it does not depend on any single member.
 ///
 /// # Errors
-/// When the podTemplate is not the template of a Pod.
+/// Fails if `podTemplate` is not a valid Pod template.
 pub fn recorder(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
@@ -72,16 +72,17 @@ pub fn recorder(
     around: &Surroundings,
 ) -> Option<Result<Pod, RenderError>> {
     let name = cluster.name_any();
-    let plain = members.iter().all(|one| one.spec.transport.client.listen.has(Scheme::Http));
+    let plain = members.iter().all(|member| member.spec.transport.client.listen.has(Scheme::Http));
     let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
     let service =
         format!("{}.{}.svc.{}", labels::client_service(&name), around.namespace, around.cluster_domain);
     let arguments = vec!["record".to_owned(), format!("--member={scheme}://{service}:{CLIENT_PORT}")];
-    let common = common_part(arguments, &policy.store, members, around)?;
+    let common = base_pod(arguments, &policy.store, members, around)?;
     let made_from = meta::fingerprint(&(&common, &policy.pod_template));
     let own = json!({
         "metadata": {
-            // The next one need not wait until one on a lost node is gone: two that record at once do no harm.
+            // With a generated name, a replacement need not wait for a Pod on a lost node to disappear.
+            // Running two recorders at once is harmless.
             "generateName": format!("{name}-recorder-"),
             "labels": {labels::RECORDS: name},
             "annotations": {labels::FINGERPRINT: made_from, labels::SAFE_TO_EVICT: "true"},
@@ -92,12 +93,13 @@ pub fn recorder(
     Some(merged(common, policy.pod_template.as_ref(), &own, format!("the recorder of {name}")))
 }
 
-/// A Pod with a person's template over it, and over that what no template changes.
+/// Merges the user's template into `pod`, followed by `own`, the fields that a template cannot override.
 fn merged(mut pod: Value, wanted: Option<&Value>, own: &Value, object: String) -> Result<Pod, RenderError> {
     let unfit = |why| RenderError::Template { template: Template::Backup, object: object.clone(), why };
     if let Some(wanted) = wanted {
         template::check(wanted).map_err(unfit)?;
-        // Of the metadata only these: another namespace would be one in which the person may have no rights.
+        // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
+        // no permissions.
         let part = |pointer| {
             wanted.pointer(pointer).cloned().filter(|part| !part.is_null()).unwrap_or_else(|| json!({}))
         };
@@ -109,15 +111,15 @@ fn merged(mut pod: Value, wanted: Option<&Value>, own: &Value, object: String) -
     serde_json::from_value(pod).map_err(|error| unfit(error.to_string()))
 }
 
-/// A Pod that runs `quorate backup` in the image of etcd, which has the programs that verify a backup.
-fn common_part(
+/// Renders a Pod that runs `quorate backup` in the etcd image, which has the binaries that verify a backup.
+fn base_pod(
     arguments: Vec<String>,
     store: &BackupStore,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Value> {
-    // During an upgrade, the newer etcd reads the data of both.
-    let member = members.iter().max_by_key(|one| (one.spec.version, one.spec.serial))?;
+    // During an upgrade, the newer etcd can read the data of both versions.
+    let member = members.iter().max_by_key(|member| (member.spec.version, member.spec.serial))?;
     let (namespace, cluster) = (&around.namespace, &member.spec.cluster);
     let command =
         [format!("{POD_FOLDER}/quorate"), "backup".to_owned()].into_iter().chain(arguments).chain([
@@ -126,12 +128,12 @@ fn common_part(
             format!("--etcd={}", program(member).unwrap_or(ETCD)),
         ]);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();
-    let mut volumes = vec![program_volume(), json!({"name": WORK, "emptyDir": {}})];
+    let mut volumes = vec![binary_volume(), json!({"name": WORK, "emptyDir": {}})];
     let mut mounts = vec![
-        json!({"name": PROGRAM, "mountPath": POD_FOLDER}),
+        json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER}),
         json!({"name": WORK, "mountPath": pod::WORK}),
     ];
-    let under_tls = members.iter().any(|one| one.spec.transport.client.listen != Listen::Plain);
+    let under_tls = members.iter().any(|member| member.spec.transport.client.listen != Listen::Plain);
     let more = under_tls
         .then(|| client_certificates(cluster))
         .into_iter()
@@ -156,7 +158,7 @@ fn common_part(
             "nodeSelector": {"kubernetes.io/os": "linux"},
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
-            "securityContext": user(),
+            "securityContext": pod_security_context(),
             "initContainers": [guard(member, around)],
             "containers": [{
                 "name": labels::BACKUP_CONTAINER,
@@ -164,7 +166,7 @@ fn common_part(
                 "imagePullPolicy": member.spec.image_pull_policy,
                 "command": command,
                 "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
-                "securityContext": confined(),
+                "securityContext": container_security_context(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": mounts,
             }],
@@ -175,14 +177,14 @@ fn common_part(
     Some(pod)
 }
 
-/// What the members' template says that is true of other Pods, too.
+/// Returns the [`SHARED`] fields of the members' Pod template.
 fn shared(template: Option<&Value>) -> Map<String, Value> {
     let spec = template.and_then(|template| template.get("spec"));
     let part = |name: &&str| Some(((*name).to_owned(), spec?.get(*name)?.clone()));
     SHARED.iter().filter_map(part).collect()
 }
 
-/// The volume with the certificate for clients, and its mount.
+/// Returns the volume and the mount for the client certificate.
 fn client_certificates(cluster: &str) -> (Value, Value) {
     let secret = json!({"secretName": labels::client_secret(cluster), "defaultMode": CERTIFICATES_MODE});
     (
@@ -191,7 +193,7 @@ fn client_certificates(cluster: &str) -> (Value, Value) {
     )
 }
 
-/// The same with the administrator's password, which few clusters have.
+/// Returns the volume and the mount for the admin credentials. It is optional, as few clusters have them.
 fn login(cluster: &str) -> (Value, Value) {
     let secret = json!({"secretName": labels::login_secret(cluster), "defaultMode": CERTIFICATES_MODE, "optional": true});
     (
@@ -200,11 +202,12 @@ fn login(cluster: &str) -> (Value, Value) {
     )
 }
 
-/// A backup that a schedule asks for. It goes with its cluster, and what it put into the store stays.
+/// Renders the EtcdBackup for a scheduled time. The object is deleted with its cluster, but the data in the
+/// backup store is kept.
 pub fn scheduled_backup(cluster: &EtcdCluster, policy: &BackupPolicy, due: Timestamp) -> EtcdBackup {
     let name = cluster.name_any();
     let spec = policy.backup_of(name.clone());
-    // The same for the same moment: whoever asks for it twice gets one.
+    // The name depends only on the scheduled time, so a retry cannot create a duplicate.
     let mut backup = EtcdBackup::new(&format!("{name}-{}", due.strftime("%Y%m%d-%H%M")), spec);
     backup.metadata = meta::of_cluster(backup.name_any(), cluster);
     backup.labels_mut().insert(labels::SCHEDULED.to_owned(), "true".to_owned());

@@ -1,4 +1,4 @@
-//! The PodDisruptionBudget: how many members a drain of nodes has to leave.
+//! Renders the PodDisruptionBudget, which keeps node drains from breaking quorum.
 
 use k8s_openapi::{
     api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
@@ -11,13 +11,13 @@ use quorate_plan as plan;
 use super::meta;
 use crate::labels;
 
-/// The budget of a cluster that has so many voters now.
+/// Renders the PodDisruptionBudget of a cluster that currently has `voters` voting members.
 ///
-/// A whole number of members that stay, and never of those that may go: without a controller with replicas above the
-/// Pods, Kubernetes takes nothing else. The larger of what is and what is wanted counts, so that a cluster which grows is
-/// guarded by its later quorum early.
+/// The budget uses an integer `minAvailable`, the only form that Kubernetes supports for Pods whose
+/// controller has no replica count. It is the quorum of the current or the desired size, whichever is larger,
+/// so a growing cluster is protected by its future quorum from the start.
 ///
-/// Until the cluster forms, its members are not ready and hold up no drain: they have no data yet.
+/// Until the cluster forms, its members are unready and have no data, so they do not block a node drain.
 pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
     let wanted = usize::try_from(cluster.spec.size).unwrap_or_default();
     let least = i32::try_from(plan::quorum(voters.max(wanted))).unwrap_or(i32::MAX);
@@ -37,8 +37,8 @@ pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
 }
 
-/// Whether its object says that the cluster formed, or comes back over the data of a former one. An annotation that was copied
-/// from another cluster counts too: it only keeps the budget as strict as any other.
+/// Returns whether the cluster has formed or adopts a former cluster's data. An annotation that was copied
+/// from another cluster counts too, which at worst makes the budget as strict as for a formed cluster.
 fn may_have_data(cluster: &EtcdCluster) -> bool {
     let formed = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
     let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);

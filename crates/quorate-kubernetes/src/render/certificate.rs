@@ -1,4 +1,4 @@
-//! The Certificates of cert-manager that ask an issuer for what members and clients show.
+//! Renders the cert-manager Certificates for members and clients.
 
 use kube::{CustomResource, ResourceExt};
 use quorate_api::{EtcdCluster, ExternalCertificates, IssuerRef, Tls};
@@ -8,55 +8,52 @@ use serde::{Deserialize, Serialize};
 use super::meta;
 use crate::labels;
 
-/// What is asked of cert-manager: the fields of its Certificate that are used here.
+/// The fields of a cert-manager Certificate spec that the operator sets.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(group = "cert-manager.io", version = "v1", kind = "Certificate", namespaced, schema = "disabled")]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateSpec {
-    /// Where it puts what it made.
+    /// The Secret in which cert-manager stores the certificate.
     pub secret_name: String,
-    /// The common name; etcd takes it for that of a user.
+    /// The common name, which etcd uses as the user name.
     pub common_name: String,
-    /// The DNS names.
+    /// The DNS subject alternative names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dns_names: Vec<String>,
-    /// The addresses.
+    /// The IP subject alternative names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ip_addresses: Vec<String>,
-    /// What it is for.
+    /// The key usages, such as `server auth`.
     pub usages: Vec<String>,
-    /// Which key it has.
+    /// The private key settings.
     pub private_key: PrivateKey,
-    /// Who signs it.
+    /// The issuer that signs the certificate.
     pub issuer_ref: Issuer,
 }
 
-/// The key of a certificate.
+/// The private key settings of a Certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PrivateKey {
-    /// Of which kind.
+    /// The key algorithm, such as `ECDSA`.
     pub algorithm: String,
-    /// How long.
+    /// The key size in bits.
     pub size: u16,
-    /// In which form.
+    /// The key encoding, such as `PKCS8`.
     pub encoding: String,
-    /// Whether each certificate gets another one.
+    /// Whether each renewal generates a new key (`Always` or `Never`).
     pub rotation_policy: String,
 }
 
-/// Who signs.
+/// A reference to a cert-manager issuer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issuer {
-    /// Its name.
     pub name: String,
-    /// Its kind.
     pub kind: String,
-    /// The group of that kind.
     pub group: String,
 }
 
-/// The sides whose certificates an issuer signs.
+/// Returns the sides (peer, client) whose certificates come from cert-manager.
 pub fn issued_sides(cluster: &EtcdCluster) -> impl Iterator<Item = Side> {
     issuers(cluster).map(|(side, _)| side)
 }
@@ -68,7 +65,7 @@ fn issuers(cluster: &EtcdCluster) -> impl Iterator<Item = (Side, IssuerRef)> {
     })
 }
 
-/// The Certificates of a cluster.
+/// Renders a cluster's Certificates.
 pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certificate> {
     let name = cluster.name_any();
     let mut all = Vec::new();
@@ -88,7 +85,8 @@ pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certific
             ]);
         }
         let own = labels::issued_secret(&name, side);
-        // As clients too: members are clients of each other, and etcd's JSON gateway is one of its own member.
+        // Members need `client auth` too: they connect to each other, and etcd's JSON gateway is a client of
+        // its own member.
         all.push(certificate(cluster, own, (dns_names, addresses), &["server auth", "client auth"], &issuer));
         if side == Side::Client {
             let secret = labels::issued_client_secret(&name);
@@ -127,19 +125,19 @@ fn certificate(
     Certificate { metadata: meta::of_cluster(name, cluster), spec }
 }
 
-/// The names that a certificate needs that all members show.
+/// Returns the names that a certificate must cover if all members share it.
 pub fn names_of_all(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> Vec<String> {
     let namespace = cluster.namespace().unwrap_or_default();
     let peers = super::peer_domain(&cluster.name_any(), &namespace, cluster_domain);
     let shared = match side {
-        // etcd looks for the peer that connects among the addresses of this name.
+        // etcd resolves this name and expects the connecting peer's address among the results.
         Side::Peer => peers.clone(),
         Side::Client => {
             format!("{}.{namespace}.svc.{cluster_domain}", labels::client_service(&cluster.name_any()))
         }
     };
-    let here = (side == Side::Client).then(|| "127.0.0.1".to_owned());
-    [format!("*.{peers}"), shared].into_iter().chain(here).map(|name| name.to_lowercase()).collect()
+    let loopback = (side == Side::Client).then(|| "127.0.0.1".to_owned());
+    [format!("*.{peers}"), shared].into_iter().chain(loopback).map(|name| name.to_lowercase()).collect()
 }
 
 #[cfg(test)]
@@ -150,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cert_manager_is_asked_for_what_is_needed_and_for_nothing_else() {
+    fn certificates_request_exactly_the_required_names_and_usages() {
         let cluster = |tls| {
             let spec: EtcdClusterSpec = serde_json::from_value(json!({ "size": 3, "tls": tls })).unwrap();
             let mut cluster = EtcdCluster::new("demo", spec);
@@ -159,7 +157,7 @@ mod tests {
         };
         let issuer = json!({ "mode": "CertManager", "issuerRef": { "name": "ours" } });
         let all = cluster(json!({ "peer": issuer, "client": issuer }));
-        let names: Vec<_> = all.iter().map(|one| one.spec.secret_name.as_str()).collect();
+        let names: Vec<_> = all.iter().map(|certificate| certificate.spec.secret_name.as_str()).collect();
         assert_eq!(names, ["demo-peer-issued", "demo-client-issued", "demo-issued"]);
         let [peer, members, clients] = all.as_slice() else { panic!("{names:?}") };
         let peers = ["*.demo-peers.ns.svc.cluster.local", "demo-peers.ns.svc.cluster.local", "localhost"];

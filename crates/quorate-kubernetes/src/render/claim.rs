@@ -1,4 +1,4 @@
-//! The claim of a member's volume.
+//! Renders a member's PVC.
 
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements},
@@ -11,24 +11,24 @@ use quorate_plan::Transport;
 use super::meta;
 use crate::labels;
 
-/// The size of a volume that the spec says nothing about.
+/// The volume size if the spec sets none.
 const DEFAULT_SIZE: &str = "10Gi";
 
-/// The claim of a member, under its name; `None` when it keeps its data in an emptyDir.
+/// Renders a member's PVC, which has the member's name. Returns `None` if the member uses an emptyDir.
 ///
-/// Nothing owns it, so that the data outlives whatever is deleted by mistake; only with the deletionPolicy Delete it goes
-/// with the EtcdCluster, as the claims of a StatefulSet do.
+/// By default the PVC has no owner, so the data survives an accidental deletion of other objects. With
+/// `deletionPolicy: Delete`, the EtcdCluster owns it, as a StatefulSet can own its PVCs.
 pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     let spec = match &member.spec.storage {
         Some(storage) if storage.empty_dir.is_some() => return None,
         Some(storage) => storage.volume_claim_template.as_ref().map(|template| &template.spec),
         None => None,
     };
-    let owner = goes(member.spec.deletion_policy.as_deref()).then(|| {
+    let owner = is_delete_policy(member.spec.deletion_policy.as_deref()).then(|| {
         vec![meta::waits::<EtcdCluster>(member.spec.cluster.clone(), member.spec.cluster_uid.clone())]
     });
     let mut labels = meta::member_labels(member);
-    // Argo CD, among others, takes an object without an owner that bears it for one of its own, and deletes it with the rest.
+    // Argo CD and similar tools treat an ownerless object with this label as their own, and prune it.
     labels.remove(labels::APP_INSTANCE);
     let more = claim_metadata(member.spec.storage.as_ref()).unwrap_or_default();
     labels.extend(more.labels);
@@ -52,8 +52,8 @@ pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     })
 }
 
-/// The labels and annotations that the spec gives to claims, but for those of the operator, with a mark by which a claim is known
-/// to have them.
+/// Returns the PVC labels and annotations from the spec, without the reserved `quorate.dev/` keys. Adds a
+/// fingerprint annotation that shows whether a PVC is up to date.
 pub fn claim_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
     let mut more = storage?.volume_claim_template.as_ref()?.metadata.clone()?;
     for entries in [&mut more.labels, &mut more.annotations] {
@@ -64,17 +64,17 @@ pub fn claim_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
     Some(more)
 }
 
-/// Whether the claims of a cluster go with it, as its spec says now.
+/// Returns whether the spec asks for the PVCs to be deleted with the cluster.
 pub fn claims_go_with(cluster: &EtcdCluster) -> bool {
-    goes(cluster.spec.deletion_policy.as_deref())
+    is_delete_policy(cluster.spec.deletion_policy.as_deref())
 }
 
-/// Retain is what a spec that says nothing means.
-fn goes(policy: Option<&str>) -> bool {
+/// Returns whether the deletion policy is `Delete`. The default is `Retain`.
+fn is_delete_policy(policy: Option<&str>) -> bool {
     policy == Some("Delete")
 }
 
-/// What the annotation [`labels::TRANSPORT`] says; `None` for plain text.
+/// Returns the value of the annotation [`labels::TRANSPORT`], or `None` for a member without TLS.
 pub fn transport_annotation(transport: &Transport) -> Option<String> {
     let written = (!transport.is_default()).then(|| serde_json::to_string(transport));
     written.and_then(Result::ok)

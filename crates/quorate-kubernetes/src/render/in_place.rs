@@ -1,5 +1,5 @@
-//! What of a Pod template reaches a Pod that runs, so that no member is restarted for it: labels and annotations, and the
-//! processor and memory of containers, which Kubernetes changes in place
+//! The parts of a Pod template that can be applied without restarting a member: labels, annotations, and the
+//! CPU and memory of containers, which Kubernetes resizes in place
 //! (<https://kubernetes.io/docs/tasks/configure-pod-container/resize-container-resources/>).
 
 use std::collections::BTreeMap;
@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use super::template;
 
-/// The domains of labels and annotations that webhooks and network plugins read when a Pod is made, and never again: service
-/// meshes, injectors of secrets and of agents, further networks. And two of Kubernetes' own.
+/// The domains of labels and annotations that webhooks and network plugins read only when a Pod is created:
+/// service meshes, secret and agent injectors, and secondary networks. The last two entries are full keys.
 const READ_ONCE: [&str; 12] = [
     "istio.io",
     "linkerd.io",
@@ -26,30 +26,31 @@ const READ_ONCE: [&str; 12] = [
     "kubernetes.io/egress-bandwidth",
 ];
 
-/// What can be changed in place.
+/// The fields of a Pod template that can be changed in place.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InPlaceFields {
-    /// The labels of the Pod; null takes one away.
+    /// The Pod's labels. A null value removes a label.
     #[serde(skip_serializing_if = "Map::is_empty")]
     labels: Map<String, Value>,
-    /// Its annotations.
+    /// The Pod's annotations.
     #[serde(skip_serializing_if = "Map::is_empty")]
     annotations: Map<String, Value>,
-    /// Processor and memory, by the name of the container.
+    /// CPU and memory resources, by container name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     resources: BTreeMap<String, Value>,
 }
 
 impl InPlaceFields {
-    /// Reads it from a template.
+    /// Extracts the fields from a Pod template.
     pub fn of(template: Option<&Value>) -> Self {
         let entries = |field: &str| {
             let found = template.and_then(|template| template.pointer(&format!("/metadata/{field}")));
             found.and_then(Value::as_object).cloned().unwrap_or_default()
         };
-        let resources = template::containers(template, "containers")
-            .filter_map(|one| Some((one.get("name")?.as_str()?.to_owned(), resizable(one)?.clone())));
+        let resources = template::containers(template, "containers").filter_map(|container| {
+            Some((container.get("name")?.as_str()?.to_owned(), resizable(container)?.clone()))
+        });
         Self {
             labels: entries("labels"),
             annotations: entries("annotations"),
@@ -57,19 +58,19 @@ impl InPlaceFields {
         }
     }
 
-    /// As the annotation [`labels::CHANGED_IN_PLACE`](crate::labels::CHANGED_IN_PLACE) of a Pod has it; nothing of a template that has
-    /// nothing of it.
+    /// Serializes the fields for the Pod annotation
+    /// [`labels::CHANGED_IN_PLACE`](crate::labels::CHANGED_IN_PLACE). Returns `None` if they are all empty.
     pub fn written(&self) -> Option<String> {
         let written = (*self != Self::default()).then(|| serde_json::to_string(self));
         written.and_then(Result::ok)
     }
 
-    /// Reads what [`Self::written`] wrote.
+    /// Parses the output of [`Self::written`]. Missing or invalid input yields empty fields.
     pub fn read(text: Option<&str>) -> Self {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
-    /// The containers whose processor and memory differ.
+    /// Returns the names of the containers whose CPU or memory differs.
     pub fn resized(&self, other: &Self) -> Vec<String> {
         let names = self
             .resources
@@ -78,28 +79,29 @@ impl InPlaceFields {
         names.filter(|name| self.resources.get(*name) != other.resources.get(*name)).cloned().collect()
     }
 
-    /// What the template said of a container's processor and memory.
+    /// Returns a container's CPU and memory resources, or null if the template sets none.
     pub fn resources(&self, container: &str) -> Value {
         self.resources.get(container).cloned().unwrap_or_default()
     }
 
-    /// A label or annotation that differs and is read only when a Pod is made; a Pod that runs has it without effect.
+    /// Returns the key of a label or annotation that differs and is read only when a Pod is created. Changing
+    /// it on a running Pod would have no effect.
     pub fn read_once<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
         let pairs = [(&self.labels, &other.labels), (&self.annotations, &other.annotations)];
-        // Null is no label.
-        let said =
+        // A null value is the same as a missing key.
+        let value =
             |of: &Map<String, Value>, key: &str| of.get(key).and_then(Value::as_str).map(str::to_owned);
         let differing = pairs.into_iter().flat_map(|(own, others)| {
-            own.keys().chain(others.keys()).filter(move |key| said(own, key) != said(others, key))
+            own.keys().chain(others.keys()).filter(move |key| value(own, key) != value(others, key))
         });
         differing.map(String::as_str).find(|key| {
             let domain = key.split_once('/').map_or("", |(domain, _)| domain);
             let is_in = |above: &str| above.is_empty() || above.ends_with('.');
-            READ_ONCE.iter().any(|one| one == key || domain.strip_suffix(one).is_some_and(is_in))
+            READ_ONCE.iter().any(|entry| entry == key || domain.strip_suffix(entry).is_some_and(is_in))
         })
     }
 
-    /// The names of labels and of annotations that the other has and this one does not.
+    /// Returns the label keys and the annotation keys that `other` has and `self` lacks.
     pub fn without(&self, other: &Self) -> (Vec<String>, Vec<String>) {
         let gone = |old: &Map<String, Value>, new: &Map<String, Value>| {
             old.keys().filter(|name| !new.contains_key(*name)).cloned().collect()
@@ -108,16 +110,17 @@ impl InPlaceFields {
     }
 }
 
-/// A template without what can be changed in place: whatever differs in it needs another Pod.
+/// Returns a template without the fields that can be changed in place. Any change to it needs a new Pod.
 pub fn fixed_part(template: Option<&Value>) -> Value {
     let mut rest = template.cloned().unwrap_or_default();
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("labels");
         metadata.remove("annotations");
     }
-    for one in rest.pointer_mut("/spec/containers").and_then(Value::as_array_mut).into_iter().flatten() {
-        if resizable(one).is_some()
-            && let Some(fields) = one.as_object_mut()
+    for container in rest.pointer_mut("/spec/containers").and_then(Value::as_array_mut).into_iter().flatten()
+    {
+        if resizable(container).is_some()
+            && let Some(fields) = container.as_object_mut()
         {
             fields.remove("resources");
         }
@@ -125,14 +128,16 @@ pub fn fixed_part(template: Option<&Value>) -> Value {
     tidy(rest)
 }
 
-/// Whether two templates differ in what can be changed in place, and in nothing else: where something else differs too,
-/// another Pod is made, and that has all of it.
+/// Returns whether two templates differ, and only in fields that can be changed in place. If other fields
+/// differ too, the Pod is recreated, which applies all changes at once.
 pub fn differ_in_place(old: Option<&Value>, new: Option<&Value>) -> bool {
     InPlaceFields::of(old) != InPlaceFields::of(new) && fixed_part(old) == fixed_part(new)
 }
 
-/// The resources of a container, if they can be changed while it runs: of other kinds than processor and memory they can't,
-/// and where the template asks for a restart of the container, that is a roll's to do one by one.
+/// Returns a container's resources if they can be resized in place.
+///
+/// Only CPU and memory can. If `resizePolicy` requires a container restart, the change is left to a rolling
+/// update, which restarts one member at a time.
 fn resizable(container: &Value) -> Option<&Value> {
     let policies = container.get("resizePolicy").and_then(Value::as_array);
     let restarts =
@@ -147,14 +152,15 @@ fn resizable(container: &Value) -> Option<&Value> {
     resources.as_object()?.iter().all(plain).then_some(resources)
 }
 
-/// Without what is left empty where something was taken out.
+/// Removes the objects and containers that are empty after the in-place fields were removed.
 fn tidy(mut template: Value) -> Value {
-    let named_only =
-        |one: &Value| one.as_object().is_some_and(|fields| fields.keys().all(|field| field == "name"));
+    let named_only = |container: &Value| {
+        container.as_object().is_some_and(|fields| fields.keys().all(|field| field == "name"))
+    };
     if let Some(spec) = template.get_mut("spec").and_then(Value::as_object_mut)
         && let Some(list) = spec.get_mut("containers").and_then(Value::as_array_mut)
     {
-        list.retain(|one| !named_only(one));
+        list.retain(|container| !named_only(container));
         if list.is_empty() {
             spec.remove("containers");
         }
@@ -180,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_another_pod_and_what_does_not() {
+    fn only_changes_to_the_fixed_part_need_a_new_pod() {
         let etcd = |fields: &str| format!("{{spec: {{containers: [{{name: etcd, {fields}}}]}}}}");
         for (old, new) in [
             ("{metadata: {labels: {a: b}}}", "{}"),
@@ -208,7 +214,7 @@ mod tests {
         assert_eq!(
             fixed_part(None),
             fixed_part(Some(&template("{metadata: {labels: {a: b}}}"))),
-            "nothing is left of it"
+            "the fixed part is empty"
         );
     }
 
@@ -219,13 +225,13 @@ mod tests {
         assert!(differ_in_place(Some(&old), Some(&new)));
         assert!(!differ_in_place(Some(&new), Some(&new)) && !differ_in_place(None, None));
         let other = template("{metadata: {labels: {a: c}}, spec: {priorityClassName: y}}");
-        assert!(!differ_in_place(Some(&old), Some(&other)), "another Pod brings both");
+        assert!(!differ_in_place(Some(&old), Some(&other)), "a new Pod applies both changes");
         let labels = template("{metadata: {labels: {a: b}}}");
-        assert!(differ_in_place(Some(&labels), None), "what is gone is taken away");
+        assert!(differ_in_place(Some(&labels), None), "a label can be removed in place");
     }
 
     #[test]
-    fn differences_are_found_in_what_was_written() {
+    fn differences_are_detected_after_a_round_trip() {
         let fields = |text: &str| InPlaceFields::of(Some(&template(text)));
         let old = fields(
             "{metadata: {labels: {a: b, c: d}, annotations: {e: f}}, spec: {containers: [{name: etcd, resources: \
@@ -250,10 +256,10 @@ mod tests {
             ("owner", false),
         ] {
             for of in ["labels", "annotations"] {
-                let told = fields(&format!("{{metadata: {{{of}: {{team: a, {key:?}: x}}}}}}"));
+                let with_key = fields(&format!("{{metadata: {{{of}: {{team: a, {key:?}: x}}}}}}"));
                 let other = fields(&format!("{{metadata: {{{of}: {{team: a}}}}}}"));
-                assert_eq!(told.read_once(&other), expected.then_some(key));
-                assert_eq!(other.read_once(&told), expected.then_some(key), "it was taken away");
+                assert_eq!(with_key.read_once(&other), expected.then_some(key));
+                assert_eq!(other.read_once(&with_key), expected.then_some(key), "the key was removed");
             }
         }
         assert_eq!(InPlaceFields::default().written(), None);

@@ -1,4 +1,4 @@
-//! EtcdMembers: what a member is made from, copied from the cluster as it is now.
+//! Renders EtcdMembers. Each holds a copy of the cluster settings from which its Pod and PVC are created.
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
@@ -8,15 +8,15 @@ use serde_json::Value;
 use super::{in_place::fixed_part, meta, restore::first_data};
 use crate::labels;
 
-/// How many places of a template a difference names before it says that there are more.
-const PLACES: usize = 3;
+/// The maximum number of differing Pod template paths that a message lists.
+const MAX_PATHS: usize = 3;
 
-/// The image of etcd that a cluster wants for members of a version.
+/// Returns `spec.image`, or the default etcd image for `version`.
 pub fn image(cluster: &EtcdCluster, version: EtcdVersion) -> String {
     cluster.spec.image.clone().unwrap_or_else(|| format!("quay.io/coreos/etcd:v{version}"))
 }
 
-/// A member as it is made.
+/// Renders a new EtcdMember.
 pub fn member_spec(
     cluster: &EtcdCluster,
     name: &MemberName,
@@ -24,8 +24,8 @@ pub fn member_spec(
     recipe: &Recipe,
     admission: Option<Admission>,
 ) -> EtcdMember {
-    // Only who forms the cluster has no data yet.
-    let forms = admission.as_ref().is_some_and(|told| told.state == ClusterState::New);
+    // Only an initial member restores from a backup. Later members get the data from their peers.
+    let forms = admission.as_ref().is_some_and(|admission| admission.state == ClusterState::New);
     let restores = first_data(cluster).filter(|_| forms);
     let spec = EtcdMemberSpec {
         cluster: cluster.name_any(),
@@ -49,13 +49,15 @@ pub fn member_spec(
     };
     let mut metadata = meta::of_cluster(name.0.clone(), cluster);
     metadata.owner_references = Some(vec![meta::waiting_owner(cluster)]);
-    let asked = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| forms);
-    metadata.annotations = asked.map(|asked| [(labels::REPLACE_DATA.to_owned(), asked.clone())].into());
+    let request = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| forms);
+    metadata.annotations = request.map(|request| [(labels::REPLACE_DATA.to_owned(), request.clone())].into());
     EtcdMember { metadata, spec, status: None }
 }
 
-/// What a member would be made with otherwise now, in words; `None` when nothing. Version and options are compared
-/// elsewhere, storage stays with a member for its life, and what can be changed in place is no difference.
+/// Describes how a member's image and Pod template differ from the spec, or returns `None` if they match.
+///
+/// The planner compares the version and the etcd options. Storage is fixed for the life of a member, and
+/// fields that can be changed in place do not count as differences.
 pub fn difference(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
     let (old, new) = (&member.spec, &cluster.spec);
     let mut found = Vec::new();
@@ -64,25 +66,25 @@ pub fn difference(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> 
         found.push(format!("image: {} → {wanted}", old.image));
     }
     if old.image_pull_policy != new.image_pull_policy {
-        let said = |policy: &Option<String>| policy.clone().unwrap_or_else(|| "Kubernetes' default".into());
+        let display = |policy: &Option<String>| policy.clone().unwrap_or_else(|| "Kubernetes default".into());
         found.push(format!(
             "imagePullPolicy: {} → {}",
-            said(&old.image_pull_policy),
-            said(&new.image_pull_policy)
+            display(&old.image_pull_policy),
+            display(&new.image_pull_policy)
         ));
     }
-    let mut places = Vec::new();
+    let mut paths = Vec::new();
     let (old, new) = (fixed_part(old.pod_template.as_ref()), fixed_part(new.pod_template.as_ref()));
-    compare("podTemplate", &old, &new, &mut places);
-    let more = places.len() > PLACES;
-    found.extend(places.into_iter().take(PLACES));
+    compare("podTemplate", &old, &new, &mut paths);
+    let more = paths.len() > MAX_PATHS;
+    found.extend(paths.into_iter().take(MAX_PATHS));
     if more {
-        found.push("and more of podTemplate".into());
+        found.push("and other podTemplate fields".into());
     }
     (!found.is_empty()).then(|| found.join(", "))
 }
 
-/// The places at which two values differ, with the two when both are short.
+/// Collects the paths at which two values differ, and includes the values if both are short.
 fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
     match (old, new) {
         (old, new) if old == new => {}
@@ -107,7 +109,7 @@ fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
 
 fn short(value: &Value) -> Option<String> {
     match value {
-        Value::Null => Some("nothing".into()),
+        Value::Null => Some("unset".into()),
         Value::String(text) if text.len() <= 60 => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
         _ => None,

@@ -1,14 +1,14 @@
-//! Merging a person's template into an object, strategically: by the rules of `kubectl patch`.
+//! Merges a user's template into an object, following the strategic merge rules of `kubectl patch`.
 //!
-//! Fields of objects merge deeply, and null deletes. Lists merge item by item where Kubernetes gives them a key, and are
-//! replaced where it gives none.
+//! Objects merge recursively, and null deletes a field. A list merges item by item if Kubernetes defines a
+//! merge key for it, and is replaced otherwise.
 //!
-//! `kubectl apply` and `kubectl edit` lose a null of the spec, so there is a second way to write it, in the words of their own
-//! patches: `{$patch: delete}`.
+//! `kubectl apply` and `kubectl edit` drop nulls from the spec, so the patch directive `{$patch: delete}`
+//! also deletes a field.
 
 use serde_json::Value;
 
-/// Whether a value of a template deletes what the operator has in its place.
+/// Returns whether a template value is a deletion marker: null or `{$patch: delete}`.
 pub(super) fn deletes(value: &Value) -> bool {
     value.is_null()
         || value.as_object().is_some_and(|of| of.len() == 1 && of.get("$patch") == Some(&"delete".into()))
@@ -46,15 +46,15 @@ fn merge_item(field: &str, base: &mut Vec<Value>, item: &Value) {
         .iter_mut()
         .find(|known| key(field, item).is_some_and(|key| Some(key) == self::key(field, known)));
     match known {
-        // A variable has one source, and merging a value with a reference would make two.
+        // Replace the variable, because merging could set both `value` and `valueFrom`.
         Some(known) if field == "env" => *known = without_nulls(item),
         Some(known) => merge_field("", known, item),
         None => base.push(without_nulls(item)),
     }
 }
 
-/// By which field the items of a list are told apart (`patchMergeKey` in the types of Kubernetes); none for a list that
-/// is one value. Container ports and ports of a Service have the same name and different keys.
+/// Returns the merge keys of a list (`patchMergeKey` in the Kubernetes types), or none if the list is
+/// replaced as a whole. `ports` has two, because containers and Services use different keys.
 pub(super) fn keys(field: &str) -> &'static [&'static str] {
     match field {
         "containers" | "initContainers" | "volumes" | "env" | "imagePullSecrets" | "resourceClaims"
@@ -64,18 +64,18 @@ pub(super) fn keys(field: &str) -> &'static [&'static str] {
         "ports" => &["containerPort", "port"],
         "hostAliases" => &["ip"],
         "topologySpreadConstraints" => &["topologyKey"],
-        // The operator's own gate stays beside those of others, although Kubernetes would replace the list.
+        // Kubernetes would replace this list, but the operator's gate must be kept.
         "readinessGates" => &["conditionType"],
         _ => &[],
     }
 }
 
-/// What tells an item of a list from the others of it.
+/// Returns the value of a list item's merge key.
 pub(super) fn key<'a>(field: &str, item: &'a Value) -> Option<&'a Value> {
     keys(field).iter().find_map(|key| item.get(key)).filter(|key| !key.is_null())
 }
 
-/// A value without what deletes, which only means something where there is something to delete.
+/// Returns a copy of a value without deletion markers, for places where there is nothing to delete.
 pub(super) fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(fields) => fields
@@ -109,9 +109,9 @@ mod tests {
                 json!({"a": {"b": null}, "c": null}),
                 json!({"a": {}}),
             ),
-            ("null of nothing", json!({}), json!({"a": null, "b": {"c": null}}), json!({"b": {}})),
+            ("null for a missing field", json!({}), json!({"a": null, "b": {"c": null}}), json!({"b": {}})),
             (
-                "what kubectl does not lose",
+                "the delete directive",
                 json!({"a": {"b": 1, "c": 2}, "d": [1], "e": 1}),
                 json!({"a": {"b": {"$patch": "delete"}}, "d": {"$patch": "delete"}, "f": {"$patch": "delete"}}),
                 json!({"a": {"c": 2}, "e": 1}),

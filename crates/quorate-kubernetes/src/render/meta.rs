@@ -1,4 +1,4 @@
-//! What objects have in their metadata: labels, owners, and a hash of what they were made from.
+//! Renders object metadata: labels, owner references and fingerprints.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::labels;
 
-/// The labels of every object of a cluster.
+/// Returns the labels that identify a cluster's objects.
 pub(super) fn cluster_labels(name: &str, uid: &str) -> BTreeMap<String, String> {
     [
         (labels::CLUSTER, name),
@@ -23,19 +23,19 @@ pub(super) fn cluster_labels(name: &str, uid: &str) -> BTreeMap<String, String> 
     .into()
 }
 
-/// The labels of a member's Pod and claim.
+/// Returns the labels of a member's Pod, PVC and Secret.
 pub(super) fn member_labels(member: &EtcdMember) -> BTreeMap<String, String> {
     let mut all = cluster_labels(&member.spec.cluster, &member.spec.cluster_uid);
     all.insert(labels::MEMBER.to_owned(), member.name_any());
     all
 }
 
-/// The labels by which the Pods of a cluster are selected.
+/// Returns the label selector for a cluster's member Pods.
 pub(super) fn selector(cluster: &str) -> BTreeMap<String, String> {
     [(labels::CLUSTER.to_owned(), cluster.to_owned())].into()
 }
 
-/// The metadata of an object that goes with its cluster.
+/// Returns the metadata of an object that the cluster owns.
 pub(crate) fn of_cluster(name: String, cluster: &EtcdCluster) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
@@ -46,23 +46,26 @@ pub(crate) fn of_cluster(name: String, cluster: &EtcdCluster) -> ObjectMeta {
     }
 }
 
-/// The UID of an object; empty for one that was never written.
+/// Returns an object's UID, or an empty string if the object has not been created yet.
 pub(super) fn uid(object: &impl ResourceExt) -> String {
     object.uid().unwrap_or_default()
 }
 
-/// A reference to the controller of an object. `kubectl delete --cascade=foreground` of the owner does not wait for the object.
+/// Returns a controller reference to `owner` that does not block `kubectl delete --cascade=foreground`.
 pub(crate) fn owner<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference {
     OwnerReference { block_owner_deletion: Some(false), ..waiting_owner(owner) }
 }
 
-/// As [`owner`], of what a cluster runs and stores, which is waited for. Only of objects that the operator may delete: nobody
-/// else may change the references of those that are there, where OwnerReferencesPermissionEnforcement is on, as on OpenShift.
+/// Returns a controller reference that blocks foreground deletion, for the objects that run or store a
+/// cluster.
+///
+/// Use it only on objects that the operator may delete. With `OwnerReferencesPermissionEnforcement`, as on
+/// OpenShift, changing the owner references of an existing object requires that permission.
 pub(crate) fn waiting_owner<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference {
     waits::<K>(owner.name_any(), uid(owner))
 }
 
-/// As [`waiting_owner`], for one that is known by name and UID only.
+/// Like [`waiting_owner`], for an owner of which only the name and UID are known.
 pub(super) fn waits<K: Resource<DynamicType = ()>>(name: String, uid: String) -> OwnerReference {
     OwnerReference {
         api_version: K::api_version(&()).into_owned(),
@@ -74,7 +77,8 @@ pub(super) fn waits<K: Resource<DynamicType = ()>>(name: String, uid: String) ->
     }
 }
 
-/// What the owners of a member have to be for its cluster to wait for it, if they are not: earlier builds made it so.
+/// Returns a member's owner references with `blockOwnerDeletion` set on the cluster's reference, or `None` if
+/// no change is needed. Earlier releases did not set it.
 pub fn owners_to_wait(member: &EtcdMember) -> Option<Vec<OwnerReference>> {
     let mut owners = member.owner_references().to_vec();
     let cluster = owners.iter_mut().find(|owner| owner.uid == member.spec.cluster_uid)?;
@@ -82,20 +86,20 @@ pub fn owners_to_wait(member: &EtcdMember) -> Option<Vec<OwnerReference>> {
     (waits != Some(true)).then_some(owners)
 }
 
-/// A hash of a value for the annotation [`labels::FINGERPRINT`]: the same on every machine, in every version of the
-/// program and in whatever order the fields of an object come.
+/// Hashes a value for the annotation [`labels::FINGERPRINT`]. The result does not depend on the machine, the
+/// Quorate version or the order of object fields.
 pub fn fingerprint(value: &impl Serialize) -> String {
     let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
     hash.value(&serde_json::to_value(value).unwrap_or_default());
     format!("{:016x}", hash.0)
 }
 
-/// Puts the hash of an object into its annotations.
+/// Stores a fingerprint in an object's annotations.
 pub(super) fn mark(meta: &mut ObjectMeta, fingerprint: String) {
     meta.annotations.get_or_insert_default().insert(labels::FINGERPRINT.to_owned(), fingerprint);
 }
 
-/// FNV-1a: short, and never another number for the same bytes, unlike the hashers of the standard library.
+/// The FNV-1a hash. It is simple and, unlike the standard library's hashers, stable across releases.
 struct Fnv(u64);
 
 impl Fnv {
@@ -125,7 +129,7 @@ impl Fnv {
                 }
                 self.bytes(b"]");
             }
-            // Quotes and escapes keep a text apart from what stands around it.
+            // JSON quoting and escaping keep a string distinct from the surrounding delimiters.
             scalar => self.bytes(scalar.to_string().as_bytes()),
         }
     }
@@ -138,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cluster_of_a_member_waits_for_it_and_other_owners_stay_as_they_are() {
+    fn only_the_reference_to_the_cluster_is_made_blocking() {
         let owner = |uid: &str, waits| json!({ "apiVersion": "v1", "kind": "K", "name": "n", "uid": uid, "blockOwnerDeletion": waits });
         let owners = |owners: &[Value]| {
             let spec = json!({ "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.6.16", "image": "etcd" });
@@ -152,8 +156,8 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_of_a_value_stays_what_it_is() {
-        // A change of this number makes every object of every cluster anew.
+    fn the_fingerprint_is_stable() {
+        // Changing this value would update or recreate every object of every cluster.
         assert_eq!(fingerprint(&json!({"a": 1, "b": [true, null, "x"]})), "8f80bda78b8c4e28");
         let values = [
             json!({}),

@@ -1,12 +1,14 @@
-//! The objects of a cluster, one builder a kind: from values to what Kubernetes shall hold.
+//! Renders the desired Kubernetes objects of a cluster, with one function for each kind.
 //!
-//! Pure: no client, no clock. Whoever calls it compares the answer with what is there.
+//! The functions are pure: they use no client and no clock. The caller compares the result with the existing
+//! objects.
 
 mod backup;
 mod budget;
 mod certificate;
 mod claim;
 mod in_place;
+mod limits;
 mod member;
 mod merge;
 mod meta;
@@ -15,7 +17,6 @@ mod pod;
 mod probes;
 mod reserved;
 mod restore;
-mod room;
 mod secret;
 mod service;
 mod template;
@@ -42,46 +43,46 @@ use super::{error::Template, labels};
 pub use quorate_api::DEFAULT_MODE;
 use quorate_api::EtcdClusterSpec;
 
-/// What an object depends on beside the resources: where the operator runs and which image it is.
+/// The inputs for rendering that do not come from the custom resources' specs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Surroundings {
     /// The namespace of the cluster.
     pub namespace: String,
-    /// The domain of the Kubernetes cluster, such as `cluster.local`.
+    /// The DNS domain of the Kubernetes cluster, such as `cluster.local`.
     pub cluster_domain: String,
-    /// The operator's own image: the guard of a member comes from it.
+    /// The operator's own image, from which member Pods copy the guard binary.
     pub member_image: String,
 }
 
-/// What a spec says of Pods and Services that is not applied, one sentence each: what does not fit, and what stays the
-/// operator's own. What [`quorate_member::unfit`] finds aside, everything else of a spec is applied on Kubernetes.
+/// Returns a message for each part of a spec that is not applied: invalid templates, reserved fields and an
+/// unusable backup schedule. Everything else is applied, except for what [`quorate_member::unfit`] reports.
 pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let client = spec.services.as_ref().and_then(|services| services.client.as_ref());
-    let judge = |template: Template, why: String| format!("{template} is not applied: {why}");
+    let message = |template: Template, why: String| format!("{template} is not applied: {why}");
     let pods = spec.pod_template.iter().flat_map(|template| match check(template) {
         Ok(()) => ignored(template),
-        Err(why) => vec![judge(Template::Pod, why)],
+        Err(why) => vec![message(Template::Pod, why)],
     });
     let services = client.into_iter().flat_map(|template| match check_service(template) {
         Ok(()) => ignored_of_service(template),
-        Err(why) => vec![judge(Template::ClientService, why)],
+        Err(why) => vec![message(Template::ClientService, why)],
     });
     let variables = spec.etcd.iter().flat_map(|etcd| etcd.0.extra_env.keys());
     let variables = variables.filter(|name| names::is_own_variable(name));
     let variables = variables.map(|name| {
-        format!("spec.etcd.extraEnv.{name} is not applied: the guard is told by it; use another name")
+        format!("spec.etcd.extraEnv.{name} is not applied: the operator sets this variable; use another name")
     });
     let schedule =
         spec.backup.as_ref().and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
     pods.chain(services).chain(variables).chain(schedule).collect()
 }
 
-/// What a spec asks for that will do harm one day, one sentence each.
+/// Returns a warning for each setting that is applied but can cause an outage later.
 pub fn warnings(spec: &EtcdClusterSpec) -> Vec<String> {
-    room::too_low(spec)
+    limits::too_low(spec)
 }
 
-/// The domain in which the members of a cluster have their names: that of the headless Service.
+/// Returns the DNS domain of a cluster's members, which is the name of its headless Service.
 pub fn peer_domain(cluster: &str, namespace: &str, cluster_domain: &str) -> String {
     format!("{}.{namespace}.svc.{cluster_domain}", labels::peer_service(cluster))
 }

@@ -1,4 +1,4 @@
-//! The Pod of a member: the guard, etcd beside it, and what a person's template adds.
+//! Renders a member's Pod, in which the guard supervises etcd, and merges the user's template into it.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -18,8 +18,8 @@ use super::{
     in_place::{InPlaceFields, fixed_part},
     merge, meta,
     names::{
-        CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS, POD_IP, PORTS,
-        PROGRAM, is_own_variable,
+        BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS,
+        POD_IP, PORTS, is_own_variable,
     },
     peer_domain, probes, reserved, restore,
     secret::client_urls,
@@ -30,28 +30,29 @@ use crate::{
     labels,
 };
 
-/// Where programs are looked for in images that do not say otherwise.
-const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Where the init container sees the folder of the program: its image has a file in the place of the other one.
-const PROGRAM_FOLDER: &str = "/program";
-/// The guard's flag for where etcd listens for clients.
+/// The default `PATH` of container images.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Where the init container mounts the binary's volume. Its image has a file at [`POD_FOLDER`].
+const INIT_BINARY_DIR: &str = "/program";
+/// The guard's flag that overrides etcd's client listen URLs.
 const CLIENT_LISTEN: &str = "--client-listen=";
-/// Who the processes are: nobody that owns anything else.
+/// The user and group ID of the processes: an unprivileged ID that owns nothing else.
 const USER: i64 = 65532;
 
-/// The Pod of a member. `started` says whether etcd was ever started on its volume.
+/// Renders a member's Pod. `started` is whether etcd has ever been started on the member's volume.
 ///
 /// # Errors
-/// When its podTemplate is not the template of a Pod.
+/// Fails if `podTemplate` is not a valid Pod template, or if a new member has an etcd version that never
+/// reports readiness.
 pub fn pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Pod, RenderError> {
     let object = format!("Pod {}", member.name_any());
-    // One that was started has data, and votes whether or not it counts as ready.
+    // A member that was started has data and votes even while unready, so it still gets a Pod.
     if let Some(why) = member.spec.version.never_ready().filter(|_| !started) {
         return Err(RenderError::NeverReady { object, why });
     }
     let unwritable =
         |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
-    let mut pod = own_part(member, started, around).map_err(unwritable)?;
+    let mut pod = base_pod(member, started, around).map_err(unwritable)?;
     if let Some(wanted) = &member.spec.pod_template {
         let unfit = |why| RenderError::Template { template: Template::Pod, object: object.clone(), why };
         template::check(wanted).map_err(unfit)?;
@@ -73,8 +74,9 @@ pub fn pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<
     Ok(pod)
 }
 
-/// The Pod without the user and the groups that the operator chose; `None` when it has none of them. OpenShift gives each
-/// namespace a range of its own, refuses others, and puts one of that range where a Pod names none.
+/// Returns the Pod without the operator's default user and group IDs, or `None` if it has none of them.
+///
+/// OpenShift assigns an ID range to each namespace, rejects IDs outside it, and fills in omitted IDs.
 pub fn without_user(pod: &Pod) -> Option<Pod> {
     let mut other = pod.clone();
     let context = other.spec.as_mut()?.security_context.as_mut()?;
@@ -84,9 +86,11 @@ pub fn without_user(pod: &Pod) -> Option<Pod> {
     (other != *pod).then_some(other)
 }
 
-/// The mark of a Pod that is made from a member as it is now. What only the guard is told does not count: it changes
-/// while the member stays what it is; neither does what can be changed in place. Nothing of the operator itself counts
-/// either, such as its image: a newer operator must not find every Pod out of date.
+/// Returns the fingerprint of the Pod that would be rendered for this member.
+///
+/// It excludes the guard's runtime inputs, which change during a member's life, and the fields that can be
+/// changed in place. It also excludes the operator's image and settings, so that upgrading the operator does
+/// not make every Pod outdated.
 pub fn pod_fingerprint(member: &EtcdMember) -> String {
     let spec = &member.spec;
     let mut value = json!({
@@ -97,15 +101,15 @@ pub fn pod_fingerprint(member: &EtcdMember) -> String {
         "storage": spec.storage.as_ref().map(|storage| &storage.empty_dir),
         "podTemplate": fixed_part(spec.pod_template.as_ref()),
     });
-    // Not before there is something to say: members of plain text keep their Pods.
+    // Omitted by default, so that members without TLS keep the fingerprint that earlier releases gave them.
     if let Some(fields) = value.as_object_mut().filter(|_| !spec.transport.is_default()) {
         fields.insert("transport".to_owned(), json!(spec.transport));
     }
     meta::fingerprint(&value)
 }
 
-/// The Pod as it is without a template.
-fn own_part(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Value, serde_json::Error> {
+/// Renders the Pod before the user's template is merged into it.
+fn base_pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Value, serde_json::Error> {
     let name = member.name_any();
     let cluster = &member.spec.cluster;
     Ok(json!({
@@ -126,7 +130,7 @@ fn own_part(member: &EtcdMember, started: bool, around: &Surroundings) -> Result
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": 30,
             "readinessGates": [{"conditionType": labels::IN_SERVICE}],
-            "securityContext": user(),
+            "securityContext": pod_security_context(),
             "affinity": affinity(cluster),
             "topologySpreadConstraints": spread(cluster),
             "initContainers": [guard(member, around)],
@@ -136,8 +140,9 @@ fn own_part(member: &EtcdMember, started: bool, around: &Surroundings) -> Result
     }))
 }
 
-/// The cluster autoscaler removes no node with a Pod that has an emptyDir or a controller which it does not know. Without data in
-/// that volume a member may be moved, as far as the PodDisruptionBudget goes.
+/// Marks the Pod as safe to evict, within the PodDisruptionBudget, unless its data is in an emptyDir.
+/// Otherwise the cluster autoscaler would never remove the node, because the Pod has an emptyDir and an
+/// unknown controller.
 fn annotations(member: &EtcdMember) -> Value {
     match member.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()) {
         true => json!({}),
@@ -145,25 +150,25 @@ fn annotations(member: &EtcdMember) -> Value {
     }
 }
 
-/// Copies the guard to where the container of etcd finds it.
+/// Renders the init container, which copies the guard binary to a volume shared with the main container.
 pub(super) fn guard(member: &EtcdMember, around: &Surroundings) -> Value {
     let template = member.spec.pod_template.as_ref();
     let template = template::container(template, "initContainers", labels::INIT_CONTAINER);
-    // The quota of a namespace may demand limits. None of ephemeral storage: the kubelet takes it for one of the whole Pod, and
-    // that has the data of some members.
+    // A ResourceQuota may require limits. There is no ephemeral storage limit, because the kubelet would
+    // apply it to the whole Pod, including data in an emptyDir.
     let limits = match template.and_then(|guard| guard.pointer("/resources/requests")) {
-        // They may be higher.
+        // The template's requests may exceed the default limits.
         Some(_) => Value::Null,
         None => json!({"cpu": "500m", "memory": "64Mi"}),
     };
     json!({
         "name": labels::INIT_CONTAINER,
         "image": around.member_image,
-        "args": ["member", "install", "--to", PROGRAM_FOLDER],
+        "args": ["member", "install", "--to", INIT_BINARY_DIR],
         "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": limits},
-        "securityContext": confined(),
+        "securityContext": container_security_context(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": [{"name": PROGRAM, "mountPath": PROGRAM_FOLDER}],
+        "volumeMounts": [{"name": BINARY_VOLUME, "mountPath": INIT_BINARY_DIR}],
     })
 }
 
@@ -189,9 +194,9 @@ fn etcd(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Val
         "command": command(member),
         "env": variables(member, &assignment(member, started, peers))?,
         "ports": ports,
-        // Little enough for many small clusters on one node; real ones say what they need in the template.
+        // Low enough for many small clusters on one node. Production clusters override this in the template.
         "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
-        "securityContext": confined(),
+        "securityContext": container_security_context(),
         "livenessProbe": probes::liveness(),
         "readinessProbe": probes::readiness(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -203,7 +208,7 @@ fn etcd(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Val
     Ok(container)
 }
 
-/// What starts the guard.
+/// Returns the command line that starts the guard.
 fn command(member: &EtcdMember) -> Vec<String> {
     let mut command = vec![format!("{POD_FOLDER}/quorate"), "member".to_owned(), "run".to_owned()];
     command.extend(client_listen(member).map(|urls| [CLIENT_LISTEN, &urls].concat()));
@@ -211,24 +216,25 @@ fn command(member: &EtcdMember) -> Vec<String> {
     command
 }
 
-/// Where the etcd of a member is, in an image that has it elsewhere.
+/// Returns the path of the etcd binary if the member's Pod template sets one.
 pub fn program(member: &EtcdMember) -> Option<&str> {
     let template = member.spec.pod_template.as_ref();
     template::container(template, "containers", labels::CONTAINER).and_then(reserved::program)
 }
 
-/// Where the etcd of a member is told to listen for clients, if that is not where its guard would have it listen by itself.
+/// Returns etcd's client listen URLs if they differ from the guard's default.
 fn client_listen(member: &EtcdMember) -> Option<String> {
-    // The second one is where etcdctl looks that is told no endpoint. Go's 0.0.0.0 has the addresses of IPv6 as well.
+    // The second URL is etcdctl's default endpoint. In Go, 0.0.0.0 also covers IPv6 addresses.
     let urls = || format!("https://0.0.0.0:{CLIENT_TLS_PORT},https://127.0.0.1:{CLIENT_PORT}");
     (member.spec.transport.client.listen == Listen::Tls).then(urls)
 }
 
-/// The same as the Pod has it that is there, which an earlier operator may have made; without one, as the next Pod will.
+/// Returns the guard's `--client-listen` value in the existing Pod, which an earlier release may have
+/// created. Without a Pod, returns the value that the next Pod will have.
 pub fn told_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<String> {
     let Some(pod) = pod else { return client_listen(member) };
     let containers = &pod.spec.as_ref()?.containers;
-    let etcd = containers.iter().find(|one| one.name == labels::CONTAINER)?;
+    let etcd = containers.iter().find(|container| container.name == labels::CONTAINER)?;
     etcd.command.iter().flatten().find_map(|word| word.strip_prefix(CLIENT_LISTEN)).map(str::to_owned)
 }
 
@@ -246,11 +252,12 @@ fn variables(member: &EtcdMember, assignment: &Assignment) -> Result<Vec<Value>,
     Ok(all)
 }
 
-/// What etcdctl has to be told in the container of a member that listens for clients under TLS only: the member's own
-/// certificate is one for clients too. They say nothing to the member, so a person's variables of these names win. No endpoints:
-/// the default leads there.
+/// Returns the environment variables that etcdctl needs in a member that accepts only TLS clients.
 ///
-/// The guard's program stands before the image's own etcdctl in `PATH`, and lets flags take the place of these variables.
+/// The member's certificate doubles as the client certificate, and the default endpoint reaches the member.
+/// The variables do not affect etcd, so `extraEnv` may override them.
+///
+/// The guard binary precedes the image's etcdctl in `PATH`, and lets flags override these variables.
 fn etcdctl(member: &EtcdMember) -> Vec<(&'static str, String)> {
     let file = |name: &str| format!("{CERTIFICATES}/{name}");
     let own = program(member).and_then(|path| Some(format!("{}:", path.rsplit_once('/')?.0)));
@@ -260,18 +267,18 @@ fn etcdctl(member: &EtcdMember) -> Vec<(&'static str, String)> {
             ("ETCDCTL_CACERT", file(authorities_file(Side::Client))),
             ("ETCDCTL_CERT", file(certificate_file(Side::Client))),
             ("ETCDCTL_KEY", file(key_file(Side::Client))),
-            ("PATH", format!("{POD_FOLDER}:{}{USUAL_PATH}", own.unwrap_or_default())),
+            ("PATH", format!("{POD_FOLDER}:{}{DEFAULT_PATH}", own.unwrap_or_default())),
         ],
     }
 }
 
-/// A value as it reaches the process: Kubernetes would put other variables in the place of `$(NAME)`, which no other
-/// platform does.
+/// Escapes a value so that it reaches the process unchanged. Kubernetes would expand `$(NAME)`, which the
+/// other platforms do not.
 pub fn literal(value: &str) -> String {
     value.replace('$', "$$")
 }
 
-/// What the guard of a member is told. `peers` is the domain of the cluster's members, see [`super::peer_domain`].
+/// Returns the configuration of a member's guard. `peers` is the result of [`super::peer_domain`].
 pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignment {
     let name = MemberName(member.name_any());
     let transport = member.spec.transport.clone();
@@ -293,21 +300,22 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
     }
 }
 
-/// Those through which it gets at the backup that it begins with, as long as it has to.
+/// Returns the volumes and mounts of the backup store, as long as the member still has to restore from it.
 fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
     let source = member.spec.restores.as_ref().filter(|_| !started);
     source.map(|source| restore::store_volumes(&source.store, true)).unwrap_or_default()
 }
 
-/// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds the limit.
-pub(super) fn program_volume() -> Value {
+/// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds
+/// the limit.
+pub(super) fn binary_volume() -> Value {
     // A debug build, as the end-to-end tests use, is four times as large as the published binary.
     let limit = if cfg!(debug_assertions) { "256Mi" } else { "64Mi" };
-    json!({"name": PROGRAM, "emptyDir": {"sizeLimit": limit}})
+    json!({"name": BINARY_VOLUME, "emptyDir": {"sizeLimit": limit}})
 }
 
 fn volumes(member: &EtcdMember, started: bool) -> Vec<Value> {
-    let mut all = vec![data_volume(member), program_volume()];
+    let mut all = vec![data_volume(member), binary_volume()];
     if !member.spec.transport.is_default() {
         let secret = labels::member_secret(&member.name_any());
         let source = json!({"secretName": secret, "defaultMode": CERTIFICATES_MODE});
@@ -318,8 +326,10 @@ fn volumes(member: &EtcdMember, started: bool) -> Vec<Value> {
 }
 
 fn mounts(member: &EtcdMember, started: bool) -> Vec<Value> {
-    let mut all =
-        vec![json!({"name": DATA, "mountPath": VOLUME}), json!({"name": PROGRAM, "mountPath": POD_FOLDER})];
+    let mut all = vec![
+        json!({"name": DATA, "mountPath": VOLUME}),
+        json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER}),
+    ];
     if !member.spec.transport.is_default() {
         all.push(json!({"name": CERTIFICATES_VOLUME, "mountPath": CERTIFICATES, "readOnly": true}));
     }
@@ -334,21 +344,22 @@ fn data_volume(member: &EtcdMember) -> Value {
     }
 }
 
-/// Who the processes of a Pod are.
-pub(super) fn user() -> Value {
+/// Returns the Pod's security context.
+pub(super) fn pod_security_context() -> Value {
     json!({
         "runAsNonRoot": true,
         "runAsUser": USER,
         "runAsGroup": USER,
         "fsGroup": USER,
-        // A volume with many files is not walked through at every start.
+        // Avoids changing the ownership of every file on the volume at each start.
         "fsGroupChangePolicy": "OnRootMismatch",
         "seccompProfile": {"type": "RuntimeDefault"},
     })
 }
 
-/// What Pod Security *restricted* asks of a container, and a root file system that nobody writes to.
-pub(super) fn confined() -> Value {
+/// Returns a container security context that meets the `restricted` Pod Security Standard and has a read-only
+/// root file system.
+pub(super) fn container_security_context() -> Value {
     json!({
         "allowPrivilegeEscalation": false,
         "capabilities": {"drop": ["ALL"]},
@@ -356,7 +367,7 @@ pub(super) fn confined() -> Value {
     })
 }
 
-/// Members of a cluster rather on different nodes. Not strictly: a member beside another is better than none.
+/// Prefers a different node for each member. This is not required, because sharing a node beats not running.
 fn affinity(cluster: &str) -> Value {
     let term = json!({
         "labelSelector": {"matchLabels": meta::selector(cluster)},
@@ -367,7 +378,7 @@ fn affinity(cluster: &str) -> Value {
     }})
 }
 
-/// Members of a cluster evenly over zones and nodes, as far as it goes.
+/// Spreads the members evenly over zones and nodes where possible.
 fn spread(cluster: &str) -> [Value; 2] {
     ["topology.kubernetes.io/zone", "kubernetes.io/hostname"].map(|key| {
         json!({

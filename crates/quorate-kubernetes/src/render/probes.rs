@@ -1,11 +1,13 @@
-//! What Kubernetes asks a member, and what follows from the answer.
+//! Renders the readiness and liveness probes of a member.
 
 use quorate_member::guard::protocol::GUARD_PORT;
 use serde_json::{Value, json};
 
-/// When clients are sent to the member: while etcd itself says that it serves linearizable reads. It has to say so
-/// within the three seconds after which clients would give up. The guard asks it, and holds its first answer back until
-/// etcd serves: the kubelet asks once a second, and a member that is back would lose half of one on average.
+/// Returns the readiness probe, which passes while etcd reports that it serves linearizable reads.
+///
+/// etcd must respond within three seconds, after which clients would give up. The guard queries etcd, and
+/// delays its first response until etcd is serving. The kubelet probes once a second, so a restarted member
+/// would otherwise become ready half a second later on average.
 pub(super) fn readiness() -> Value {
     json!({
         "httpGet": {"path": "/ready", "port": GUARD_PORT, "scheme": "HTTP"},
@@ -16,12 +18,13 @@ pub(super) fn readiness() -> Value {
     })
 }
 
-/// When the container is started again: when the guard is stuck. Never for etcd's own health, since a restart mends
-/// nothing of what makes etcd unhealthy (no quorum, no space, a slow disk) and takes one more member away.
+/// Returns the liveness probe, which restarts the container only if the guard is stuck.
 ///
-/// So a member that reads a large database or waits for a snapshot has all the time it needs without a startup probe,
-/// after which the kubelet would need one more look, a second later, before it asks whether the member is ready. A guard
-/// on a node under pressure has two minutes.
+/// It never checks etcd's health. A restart fixes none of the usual causes (no quorum, no space, a slow disk)
+/// and takes one more member down.
+///
+/// A member can therefore load a large database or wait for a snapshot without a startup probe, which would
+/// delay the first readiness probe by a second. A guard on an overloaded node has two minutes to start.
 pub(super) fn liveness() -> Value {
     json!({
         "httpGet": {"path": "/state", "port": GUARD_PORT, "scheme": "HTTP"},

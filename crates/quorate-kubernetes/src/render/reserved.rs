@@ -1,7 +1,7 @@
-//! What stays the operator's own in a template: taken out of it before the merge, and reported.
+//! Removes the fields that the operator reserves from a user's template before the merge, and reports them.
 //!
-//! Each of these decides which cluster a member belongs to, where it is reached, where its data lies or when clients use
-//! it.
+//! These fields determine which cluster a member belongs to, how it is reached, where its data is stored and
+//! when it receives client traffic.
 
 use quorate_member::guard::protocol::{self, CLIENT_PORT, CLIENT_TLS_PORT};
 use serde_json::{Map, Value};
@@ -9,53 +9,53 @@ use serde_json::{Map, Value};
 use super::{merge, names};
 use crate::labels;
 
-/// Fields of a Pod, each with what to do instead.
+/// The reserved fields of a Pod spec, each with the reason and the remedy.
 const POD_FIELDS: &[(&str, &str)] = &[
-    ("hostname", "members find each other by it; remove it"),
-    ("hostnameOverride", "members find each other by their names; remove it"),
-    ("setHostnameAsFQDN", "members find each other by their names; remove it"),
-    ("subdomain", "members find each other by it; remove it"),
-    ("restartPolicy", "a member is always started again; remove it"),
+    ("hostname", "members find each other by hostname; remove the field"),
+    ("hostnameOverride", "members find each other by hostname; remove the field"),
+    ("setHostnameAsFQDN", "members find each other by hostname; remove the field"),
+    ("subdomain", "members find each other through this subdomain; remove the field"),
+    ("restartPolicy", "members are always restarted; remove the field"),
     (
         "automountServiceAccountToken",
-        "a member has nothing to ask of Kubernetes; mount a projected token instead",
+        "members do not use the Kubernetes API; mount a projected token instead",
     ),
-    ("activeDeadlineSeconds", "it would end a member that is well; remove it"),
-    ("ephemeralContainers", "no Pod can be made with them; use kubectl debug"),
+    ("activeDeadlineSeconds", "it would terminate a healthy member; remove the field"),
+    ("ephemeralContainers", "a Pod cannot be created with ephemeral containers; use `kubectl debug`"),
 ];
 
-/// Fields of the container of etcd, each with what to do instead.
+/// The reserved fields of the etcd container, each with the reason and the remedy.
 const ETCD_FIELDS: &[(&str, &str)] = &[
     ("image", "use spec.image"),
     ("imagePullPolicy", "use spec.imagePullPolicy"),
     (
         "command",
-        "the guard starts etcd; give the whole path of its program only, and use spec.etcd for its flags",
+        "the guard starts etcd; specify only the absolute path of the binary, and use spec.etcd for flags",
     ),
     ("args", "the guard starts etcd; use spec.etcd.extraArgs"),
-    ("readinessProbe", "it decides when clients use a member; remove it"),
-    ("terminationMessagePath", "the operator reads why a member ended; remove it"),
-    ("terminationMessagePolicy", "the operator reads why a member ended; remove it"),
+    ("readinessProbe", "the operator's probe controls client traffic to the member; remove the field"),
+    ("terminationMessagePath", "the operator reads the termination message; remove the field"),
+    ("terminationMessagePolicy", "the operator reads the termination message; remove the field"),
 ];
 
-/// Fields of a Service, each with what to do instead.
+/// The reserved fields of a Service spec, each with the reason and the remedy.
 const SERVICE_FIELDS: &[(&str, &str)] = &[
-    ("selector", "it has to select the members; make a Service of your own"),
-    ("publishNotReadyAddresses", "clients would be sent to members that do not serve; remove it"),
-    ("externalName", "it would point away from the members; make a Service of your own"),
+    ("selector", "the Service must select the members; create a separate Service"),
+    ("publishNotReadyAddresses", "clients would be routed to unready members; remove the field"),
+    ("externalName", "the Service would not point to the members; create a separate Service"),
 ];
 
-/// What a Pod template says and is not applied, one sentence each.
+/// Returns a message for each field of a Pod template that is not applied.
 pub fn ignored(template: &Value) -> Vec<String> {
     strip_pod(template).1
 }
 
-/// What the template of the client Service says and is not applied, one sentence each.
+/// Returns a message for each field of the client Service's template that is not applied.
 pub fn ignored_of_service(template: &Value) -> Vec<String> {
     strip_service(template).1
 }
 
-/// A Pod template without what is the operator's own, and what that was.
+/// Returns a Pod template without the reserved fields, and a message for each removed field.
 pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
     let mut strip = Strip::default();
     let mut template = template.clone();
@@ -68,13 +68,13 @@ pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
         strip.list(path, spec, "volumes", |strip, path, volume| {
             let own = named(volume, &names::VOLUMES);
             if own {
-                strip.ignore(path, "it is the operator's own volume; use another name");
+                strip.ignore(path, "the operator reserves this volume name; use another name");
             }
             !own
         });
         strip.list(path, spec, "initContainers", |strip, path, container| {
             if named(container, &[labels::INIT_CONTAINER]) {
-                strip.only(path, container, &["name", "resources"], "the guard is the operator's own");
+                strip.only(path, container, &["name", "resources"], "the operator manages this container");
             }
             true
         });
@@ -88,7 +88,7 @@ pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
     (template, strip.ignored)
 }
 
-/// The template of the client Service without what is the operator's own, and what that was.
+/// Returns the client Service's template without the reserved fields, and a message for each removed field.
 pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
     let mut strip = Strip::default();
     let mut template = template.clone();
@@ -101,14 +101,14 @@ pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
             spec.remove("type");
             strip.ignore(
                 &format!("{path}.type"),
-                "ExternalName points away from the members; use another type",
+                "an ExternalName Service would not point to the members; use another type",
             );
         }
         strip.list(path, spec, "ports", |strip, path, port| {
             let number = port.get("port").and_then(Value::as_u64);
             if [CLIENT_PORT, CLIENT_TLS_PORT].iter().any(|own| Some(u64::from(*own)) == number) {
                 let allowed = ["port", "nodePort", "appProtocol"];
-                strip.only(path, port, &allowed, "clients of etcd come by this port");
+                strip.only(path, port, &allowed, "etcd clients connect through this port");
             }
             true
         });
@@ -116,7 +116,7 @@ pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
     (template, strip.ignored)
 }
 
-/// Collects what was taken out.
+/// Removes reserved fields and collects a message for each.
 #[derive(Default)]
 struct Strip {
     ignored: Vec<String>,
@@ -127,7 +127,8 @@ impl Strip {
         self.ignored.push(format!("{path} is not applied: {why}"));
     }
 
-    /// The object in a field. A null there would delete what is the operator's own.
+    /// Returns the object in a field. Removes a deletion marker there, which would delete the operator's
+    /// values.
     fn object<'a>(
         &mut self,
         path: &str,
@@ -144,7 +145,7 @@ impl Strip {
             fields.remove(field);
             self.ignore(
                 &format!("{path}.{field}: null"),
-                "it would delete what the operator needs; delete single items",
+                "it would delete values that the operator needs; delete individual items instead",
             );
         }
     }
@@ -155,7 +156,10 @@ impl Strip {
         metadata.retain(|field, _| {
             let keep = ["labels", "annotations"].contains(&field.as_str());
             if !keep {
-                self.ignore(&format!("{path}.{field}"), "only labels and annotations are; remove it");
+                self.ignore(
+                    &format!("{path}.{field}"),
+                    "only labels and annotations can be set; remove the field",
+                );
             }
             keep
         });
@@ -168,7 +172,7 @@ impl Strip {
                 if own {
                     self.ignore(
                         &format!("{path}.{field}.{key}"),
-                        "it is the operator's own; use another key",
+                        "the operator reserves this key; use another key",
                     );
                 }
                 !own
@@ -184,19 +188,19 @@ impl Strip {
         }
     }
 
-    /// Keeps of an object only some fields.
+    /// Removes all fields of an object except the `allowed` ones.
     fn only(&mut self, path: &str, value: &mut Value, allowed: &[&str], why: &str) {
         let Some(fields) = value.as_object_mut() else { return };
         fields.retain(|field, _| {
             let keep = allowed.contains(&field.as_str());
             if !keep {
-                self.ignore(&format!("{path}.{field}"), &format!("{why}; remove it"));
+                self.ignore(&format!("{path}.{field}"), &format!("{why}; remove the field"));
             }
             keep
         });
     }
 
-    /// Keeps of a list the items that are wanted, with what is changed in them.
+    /// Retains the items of a list for which `keep` returns true. `keep` may also modify them.
     fn list(
         &mut self,
         path: &str,
@@ -221,7 +225,7 @@ impl Strip {
         let has_program = program(container).is_some();
         let Some(fields) = container.as_object_mut() else { return };
         if has_program {
-            // The guard is told.
+            // The path is passed to the guard as `--etcd` instead.
             fields.remove("command");
         }
         self.fields(path, fields, ETCD_FIELDS);
@@ -229,7 +233,7 @@ impl Strip {
             let name = variable.get("name").and_then(Value::as_str).unwrap_or_default();
             let own = name.starts_with("ETCD_") || names::is_own_variable(name);
             if own {
-                strip.ignore(path, "it would change what the member is told; use spec.etcd");
+                strip.ignore(path, "it would override the member's configuration; use spec.etcd");
             }
             !own
         });
@@ -237,7 +241,7 @@ impl Strip {
             let number = port.get("containerPort").and_then(Value::as_u64);
             if names::PORTS.iter().any(|(_, own)| Some(u64::from(*own)) == number) {
                 let allowed = ["containerPort", "hostPort", "hostIP"];
-                strip.only(path, port, &allowed, "the port is the operator's own");
+                strip.only(path, port, &allowed, "the operator manages this port");
             }
             true
         });
@@ -245,19 +249,20 @@ impl Strip {
             let at = mount.get("mountPath").and_then(Value::as_str).unwrap_or_default();
             let below =
                 |own: &str| at.strip_prefix(own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-            // A mount below one of them would take the place of what the member keeps there.
+            // A mount at or below one of these paths would hide the member's files.
             let own = [protocol::VOLUME, protocol::POD_FOLDER, protocol::CERTIFICATES]
                 .into_iter()
                 .find(|own| below(own));
             if let Some(own) = own {
-                strip.ignore(path, &format!("{own} is the operator's own mount; use a path outside of it"));
+                strip.ignore(path, &format!("the operator mounts a volume at {own}; use a path outside it"));
             }
             own.is_none()
         });
     }
 }
 
-/// Where the template of etcd's container says that the program is: images other than etcd's own have it elsewhere.
+/// Returns the path of the etcd binary if the container's `command` is a single absolute path. Third-party
+/// images keep the binary in a different directory.
 pub(super) fn program(container: &Value) -> Option<&str> {
     match container.get("command")?.as_array()?.as_slice() {
         [path] => path.as_str().filter(|path| path.starts_with('/')),

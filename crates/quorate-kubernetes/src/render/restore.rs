@@ -1,4 +1,4 @@
-//! Which data the first member of a cluster begins with, and how a Pod gets at a store.
+//! Determines which backup a cluster's first member restores, and renders the volumes of a backup store.
 
 use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore, DataRequest, EtcdCluster, EtcdMember};
@@ -8,24 +8,24 @@ use serde_json::{Value, json};
 use super::names::{BACKUPS, CERTIFICATES_MODE, STORE};
 use crate::labels;
 
-/// What a person wants a cluster to go on with in place of its data; the error where that can't be read.
+/// Parses the request to replace a cluster's data ([`labels::REPLACE_DATA`]), if there is one.
 pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_json::Error>> {
     cluster.annotations().get(labels::REPLACE_DATA).map(|text| serde_json::from_str(text))
 }
 
-/// What the first member of a cluster begins with, if that is not nothing.
+/// Returns the backup that the cluster's first member restores, or `None` if the cluster starts empty.
 pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
-    let asked = data_request(cluster).and_then(Result::ok).map(|request| request.from);
-    asked.or_else(|| cluster.spec.bootstrap.as_ref()?.from.clone())
+    let requested = data_request(cluster).and_then(Result::ok).map(|request| request.from);
+    requested.or_else(|| cluster.spec.bootstrap.as_ref()?.from.clone())
 }
 
-/// Whether a member was made for the data that its cluster is to go on with.
+/// Returns whether a member was created for the cluster's current request to replace its data.
 pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
-    let asked = cluster.annotations().get(labels::REPLACE_DATA);
-    asked.is_some() && member.annotations().get(labels::REPLACE_DATA) == asked
+    let requested = cluster.annotations().get(labels::REPLACE_DATA);
+    requested.is_some() && member.annotations().get(labels::REPLACE_DATA) == requested
 }
 
-/// The volumes through which a Pod gets at a store, each with its mount.
+/// Returns the volumes and mounts through which a Pod accesses a backup store.
 pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value, Value)> {
     let claim = store.claim_name.as_ref().map(|name| {
         let volume = json!({"name": BACKUPS, "persistentVolumeClaim": {"claimName": name}});
@@ -41,7 +41,7 @@ pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value,
     claim.into_iter().chain(settings).collect()
 }
 
-/// What the guard of a member that begins with a backup is told of it.
+/// Returns the restore source for the guard of a member that starts from a backup.
 pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
     let source = member.spec.restores.as_ref()?;
     Some(backup::Source {

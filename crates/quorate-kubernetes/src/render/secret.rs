@@ -1,4 +1,4 @@
-//! The Secrets with certificates: one for the authorities of each side, one for each member, one for clients.
+//! Renders the Secrets for CAs, members, clients and users, and the names in member certificates.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +11,21 @@ use quorate_plan::{Scheme, Side, transport::Listen};
 use super::meta;
 use crate::labels;
 
-/// What a Secret holds, by the names of its entries.
+/// The contents of a Secret, by entry name.
 pub type Held = BTreeMap<String, String>;
 
-/// A Secret with the authorities of a side. It goes with its cluster.
+/// Renders the Secret with the peer or client CAs. The cluster owns it.
 pub fn authority_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
     secret(meta::of_cluster(name, cluster), "Opaque", held)
 }
 
-/// The Secret for clients. It goes with its cluster.
+/// Renders the client Secret. The cluster owns it.
 pub fn client_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
     secret(meta::of_cluster(name, cluster), "kubernetes.io/tls", held)
 }
 
-/// The Secret with the administrator's password. It outlives its cluster, since volumes and backups that need it do.
+/// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
+/// the password outlive the cluster.
 pub fn login_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
     secret(
         ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() },
@@ -33,7 +34,7 @@ pub fn login_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
     )
 }
 
-/// The Secret of a member. It goes with its EtcdMember.
+/// Renders a member's Secret. The EtcdMember owns it.
 pub fn member_secret(member: &EtcdMember, name: String, held: Held) -> Secret {
     let metadata = ObjectMeta {
         name: Some(name),
@@ -45,7 +46,7 @@ pub fn member_secret(member: &EtcdMember, name: String, held: Held) -> Secret {
     secret(metadata, "Opaque", held)
 }
 
-/// The Secret of the EtcdUser with this name and UID, with which it goes.
+/// Renders a user's Secret. The EtcdUser with this name and UID owns it.
 pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), held: Held) -> Secret {
     let mut owner = meta::waits::<EtcdUser>(user.to_owned(), uid.to_owned());
     owner.block_owner_deletion = None;
@@ -63,8 +64,8 @@ fn secret(metadata: ObjectMeta, kind: &str, held: Held) -> Secret {
     Secret { metadata, type_: Some(kind.to_owned()), data: Some(data), ..Secret::default() }
 }
 
-/// The names by which a member is reached on a side, the whole ones first: etcd looks them up one after the other until one
-/// is that of the peer that connects.
+/// Returns the subject alternative names of a member's peer or client certificate. The fully qualified name
+/// comes first, because etcd resolves the names in order until one matches the connecting peer's address.
 pub fn certificate_names(
     cluster: &str,
     namespace: &str,
@@ -86,12 +87,12 @@ pub fn certificate_names(
         Side::Peer => forms(peers.clone()),
         Side::Client => forms(clients),
     };
-    let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    let all = forms(format!("{member}.{peers}")).into_iter().chain(shared).chain(here);
+    let loopback = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    let all = forms(format!("{member}.{peers}")).into_iter().chain(shared).chain(loopback);
     all.map(|name| name.to_lowercase()).collect()
 }
 
-/// The client URLs of a member: each scheme that it listens under, on a port of its own.
+/// Returns a member's client URLs, one for each scheme that it listens on. Each scheme has its own port.
 pub fn client_urls(name: &str, domain: &str, listen: Listen) -> Vec<String> {
     let ports = [(Scheme::Http, CLIENT_PORT), (Scheme::Https, CLIENT_TLS_PORT)];
     let listens = ports.into_iter().filter(|(scheme, _)| listen.has(*scheme));

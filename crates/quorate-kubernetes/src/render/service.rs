@@ -1,4 +1,4 @@
-//! The two Services of a cluster: one by which members find each other, one for clients.
+//! Renders a cluster's two Services: the headless peer Service and the client Service.
 
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
@@ -16,14 +16,15 @@ use crate::{
     labels,
 };
 
-/// The headless Service. It names members that are not ready too: they have to find each other in order to become so.
+/// Renders the headless peer Service. It includes unready members, which must find each other to become
+/// ready.
 pub fn peer_service(cluster: &EtcdCluster) -> Service {
     let name = cluster.name_any();
     let spec = ServiceSpec {
         cluster_ip: Some("None".into()),
         publish_not_ready_addresses: Some(true),
         selector: Some(meta::selector(&name)),
-        // By number, so that every member has them, whichever way it listens: its name resolves in any case.
+        // Numeric target ports match every member regardless of its TLS mode, so its name always resolves.
         ports: Some(vec![
             port("peer", PEER_PORT, IntOrString::Int(PEER_PORT.into())),
             port("client", CLIENT_PORT, IntOrString::Int(CLIENT_PORT.into())),
@@ -33,10 +34,11 @@ pub fn peer_service(cluster: &EtcdCluster) -> Service {
     service(labels::peer_service(&name), spec, cluster)
 }
 
-/// The Service for clients, with what `spec.services.client` adds. `listens` says how each of the members listens for them.
+/// Renders the client Service and merges `spec.services.client` into it. `listens` holds each member's client
+/// listen mode.
 ///
 /// # Errors
-/// When that is not a template of a Service.
+/// Fails if `spec.services.client` is not a valid Service template.
 pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Service, RenderError> {
     let name = cluster.name_any();
     let spec = ServiceSpec {
@@ -61,8 +63,10 @@ pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Servi
     Ok(service)
 }
 
-/// The usual port is in plain text as long as every member listens so, and then under TLS: a connection to it may end at any
-/// of them. The port for TLS is always under TLS, so that clients can be moved to it one after the other.
+/// Returns the ports of the client Service.
+///
+/// A connection may reach any member, so the standard port is plaintext only while all members accept
+/// plaintext, and TLS otherwise. The TLS port always uses TLS, so clients can move to it one at a time.
 fn client_ports(listens: &[Listen]) -> Vec<ServicePort> {
     let all = |scheme| listens.iter().all(|listen| listen.has(scheme));
     let usual = if all(Scheme::Http) { names::CLIENT } else { names::CLIENT_TLS };
@@ -79,7 +83,7 @@ fn service(name: String, spec: ServiceSpec, cluster: &EtcdCluster) -> Service {
     service
 }
 
-/// Marks a Service with what it is made from, its former mark left aside.
+/// Sets a Service's fingerprint annotation. The previous fingerprint is excluded from the hash.
 fn mark(service: &mut Service) {
     if let Some(annotations) = &mut service.metadata.annotations {
         annotations.remove(labels::FINGERPRINT);

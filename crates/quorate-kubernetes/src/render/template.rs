@@ -1,4 +1,4 @@
-//! Whether a person's template fits the type it is merged into, and where it does not.
+//! Validates a user's template against the Kubernetes type that it is merged into.
 
 use k8s_openapi::{
     api::core::v1::{PodTemplateSpec, ServiceSpec},
@@ -9,20 +9,21 @@ use serde_json::Value;
 
 use super::merge;
 
-/// Checks that `spec.podTemplate` is the template of a Pod.
+/// Checks that `spec.podTemplate` is a valid Pod template.
 ///
 /// # Errors
-/// What is wrong and where: fields that a Pod does not have, values of another type, items of a list without a name.
+/// Returns a message with the path of the problem: an unknown field, a value of the wrong type, or a list
+/// item without its merge key.
 pub fn check(template: &Value) -> Result<(), String> {
-    fits::<PodTemplateSpec>(template)
+    validate::<PodTemplateSpec>(template)
 }
 
-/// Checks that `spec.services.client` is the template of a Service.
+/// Checks that `spec.services.client` is a valid Service template.
 ///
 /// # Errors
-/// As [`check`].
+/// See [`check`].
 pub fn check_service(template: &Value) -> Result<(), String> {
-    /// The part of a Service that people may give; its fields are read only to find those that it does not have.
+    /// The parts of a Service that users may set. Deserialized only for validation.
     #[derive(Deserialize)]
     struct ServiceTemplate {
         #[serde(default, rename = "metadata")]
@@ -31,40 +32,40 @@ pub fn check_service(template: &Value) -> Result<(), String> {
         _spec: ServiceSpec,
     }
 
-    fits::<ServiceTemplate>(template)
+    validate::<ServiceTemplate>(template)
 }
 
-/// The containers of a Pod template in one of its lists.
+/// Returns the containers in a Pod template's `list` (`containers` or `initContainers`).
 pub(super) fn containers<'a>(template: Option<&'a Value>, list: &'a str) -> impl Iterator<Item = &'a Value> {
     let spec = template.and_then(|template| template.get("spec"));
     spec.and_then(|spec| spec.get(list)).and_then(Value::as_array).into_iter().flatten()
 }
 
-/// The one of that name.
+/// Returns the named container in a Pod template's `list`.
 pub(super) fn container<'a>(template: Option<&'a Value>, list: &'a str, name: &str) -> Option<&'a Value> {
-    containers(template, list).find(|one| one.get("name").and_then(Value::as_str) == Some(name))
+    containers(template, list).find(|container| container.get("name").and_then(Value::as_str) == Some(name))
 }
 
-fn fits<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
-    // Nulls delete, wherever they stand.
+fn validate<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
+    // Deletion markers are valid anywhere.
     let template = merge::without_nulls(template);
     if !template.is_object() {
-        return Err("it is not an object with metadata and spec".into());
+        return Err("expected an object with the fields metadata and spec".into());
     }
-    let unknown = read::<T>(&template).map_err(|why| match misfit::<T>(&template) {
+    let unknown = read::<T>(&template).map_err(|why| match locate_error::<T>(&template) {
         place if place.is_empty() => why,
         place => format!("{place}: {why}"),
     })?;
     if !unknown.is_empty() {
-        let are = if unknown.len() == 1 { "is not a field" } else { "are not fields" };
-        return Err(format!("{} {are} that Kubernetes knows", unknown.join(", ")));
+        let fields = if unknown.len() == 1 { "field" } else { "fields" };
+        return Err(format!("unknown {fields} {}", unknown.join(", ")));
     }
-    let mut nameless = Vec::new();
-    find_nameless("", "", &template, &mut nameless);
-    if nameless.is_empty() { Ok(()) } else { Err(nameless.join("; ")) }
+    let mut missing_keys = Vec::new();
+    find_missing_keys("", "", &template, &mut missing_keys);
+    if missing_keys.is_empty() { Ok(()) } else { Err(missing_keys.join("; ")) }
 }
 
-/// The fields that the type does not have, or why it can't be read at all.
+/// Deserializes a template as `T`, and returns the paths of the unknown fields.
 fn read<T: DeserializeOwned>(template: &Value) -> Result<Vec<String>, String> {
     let mut unknown = Vec::new();
     let noted = |path: serde_ignored::Path<'_>| unknown.push(dotted(&path));
@@ -72,7 +73,7 @@ fn read<T: DeserializeOwned>(template: &Value) -> Result<Vec<String>, String> {
     Ok(unknown)
 }
 
-/// A path in the way of the other messages, `spec.containers[0].name`.
+/// Formats a path like `spec.containers[0].name`.
 fn dotted(path: &serde_ignored::Path<'_>) -> String {
     use serde_ignored::Path;
 
@@ -90,8 +91,9 @@ fn dotted(path: &serde_ignored::Path<'_>) -> String {
     }
 }
 
-/// The smallest part of a template without which it could be read: a reader of values says what is wrong and not where.
-fn misfit<T: DeserializeOwned>(template: &Value) -> String {
+/// Locates a deserialization error, which serde reports without a path. Returns the path of the smallest part
+/// whose removal makes the template valid.
+fn locate_error<T: DeserializeOwned>(template: &Value) -> String {
     let mut place = String::new();
     let mut pointer = String::new();
     loop {
@@ -108,12 +110,12 @@ fn misfit<T: DeserializeOwned>(template: &Value) -> String {
             }
             _ => return place,
         };
-        let guilty = children.into_iter().find(|(_, token)| {
+        let culprit = children.into_iter().find(|(_, token)| {
             let mut rest = template.clone();
             remove(&mut rest, &pointer, token);
             read::<T>(&rest).is_ok()
         });
-        let Some((named, token)) = guilty else { return place };
+        let Some((named, token)) = culprit else { return place };
         place = named;
         pointer = format!("{pointer}/{token}");
     }
@@ -134,13 +136,13 @@ fn remove(value: &mut Value, pointer: &str, token: &str) {
     }
 }
 
-/// Items that can't be merged, since nothing says which one they are.
-fn find_nameless(path: &str, field: &str, value: &Value, found: &mut Vec<String>) {
+/// Collects a message for each list item that cannot be merged because it lacks its merge key.
+fn find_missing_keys(path: &str, field: &str, value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
                 let dot = if path.is_empty() { "" } else { "." };
-                find_nameless(&format!("{path}{dot}{name}"), name, value, found);
+                find_missing_keys(&format!("{path}{dot}{name}"), name, value, found);
             }
         }
         Value::Array(items) => {
@@ -148,10 +150,9 @@ fn find_nameless(path: &str, field: &str, value: &Value, found: &mut Vec<String>
                 let path = format!("{path}[{index}]");
                 let keys = merge::keys(field);
                 if !keys.is_empty() && merge::key(field, item).is_none() {
-                    found
-                        .push(format!("{path} has no {}, which tells it from the others", keys.join(" or ")));
+                    found.push(format!("{path} has no {}, which is required to merge it", keys.join(" or ")));
                 }
-                find_nameless(&path, "", item, found);
+                find_missing_keys(&path, "", item, found);
             }
         }
         _ => {}

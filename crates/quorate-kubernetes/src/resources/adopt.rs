@@ -1,5 +1,7 @@
-//! The adoption of what a former cluster of the same name left: its volumes, and all the rest where its EtcdCluster was deleted
-//! alone, by `kubectl delete --cascade=orphan`. Then the members run on, and are adopted as they are.
+//! Adopts the objects that a former cluster of the same name left behind.
+//!
+//! Usually these are only PVCs. After `kubectl delete --cascade=orphan`, the members are still running, and
+//! are adopted without a restart.
 
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_plan::{Admission, Desired, MemberName, Recipe, Transport, joining};
@@ -16,18 +18,18 @@ use crate::{
     labels, render,
 };
 
-/// How a member is made over an orphaned volume.
+/// The settings for a member that is created on an orphaned volume.
 pub(crate) struct OverVolume<'d> {
-    /// The spec of its new cluster.
+    /// The desired state of the adopting cluster.
     pub(crate) desired: &'d Desired,
-    /// Whether no other volume is left.
+    /// Whether this is the only remaining volume.
     pub(crate) alone: bool,
-    /// How the member is reached, and whom it trusts.
+    /// The member's TLS settings and trusted CAs.
     pub(crate) transport: &'d Transport,
 }
 
-/// Adopts what there is of a member. Its claim is marked last: until then it counts as orphaned, so that whatever is
-/// interrupted here is done again.
+/// Adopts the remaining objects of a member. The PVC is labeled last. Until then it counts as orphaned, so an
+/// interrupted adoption is retried.
 pub(crate) async fn adopt(
     objects: &ClusterObjects,
     secrets: &Secrets,
@@ -36,15 +38,15 @@ pub(crate) async fn adopt(
 ) -> Result<(), KubernetesError> {
     let cluster = objects.cluster()?;
     let claim = objects.claim(&name.0);
-    match (objects.orphaned_members().iter().find(|one| one.identity.name == name.0), &claim) {
+    match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
         (Some(member), _) => adopt_member(objects, secrets, &cluster, member).await?,
-        // Its EtcdMember is there already; only the claim is not marked yet.
+        // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}
-        (None, Some(claim)) => make_over(objects, &cluster, claim, over).await?,
+        (None, Some(claim)) => create_on_claim(objects, &cluster, claim, over).await?,
         (None, None) => return Err(KubernetesError::NoSuchMember(name.clone())),
     }
     if let Some(claim) = claim.filter(|claim| claim.cluster_uid.as_ref() != Some(&objects.uid)) {
-        // If its EtcdMember is lost, it is made again from what the claim says.
+        // If the EtcdMember is lost, it is recreated from the PVC's annotations.
         let member = objects.existing_member(name)?;
         let transport = &member.object.spec.transport;
         let change = json!({ "metadata": {
@@ -56,8 +58,8 @@ pub(crate) async fn adopt(
     Ok(())
 }
 
-/// Makes an EtcdMember over a claim that is there.
-async fn make_over(
+/// Creates an EtcdMember for an existing PVC.
+async fn create_on_claim(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
     claim: &ClaimView,
@@ -67,7 +69,7 @@ async fn make_over(
     let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
     let serial = claim.serial.unwrap_or_default();
     let members = objects.members();
-    let options = joining(members.iter().map(|one| &one.object.spec.options), &desired.options);
+    let options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
     let recipe = Recipe { version, options, transport: transport.clone() };
     let mut member = render::member_spec(cluster, &name, serial, &recipe, Some(Admission::over_data()));
     if alone {
@@ -80,7 +82,7 @@ async fn make_over(
     Ok(objects.writer.make_member(&member).await?)
 }
 
-/// Makes a member that runs this cluster's own. Its Pod stays as it is.
+/// Makes this cluster the owner of a running member. The Pod is not changed.
 async fn adopt_member(
     objects: &ClusterObjects,
     secrets: &Secrets,
@@ -89,13 +91,13 @@ async fn adopt_member(
 ) -> Result<(), KubernetesError> {
     let secret = labels::member_secret(&member.identity.name);
     secrets.adopt(cluster, &secret, &render::owner(&member.object)).await?;
-    let told = patch::replacing(&json!(member.object.spec.admission), json!(Admission::over_data()));
+    let admission = patch::replacing(&json!(member.object.spec.admission), json!(Admission::over_data()));
     let change = json!({
         "metadata": {
             "labels": { labels::CLUSTER_UID: objects.uid },
             "ownerReferences": [render::waiting_owner(cluster)],
         },
-        "spec": { "clusterUid": objects.uid, "admission": told },
+        "spec": { "clusterUid": objects.uid, "admission": admission },
     });
     Ok(objects.writer.change::<EtcdMember>(&member.identity, change).await?)
 }

@@ -1,4 +1,4 @@
-//! An object that a cluster has once: made where it is missing, changed where it is not as it should be.
+//! Creates or updates a per-cluster object, such as a Service or the PodDisruptionBudget.
 
 use std::fmt::Debug;
 
@@ -13,14 +13,14 @@ use crate::{
     labels,
 };
 
-/// Makes an object, or changes it to what is wanted; nothing is written while it is that. `store` has those of its kind.
+/// Creates or updates an object. Writes nothing if it is up to date. `store` is the cache for its kind.
 ///
 /// # Errors
-/// When the API server refuses, or the object is somebody else's.
+/// Fails if the API server rejects the request, or the existing object does not belong to this cluster.
 pub(crate) async fn ensure<K>(
     objects: &ClusterObjects,
     store: &Store<ObjectView>,
-    wanted: &K,
+    desired: &K,
 ) -> Result<(), KubernetesError>
 where
     K: Metadata<Ty = ObjectMeta>
@@ -30,27 +30,27 @@ where
         + DeserializeOwned
         + Serialize,
 {
-    let name = wanted.name_any();
+    let name = desired.name_any();
     let found = store.get(&objects.namespace, &name);
     let foreign = match &found {
-        // That of a deleted cluster of this name; the garbage collector is about to take it.
+        // The object belongs to a deleted cluster of the same name, and is about to be garbage collected.
         Some(found) => found.owner.as_ref().is_some_and(|uid| *uid != objects.uid),
         None => objects.writer.foreign::<K>(&objects.namespace, &name).await?,
     };
     if foreign {
         return Err(KubernetesError::Foreign { kind: K::KIND, name });
     }
-    if found.is_none_or(|found| is_due(&found, wanted)) {
-        objects.writer.apply_to(store, wanted).await?;
+    if found.is_none_or(|found| needs_update(&found, desired)) {
+        objects.writer.apply_to(store, desired).await?;
     }
     Ok(())
 }
 
-/// Whether an object that is there has to be written.
-fn is_due(found: &ObjectView, wanted: &(impl ResourceExt + Serialize)) -> bool {
-    // Its EtcdCluster was deleted alone.
+/// Returns whether an existing object needs an update.
+fn needs_update(found: &ObjectView, desired: &(impl ResourceExt + Serialize)) -> bool {
+    // Its EtcdCluster was deleted with `--cascade=orphan`.
     let orphaned = found.owner.is_none();
-    let made_otherwise = found.fingerprint.as_ref() != wanted.annotations().get(labels::FINGERPRINT);
-    let changed = found.owned.is_some() && found.owned != applied(wanted);
-    orphaned || made_otherwise || changed
+    let outdated = found.fingerprint.as_ref() != desired.annotations().get(labels::FINGERPRINT);
+    let changed = found.owned.is_some() && found.owned != applied(desired);
+    orphaned || outdated || changed
 }

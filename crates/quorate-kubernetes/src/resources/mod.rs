@@ -1,4 +1,4 @@
-//! Objects of a cluster, put right: those that it has once, Pods that run, and what a former cluster of its name left.
+//! Reconciles per-cluster objects, updates running Pods in place, and adopts a former cluster's objects.
 
 pub(crate) mod adopt;
 pub(crate) mod ensure;

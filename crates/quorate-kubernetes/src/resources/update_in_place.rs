@@ -1,4 +1,4 @@
-//! Changes of `spec.podTemplate` that reach Pods while they run, so that no member is restarted for them.
+//! Applies changes of `spec.podTemplate` to running Pods where this is possible without a restart.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,27 +20,30 @@ use crate::{
     render::{self, InPlaceFields, Surroundings},
 };
 
-/// Changes Pods while they run, and knows which of them did not take a change, by member. The next operator tries those once
-/// more.
+/// Updates running Pods in place, and remembers rejected updates by member name. A restarted operator tries
+/// each rejected update once more.
 #[derive(Debug, Default)]
 pub struct InPlaceUpdates(Mutex<BTreeMap<String, Refusal>>);
 
-/// A change that a Pod does not take while it runs.
+/// An update that cannot be applied to a running Pod.
 #[derive(Debug)]
 struct Refusal {
     /// The UID of the Pod.
     pod: String,
-    /// What was wanted.
-    wanted: InPlaceFields,
-    /// What the API server said, or what it would not say.
+    /// The fields of the rejected update.
+    desired: InPlaceFields,
+    /// The API server's error, or why the update would have no effect.
     why: String,
 }
 
 impl InPlaceUpdates {
-    /// Changes the Pods of members whose template differs from that of the spec in nothing else. The EtcdMember follows once
-    /// the Pod has taken the change: a template that no Pod can be made from is to reach one member and not all, which is
-    /// what a roll is for. A member whose Pod can't be made with the template that it has gets it at once: `has_no_pod` says of
-    /// which one that is true.
+    /// Updates the Pods of members whose template differs from the spec only in fields that can change in
+    /// place.
+    ///
+    /// An EtcdMember gets the new template only after its Pod has accepted the update. A template from which
+    /// no Pod can be created is thus left to a rolling update, where it affects only one member. The
+    /// exception is a member whose Pod cannot be created from its current template (`has_no_pod`), which is
+    /// updated at once.
     pub(crate) async fn apply(
         &self,
         objects: &ClusterObjects,
@@ -50,11 +53,11 @@ impl InPlaceUpdates {
     ) -> Result<(), KubernetesError> {
         let template = cluster.spec.pod_template.as_ref();
         if template.is_some_and(|template| render::check(template).is_err()) {
-            // The condition says so.
+            // The SpecApplied condition reports the invalid template.
             return Ok(());
         }
-        let wanted = InPlaceFields::of(template);
-        for member in objects.members().iter().filter(|one| !one.object.spec.discarded) {
+        let desired = InPlaceFields::of(template);
+        for member in objects.members().iter().filter(|member| !member.object.spec.discarded) {
             let made_from = member.object.spec.pod_template.as_ref();
             let in_place = made_from == template || render::differ_in_place(made_from, template);
             let own = |pod: &Arc<PodView>| {
@@ -62,19 +65,21 @@ impl InPlaceUpdates {
             };
             let Some(pod) = objects.pod(&member.identity.name).filter(own) else {
                 if in_place && has_no_pod(member) {
-                    give_template(objects, member, template).await?;
+                    update_member_template(objects, member, template).await?;
                 }
                 continue;
             };
-            if !in_place || self.refusal(member, &pod, &wanted).is_some() {
+            if !in_place || self.refusal(member, &pod, &desired).is_some() {
                 continue;
             }
-            let has = InPlaceFields::read(pod.in_place.as_deref());
-            if has != wanted {
-                let refused = match wanted.read_once(&has) {
-                    Some(key) => Some(format!("{key} is read when a Pod is made, and never again")),
+            let current = InPlaceFields::read(pod.in_place.as_deref());
+            if current != desired {
+                let refused = match desired.read_once(&current) {
+                    Some(key) => Some(format!("{key} takes effect only when a Pod is created")),
                     None => {
-                        match change_pod(objects, cluster, surroundings, member, &pod, &wanted, &has).await {
+                        match change_pod(objects, cluster, surroundings, member, &pod, &desired, &current)
+                            .await
+                        {
                             Err(KubernetesError::Call(error)) if error.refused() => Some(error.to_string()),
                             result => {
                                 result?;
@@ -84,17 +89,17 @@ impl InPlaceUpdates {
                     }
                 };
                 if let Some(why) = refused {
-                    let refusal = Refusal { pod: pod.identity.uid.clone(), wanted: wanted.clone(), why };
+                    let refusal = Refusal { pod: pod.identity.uid.clone(), desired: desired.clone(), why };
                     self.0.lock().insert(member.identity.name.clone(), refusal);
                     continue;
                 }
             }
-            give_template(objects, member, template).await?;
+            update_member_template(objects, member, template).await?;
         }
         Ok(())
     }
 
-    /// Why a member has to be made anew for what can be changed in place elsewhere; `None` when it has not.
+    /// Returns why a member's Pod must be recreated for a change that is normally applied in place.
     pub(crate) fn unchangeable(
         &self,
         member: &MemberView,
@@ -103,19 +108,19 @@ impl InPlaceUpdates {
     ) -> Option<String> {
         let infeasible =
             pod.unresized.as_ref().filter(|(reason, _)| reason == "Infeasible").map(|(_, why)| why.clone());
-        let wanted = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let why = self.refusal(member, pod, &wanted).or(infeasible)?;
-        Some(format!("podTemplate, which can't be changed while it runs: {why}"))
+        let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+        let why = self.refusal(member, pod, &desired).or(infeasible)?;
+        Some(format!("podTemplate cannot be applied to the running Pod: {why}"))
     }
 
-    fn refusal(&self, member: &MemberView, pod: &PodView, wanted: &InPlaceFields) -> Option<String> {
+    fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<String> {
         let all = self.0.lock();
         let known = all.get(&member.identity.name)?;
-        (known.pod == pod.identity.uid && known.wanted == *wanted).then(|| known.why.clone())
+        (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.why.clone())
     }
 }
 
-async fn give_template(
+async fn update_member_template(
     objects: &ClusterObjects,
     member: &MemberView,
     template: Option<&Value>,
@@ -135,48 +140,51 @@ async fn change_pod(
     surroundings: &Surroundings,
     member: &MemberView,
     pod: &PodView,
-    wanted: &InPlaceFields,
-    has: &InPlaceFields,
+    desired: &InPlaceFields,
+    current: &InPlaceFields,
 ) -> Result<(), KubernetesError> {
     let mut object = member.object.clone();
     object.spec.pod_template.clone_from(&cluster.spec.pod_template);
-    let made = render::pod(&object, true, surroundings)?;
-    let resized = wanted.resized(has);
+    let rendered = render::pod(&object, true, surroundings)?;
+    let resized = desired.resized(current);
     if !resized.is_empty() {
-        objects.writer.resize_pod(&pod.identity, resources(&made, &resized, has)).await?;
+        objects.writer.resize_pod(&pod.identity, resources(&rendered, &resized, current)).await?;
     }
-    objects.writer.change::<Pod>(&pod.identity, marks(&made, wanted, has)).await?;
-    info!(member = member.identity.name, "its Pod was changed while it runs, as spec.podTemplate says");
+    objects.writer.change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current)).await?;
+    info!(member = member.identity.name, "applied spec.podTemplate to the running Pod");
     Ok(())
 }
 
-/// Processor and memory of containers, as a Pod that is made now has them. What the template does not name any more is named as
-/// null, since the patch would leave it: Kubernetes refuses to take a limit away from a Pod that runs, and then another one is
-/// made.
-fn resources(made: &v1::Pod, names: &[String], has: &InPlaceFields) -> Vec<Value> {
-    let containers = made.spec.iter().flat_map(|spec| &spec.containers);
-    let changed = containers.filter(|one| names.contains(&one.name));
-    let resources = |one: &v1::Container| {
-        let v1::ResourceRequirements { limits, requests, .. } = one.resources.clone().unwrap_or_default();
-        let wanted =
+/// Returns the resize patch that gives the named containers the CPU and memory of the rendered Pod.
+///
+/// Values that the template no longer sets are null, because the patch would otherwise keep them. Kubernetes
+/// refuses to remove a limit from a running Pod, in which case the Pod is recreated.
+fn resources(rendered: &v1::Pod, names: &[String], current: &InPlaceFields) -> Vec<Value> {
+    let containers = rendered.spec.iter().flat_map(|spec| &spec.containers);
+    let changed = containers.filter(|container| names.contains(&container.name));
+    let resources = |container: &v1::Container| {
+        let v1::ResourceRequirements { limits, requests, .. } =
+            container.resources.clone().unwrap_or_default();
+        let desired =
             json!({ "limits": limits.unwrap_or_default(), "requests": requests.unwrap_or_default() });
-        patch::replacing(&has.resources(&one.name), wanted)
+        patch::replacing(&current.resources(&container.name), desired)
     };
-    changed.map(|one| json!({ "name": one.name, "resources": resources(one) })).collect()
+    changed.map(|container| json!({ "name": container.name, "resources": resources(container) })).collect()
 }
 
-/// Labels and annotations, as a Pod that is made now has them; what the template does not name any more goes.
-fn marks(made: &v1::Pod, wanted: &InPlaceFields, has: &InPlaceFields) -> Value {
-    let (labels, annotations) = wanted.without(has);
+/// Returns the patch that sets the labels and annotations of the rendered Pod, and removes those that the
+/// template no longer has.
+fn metadata_patch(rendered: &v1::Pod, desired: &InPlaceFields, current: &InPlaceFields) -> Value {
+    let (labels, annotations) = desired.without(current);
     let gone = |names: Vec<String>| names.into_iter().map(|name| (name, Value::Null));
     let kept = |entries: &std::collections::BTreeMap<String, String>| {
         entries.iter().map(|(name, value)| (name.clone(), json!(value))).collect::<Vec<_>>()
     };
-    let labels: Map<_, _> = gone(labels).chain(kept(made.labels())).collect();
-    let mut annotations: Map<_, _> = gone(annotations).chain(kept(made.annotations())).collect();
-    // It tells what the Pod was made from, which does not change.
+    let labels: Map<_, _> = gone(labels).chain(kept(rendered.labels())).collect();
+    let mut annotations: Map<_, _> = gone(annotations).chain(kept(rendered.annotations())).collect();
+    // The fingerprint records what the Pod was created from, so it must not change.
     annotations.remove(labels::FINGERPRINT);
-    annotations.insert(labels::CHANGED_IN_PLACE.to_owned(), json!(wanted.written()));
+    annotations.insert(labels::CHANGED_IN_PLACE.to_owned(), json!(desired.written()));
     json!({ "metadata": { "labels": labels, "annotations": annotations } })
 }
 
@@ -187,14 +195,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_is_told_what_is_new_and_what_is_gone() {
+    fn the_patch_sets_new_values_and_removes_old_ones() {
         let template = |text: &str| yaml::from_str::<Value>(text).unwrap();
-        let has = InPlaceFields::of(Some(&template(
+        let current = InPlaceFields::of(Some(&template(
             "{metadata: {labels: {old: x, kept: x}, annotations: {old: x}}}",
         )));
-        let wanted =
+        let desired =
             InPlaceFields::of(Some(&template("{metadata: {labels: {kept: y}, annotations: {new: y}}}")));
-        let made: v1::Pod = serde_json::from_value(json!({
+        let rendered: v1::Pod = serde_json::from_value(json!({
             "metadata": {
                 "labels": { "quorate.dev/cluster": "demo", "kept": "y" },
                 "annotations": { labels::FINGERPRINT: "1", "new": "y", labels::CHANGED_IN_PLACE: "stale" },
@@ -204,18 +212,18 @@ mod tests {
             ] },
         }))
         .unwrap();
-        let change = marks(&made, &wanted, &has);
+        let change = metadata_patch(&rendered, &desired, &current);
         assert_eq!(
             change["metadata"]["labels"],
             json!({ "old": null, "kept": "y", "quorate.dev/cluster": "demo" })
         );
         let annotations = change["metadata"]["annotations"].as_object().unwrap();
         assert_eq!((&annotations["old"], &annotations["new"]), (&Value::Null, &json!("y")));
-        assert_eq!(annotations[labels::CHANGED_IN_PLACE], json!(wanted.written()));
+        assert_eq!(annotations[labels::CHANGED_IN_PLACE], json!(desired.written()));
         assert!(!annotations.contains_key(labels::FINGERPRINT));
         let had = "{spec: {containers: [{name: etcd, resources: {limits: {memory: 2Gi, cpu: 1}, requests: {cpu: 1}}}]}}";
-        let changed = resources(&made, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(had))));
-        let wanted = json!({ "limits": { "memory": "1Gi", "cpu": null }, "requests": { "cpu": null } });
-        assert_eq!(changed, [json!({ "name": "etcd", "resources": wanted })], "what is gone is named");
+        let changed = resources(&rendered, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(had))));
+        let desired = json!({ "limits": { "memory": "1Gi", "cpu": null }, "requests": { "cpu": null } });
+        assert_eq!(changed, [json!({ "name": "etcd", "resources": desired })], "removed values are null");
     }
 }

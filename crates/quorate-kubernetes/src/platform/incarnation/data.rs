@@ -1,4 +1,4 @@
-//! What is certain of a member's data, which nobody can look into from outside.
+//! Infers the state of a member's data. The operator cannot inspect a volume directly.
 
 use std::time::Duration;
 
@@ -8,45 +8,47 @@ use quorate_plan::{Admission, ClusterState, Data, elapsed};
 use super::Facts;
 use crate::cache::cached::MemberView;
 
-/// Whether etcd is known to have been started on the member's volume: recorded, or said by its guard, or a member of
-/// the first hour of a cluster that formed, or one that was made over a volume that was there.
+/// Returns whether etcd is known to have been started on the member's volume.
+///
+/// This is the case if the start is recorded, the guard reports it, the member is an initial member of a
+/// cluster that has formed, or the member was created on an existing volume.
 pub fn started(member: &MemberView, formed: bool, guard: Option<&GuardState>) -> bool {
-    let founder = |told: &Admission| told.state == ClusterState::New;
+    let founder = |admission: &Admission| admission.state == ClusterState::New;
     member.started()
         || member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data)
         || guard.is_some_and(|guard| guard.started)
         || (formed && member.object.spec.admission.as_ref().is_some_and(founder))
 }
 
-/// How long a process that was started a moment ago may take to make its files: until then an empty folder is none of
-/// its doing.
-const YOUNG: Duration = Duration::from_secs(3);
+/// How long a new etcd process may take to create its files. Until then, an empty data directory does not
+/// mean data loss.
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
-/// Whether etcd wrote data, and whether they are there.
+/// Returns whether etcd has written data, and whether that data is still present.
 pub fn data(facts: &Facts<'_>) -> Data {
-    let young = facts.guard.is_some_and(|guard| {
+    let starting = facts.guard.is_some_and(|guard| {
         guard.phase == Phase::Running
             && !guard.present
-            && guard.since.is_some_and(|since| elapsed(since, facts.now) < YOUNG)
+            && guard.since.is_some_and(|since| elapsed(since, facts.now) < STARTUP_GRACE_PERIOD)
     });
-    let started = !young && started(facts.member, facts.formed, facts.guard);
+    let started = !starting && started(facts.member, facts.formed, facts.guard);
     let present = match (facts.guard, facts.volume_gone) {
         (_, Some(_)) => false,
-        // It goes as soon as the Pod does, and nobody can keep it any more.
+        // A PVC deletion cannot be canceled, and completes as soon as the Pod is gone.
         _ if facts.claim.is_some_and(|claim| claim.identity.deleting) => false,
         (Some(guard), None) => guard.present,
-        // Nobody can look into a volume from outside: as long as it is there, so is what was written on it.
-        (None, None) => started && volume_there(facts),
+        // Without the guard, assume that the data exists as long as the volume does.
+        (None, None) => started && volume_exists(facts),
     };
     Data { started, present }
 }
 
-/// Whether its data live and die with its Pod.
+/// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.
 pub fn ephemeral(facts: &Facts<'_>) -> bool {
     facts.member.object.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some())
 }
 
-fn volume_there(facts: &Facts<'_>) -> bool {
+fn volume_exists(facts: &Facts<'_>) -> bool {
     match ephemeral(facts) {
         true => facts.pod.is_some_and(|pod| !pod.identity.deleting),
         false => facts.claim.is_some_and(|claim| !claim.identity.deleting && claim.phase != "Lost"),

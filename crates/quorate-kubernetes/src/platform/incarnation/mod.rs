@@ -1,4 +1,4 @@
-//! A member on Kubernetes in the words of the plan: what its objects and its guard say, put together. Pure.
+//! Builds the planner's view of a member from its Kubernetes objects and its guard's state. Does no I/O.
 
 mod clients;
 mod data;
@@ -22,51 +22,51 @@ use crate::{
     labels, render,
 };
 
-/// All that is known of one member.
+/// Everything that was observed about one member.
 #[derive(Debug, Clone)]
 pub struct Facts<'a> {
-    /// Its EtcdMember.
+    /// The member's EtcdMember.
     pub member: &'a MemberView,
-    /// Its Pod, if there is one.
+    /// The member's Pod, if it exists.
     pub pod: Option<&'a PodView>,
-    /// Its claim, if there is one.
+    /// The member's PVC, if it exists.
     pub claim: Option<&'a ClaimView>,
-    /// What its guard says, if it answered just now.
+    /// The guard's state, if the guard responded in this pass.
     pub guard: Option<&'a GuardState>,
-    /// How far the clock of its node is ahead of the operator's, by its guard's answer.
+    /// How far the node's clock is ahead of the operator's, according to the guard's response.
     pub ahead: Option<SignedDuration>,
-    /// Since when its Pod is seen to be ready or not, as it is now.
+    /// When the operator first observed the Pod in its current readiness state.
     pub seen: Option<Timestamp>,
-    /// Whether its cluster formed.
+    /// Whether the member's cluster has formed.
     pub formed: bool,
-    /// Whether the Pods of all members that it has to find at its first start have addresses.
+    /// Whether the Pods of all peers that the member needs for its first start have IP addresses.
     pub peers_placed: bool,
-    /// Why its volume can never be reached again, if that is certain.
+    /// Why the volume is permanently unreachable, if that is certain.
     pub volume_gone: Option<&'a str>,
-    /// What kept its objects from being made, last.
+    /// The last error that prevented the member's objects from being created.
     pub setback: Option<&'a str>,
-    /// When a person asked for a restart of all members, last.
+    /// When a restart of all members was last requested.
     pub restart_all: Option<Timestamp>,
-    /// How it differs from what would be made now.
+    /// How the member differs from the spec, if recreating its Pod would fix that.
     pub behind: Option<String>,
-    /// How its volume differs from one that would be made now.
+    /// How the member's volume differs from the spec, if only a new volume would fix that.
     pub misplaced: Option<String>,
-    /// Under which scheme clients are to reach it, if it listens so.
+    /// The scheme that clients should use, provided that the member listens on it.
     pub clients: Scheme,
-    /// The domain of the cluster's members.
+    /// The DNS domain of the cluster's members.
     pub domain: &'a PeerDomain,
-    /// Now.
+    /// The time of the observation.
     pub now: Timestamp,
 }
 
-/// The member as the plan sees it.
+/// Returns the member as the planner sees it.
 pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let Facts { member, pod, .. } = facts;
     let spec = &member.object.spec;
     let name = MemberName(member.identity.name.clone());
-    let made = member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
-    // A learner's time counts from when etcd was told of it: what its Pod took before that is no fault of its.
-    let told = spec.admitted.as_deref().and_then(|text| text.parse().ok());
+    let created = member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    // A learner's age counts from its admission, so a slow Pod start before that does not count against it.
+    let admitted = spec.admitted.as_deref().and_then(|text| text.parse().ok());
     let annotations = member.object.metadata.annotations.as_ref();
     let annotation = |name: &str| annotations.and_then(|all| all.get(name));
     let (peer_url, second_peer_url) = facts.domain.peer_urls(&name, spec.transport.peer.listen);
@@ -74,7 +74,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         client_url: client_url(facts, &name),
         peer_url,
         second_peer_url,
-        created: told.or(made).unwrap_or(facts.now),
+        created: admitted.or(created).unwrap_or(facts.now),
         version: spec.version,
         options: spec.options.clone(),
         transport: spec.transport.clone(),
@@ -100,7 +100,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     }
 }
 
-/// Where clients are told to reach it: as the spec wants, where it listens so.
+/// Returns the client URL with the desired scheme, or the first URL if the member does not listen on it.
 fn client_url(facts: &Facts<'_>, name: &MemberName) -> String {
     let listen = facts.member.object.spec.transport.client.listen;
     let mut urls = render::client_urls(&name.0, &facts.domain.0, listen);

@@ -1,4 +1,4 @@
-//! Members in every state that their objects and their guard can tell of.
+//! Tests the planner's view of a member in each state of its objects and its guard.
 
 use jiff::Timestamp;
 use quorate_api::{EtcdMember, EtcdMemberSpec};
@@ -17,7 +17,7 @@ fn at(text: &str) -> Timestamp {
     text.parse().unwrap()
 }
 
-/// A member that joined a cluster that formed, its Pod and claim, and what its guard says.
+/// A member that joined a formed cluster, with its Pod, its PVC and its guard's state.
 struct Scene {
     member: MemberView,
     pod: Option<PodView>,
@@ -62,7 +62,7 @@ fn scene() -> Scene {
     }
 }
 
-/// The scene after a change, in the words of the plan.
+/// Applies `change` to the default scene, and returns the planner's view of the member.
 fn seen(change: impl FnOnce(&mut Scene)) -> Incarnation {
     let mut scene = scene();
     change(&mut scene);
@@ -93,26 +93,26 @@ fn blocked(incarnation: &Incarnation) -> &str {
     }
 }
 
-const SOUND: Data = Data { started: true, present: true };
+const INTACT: Data = Data { started: true, present: true };
 const LOST: Data = Data { started: true, present: false };
 
 #[test]
 fn a_member_that_runs() {
-    let one = seen(|_| {});
-    assert_eq!(one.process, Process::Running { since: at("2026-01-01T00:00:00Z") });
-    assert_eq!(one.data, SOUND);
-    assert_eq!(one.peer_url, "http://demo-a.demo-peer.ns.svc.cluster.local:2380");
+    let member = seen(|_| {});
+    assert_eq!(member.process, Process::Running { since: at("2026-01-01T00:00:00Z") });
+    assert_eq!(member.data, INTACT);
+    assert_eq!(member.peer_url, "http://demo-a.demo-peer.ns.svc.cluster.local:2380");
 }
 
 #[test]
 fn data_count_as_lost_only_when_that_is_certain() {
     let gone = |scene: &mut Scene| (scene.pod, scene.guard) = (None, None);
-    assert_eq!(seen(gone).data, SOUND, "a Pod that is deleted leaves its volume");
+    assert_eq!(seen(gone).data, INTACT, "a Pod that is deleted leaves its volume");
     let silent = |scene: &mut Scene| scene.guard = None;
-    assert_eq!(seen(silent).data, SOUND, "a guard that does not answer is no proof");
+    assert_eq!(seen(silent).data, INTACT, "a guard that does not answer is no proof");
     let claimless = |scene: &mut Scene| (scene.pod, scene.claim, scene.guard) = (None, None, None);
     assert_eq!(seen(claimless).data, LOST);
-    assert!(blocked(&seen(claimless)).contains("its claim demo-a is gone"));
+    assert!(blocked(&seen(claimless)).contains("its PVC demo-a no longer exists"));
     let lost = |scene: &mut Scene| {
         (scene.pod, scene.guard) = (None, None);
         scene.claim = Some(ClaimView { phase: "Lost".into(), ..ClaimView::default() });
@@ -122,20 +122,20 @@ fn data_count_as_lost_only_when_that_is_certain() {
         let identity = Identity { deleting: true, ..Identity::default() };
         scene.claim = Some(ClaimView { identity, phase: "Bound".into(), ..ClaimView::default() });
     };
-    assert_eq!(seen(going).data, LOST, "nobody can keep a claim that is being deleted");
+    assert_eq!(seen(going).data, LOST, "a PVC deletion cannot be canceled");
     let foreign = |scene: &mut Scene| {
         (scene.pod, scene.guard) = (None, None);
         scene.claim.as_mut().unwrap().cluster_uid = Some("other".into());
     };
-    assert!(blocked(&seen(foreign)).contains("its claim demo-a is another cluster's"));
-    let burnt = |scene: &mut Scene| scene.volume_gone = Some("its volume is on node x".into());
-    assert_eq!(seen(burnt).data, LOST);
+    assert!(blocked(&seen(foreign)).contains("its PVC demo-a belongs to another cluster"));
+    let node_lost = |scene: &mut Scene| scene.volume_gone = Some("its volume is on node x".into());
+    assert_eq!(seen(node_lost).data, LOST);
     let emptied = |scene: &mut Scene| scene.guard.as_mut().unwrap().present = false;
     assert_eq!(seen(emptied).data, LOST);
 }
 
 #[test]
-fn a_process_of_a_moment_ago_may_not_have_made_its_files() {
+fn a_new_process_may_not_have_created_its_files_yet() {
     let young = seen(|scene| {
         let guard = scene.guard.as_mut().unwrap();
         (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:58Z")));
@@ -144,7 +144,7 @@ fn a_process_of_a_moment_ago_may_not_have_made_its_files() {
 }
 
 #[test]
-fn what_the_kubelet_says_where_no_guard_answers() {
+fn the_pod_status_is_used_when_the_guard_does_not_respond() {
     let container = |change: fn(&mut PodView)| {
         seen(|scene| {
             scene.guard = None;
@@ -156,9 +156,9 @@ fn what_the_kubelet_says_where_no_guard_answers() {
     let pull = container(|pod| pod.container.waiting = Some(("ErrImagePull".into(), "no such image".into())));
     assert_eq!(blocked(&pull), "ErrImagePull: no such image");
     let made = container(|pod| pod.container.waiting = Some(("ContainerCreating".into(), String::new())));
-    assert_eq!(blocked(&made), "its Pod is being made");
+    assert_eq!(blocked(&made), "its Pod is being created");
     let nowhere = container(|pod| pod.unschedulable = Some("0/1 nodes".into()));
-    assert!(blocked(&nowhere).contains("can't be scheduled: 0/1 nodes"));
+    assert!(blocked(&nowhere).contains("cannot be scheduled: 0/1 nodes"));
     let killed = container(|pod| {
         let ended = Ended { at: None, code: 137, reason: "OOMKilled".into(), message: "words".into() };
         (pod.container.ended, pod.container.restarts) = (Some(ended), 2);
@@ -168,22 +168,23 @@ fn what_the_kubelet_says_where_no_guard_answers() {
 }
 
 #[test]
-fn clients_have_left_and_are_back_when_kubernetes_sent_them() {
+fn drain_and_return_times_follow_pod_readiness() {
     let ready = |is, since: &str| Readiness { is, since: Some(at(since)), why: String::new() };
     let draining_seen = |ready: Readiness, witnessed: Option<Timestamp>| {
-        let one = seen(|scene| {
+        let member = seen(|scene| {
             scene.seen = witnessed;
             scene.member.object.spec.draining = Some("2026-01-01T00:00:55.400Z".into());
             scene.pod.as_mut().unwrap().ready = ready;
         });
-        one.draining.unwrap().spread
+        member.draining.unwrap().spread
     };
     let draining = |ready| draining_seen(ready, None);
-    assert_eq!(draining(ready(true, "2026-01-01T00:00:10Z")), None, "the kubelet has not heard of it");
+    assert_eq!(draining(ready(true, "2026-01-01T00:00:10Z")), None, "the Pod is still ready");
     assert_eq!(draining(ready(false, "2026-01-01T00:00:55Z")), Some(at("2026-01-01T00:00:55.400Z")));
     assert_eq!(draining(ready(false, "2026-01-01T00:00:10Z")), Some(at("2026-01-01T00:00:55.400Z")));
     assert_eq!(draining(ready(false, "2026-01-01T00:00:57Z")), Some(at("2026-01-01T00:00:58Z")));
-    // Kubernetes tells whole seconds, so what was seen says more; an operator that was away saw it later.
+    // Kubernetes records whole seconds, so the operator's own observation is more precise, unless it was
+    // late.
     for (witnessed, expected) in [("57.200", "57.200"), ("59.900", "58")] {
         let [witnessed, expected] =
             [witnessed, expected].map(|second| at(&format!("2026-01-01T00:00:{second}Z")));
@@ -193,15 +194,15 @@ fn clients_have_left_and_are_back_when_kubernetes_sent_them() {
         scene.member.object.spec.draining = Some("2026-01-01T00:00:40Z".into());
         scene.pod.as_mut().unwrap().ready = ready(true, "2026-01-01T00:00:10Z");
     });
-    assert_eq!(silent.draining.unwrap().spread, Some(at("2026-01-01T00:00:50Z")), "it waits for so long");
+    assert_eq!(silent.draining.unwrap().spread, Some(at("2026-01-01T00:00:50Z")), "the wait times out");
 
     let returned = |ready: Readiness| {
-        let one = seen(|scene| {
+        let member = seen(|scene| {
             scene.member.object.spec.returned = Some("2026-01-01T00:00:55.400Z".into());
             let pod = scene.pod.as_mut().unwrap();
             (pod.ready, pod.in_service) = (ready, Some(true));
         });
-        one.returned.unwrap()
+        member.returned.unwrap()
     };
     assert_eq!(returned(ready(false, "2026-01-01T00:00:10Z")), at(NOW));
     assert_eq!(returned(ready(true, "2026-01-01T00:00:55Z")), at("2026-01-01T00:00:55.400Z"));
@@ -209,7 +210,7 @@ fn clients_have_left_and_are_back_when_kubernetes_sent_them() {
 }
 
 #[test]
-fn a_pod_that_something_beside_etcd_keeps_from_being_ready() {
+fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     let closed = |in_service, is, since: &str| {
         seen(|scene| {
             let pod = scene.pod.as_mut().unwrap();
@@ -230,11 +231,11 @@ fn a_pod_that_something_beside_etcd_keeps_from_being_ready() {
         pod.ready = Readiness { is: false, since: Some(at(long_ago)), why: String::new() };
     });
     assert_eq!(fresh.closed, None, "its gate was opened a moment ago");
-    assert_eq!(fresh.returned, Some(at(NOW)), "and whoever goes next waits for its clients");
+    assert_eq!(fresh.returned, Some(at(NOW)), "the next member to stop must wait for its clients");
 }
 
 #[test]
-fn a_pod_that_is_replaced_is_not_in_the_way_since_it_was_made() {
+fn a_replaced_pod_is_blocked_since_its_drain_began() {
     let going = seen(|scene| {
         scene.member.object.spec.draining = Some("2026-01-01T00:00:55Z".into());
         let pod = scene.pod.as_mut().unwrap();
@@ -245,22 +246,22 @@ fn a_pod_that_is_replaced_is_not_in_the_way_since_it_was_made() {
 }
 
 #[test]
-fn a_guard_that_could_not_start_etcd_is_no_place_for_a_member() {
+fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
     let unfit = seen(|scene| {
         let guard = scene.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
-        guard.unfit = Some("its peer certificates can't be used".into());
+        guard.unfit = Some("its peer certificates cannot be used".into());
         scene.member.object.status = None;
     });
-    assert!(blocked(&unfit).contains("can't be used"));
+    assert!(blocked(&unfit).contains("cannot be used"));
 }
 
 #[test]
-fn nobody_counts_on_a_pod_that_goes_or_on_a_foreign_one() {
+fn a_terminating_or_foreign_pod_does_not_count_as_running() {
     let going = seen(|scene| scene.pod.as_mut().unwrap().identity.deleting = true);
     assert!(blocked(&going).contains("is being deleted"));
     let foreign = seen(|scene| scene.pod.as_mut().unwrap().owner = Some("other".into()));
-    assert!(blocked(&foreign).contains("not the operator's"));
+    assert!(blocked(&foreign).contains("not managed by the operator"));
 }
 
 #[test]
@@ -270,6 +271,6 @@ fn a_guard_that_waits_has_not_started_once_its_peers_are_placed() {
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
         scene.member.object.status = None;
     };
-    let one = seen(waiting);
-    assert_eq!((one.process, one.data), (Process::NotStarted, Data { started: false, present: false }));
+    let member = seen(waiting);
+    assert_eq!((member.process, member.data), (Process::NotStarted, Data { started: false, present: false }));
 }

@@ -1,4 +1,4 @@
-//! Whether a member's storage is what the spec asks for now, and what mends it if not.
+//! Compares a member's storage with the spec, and determines how to fix a difference.
 
 use std::cmp::Ordering;
 
@@ -6,26 +6,29 @@ use quorate_api::{ClaimSpec, Quantity, Storage};
 
 use crate::{cache::cached::ClaimView, render::DEFAULT_MODE};
 
-/// What mends a member's storage.
+/// The change that makes a member's storage match the spec.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fit {
-    /// Nothing has to: it is what the spec asks for.
+    /// The storage already matches the spec.
     Fits,
-    /// A larger request at its claim, if the class can expand volumes.
+    /// Raise the PVC's request, if its StorageClass allows volume expansion.
     Larger {
-        /// The size that the claim asks for.
+        /// The size that the PVC requests.
         has: String,
-        /// The size that the spec asks for.
+        /// The size in the spec.
         wanted: Quantity,
     },
-    /// This lower request at its claim: the volume never grew to what the claim asks for, and the spec does not want that any more.
+    /// Lower the PVC's request to this size. The volume never reached the requested size, and the spec no
+    /// longer asks for it.
     Lower(Quantity),
-    /// Another volume and nothing else: what differs, in words.
-    Another(String),
+    /// Replace the volume. The string describes the difference.
+    Replace(String),
 }
 
-/// Compares what a member has with the spec. `made` is the storage of the spec when the member was made, `claim` its claim,
-/// which counts where there is one. What the spec leaves open fits, whatever it is.
+/// Compares a member's storage with the spec. A field that the spec omits matches any value.
+///
+/// A PVC is compared directly. An emptyDir is compared through `made`, the storage spec at the time when the
+/// member was created.
 pub fn fit(made: Option<&Storage>, claim: Option<&ClaimView>, wanted: Option<&Storage>) -> Fit {
     let Some(wanted) = wanted else { return Fit::Fits };
     if let Some(template) = &wanted.volume_claim_template {
@@ -34,14 +37,14 @@ pub fn fit(made: Option<&Storage>, claim: Option<&ClaimView>, wanted: Option<&St
     let made = made.and_then(|made| made.empty_dir.as_ref());
     match (made, &wanted.empty_dir) {
         (Some(made), Some(wanted)) if made != wanted => {
-            Fit::Another("its emptyDir volume was made from a former spec.storage.emptyDir".into())
+            Fit::Replace("its emptyDir volume does not match spec.storage.emptyDir".into())
         }
         _ => Fit::Fits,
     }
 }
 
-/// Whether the volumes of members would be made otherwise than before, whatever became of them since.
-pub fn made_otherwise(made: Option<&Storage>, wanted: Option<&Storage>) -> bool {
+/// Returns whether two storage specs describe different volumes. Ignores the state of existing volumes.
+pub fn volume_spec_differs(made: Option<&Storage>, wanted: Option<&Storage>) -> bool {
     let volume = |storage: &Storage| (storage.volume_claim_template.clone(), storage.empty_dir.clone());
     made.map(volume) != wanted.map(volume)
 }
@@ -49,7 +52,7 @@ pub fn made_otherwise(made: Option<&Storage>, wanted: Option<&Storage>) -> bool 
 fn claim_fit(claim: &ClaimView, wanted: &ClaimSpec) -> Fit {
     let class = claim.class.as_deref().unwrap_or_default();
     if let Some(other) = wanted.storage_class_name.as_deref().filter(|wanted| *wanted != class) {
-        return Fit::Another(format!("its volume is of storage class {class:?}, and {other:?} is wanted"));
+        return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
     }
     let default = [DEFAULT_MODE.to_owned()];
     let modes = if wanted.access_modes.is_empty() { &default[..] } else { &wanted.access_modes };
@@ -57,7 +60,8 @@ fn claim_fit(claim: &ClaimView, wanted: &ClaimSpec) -> Fit {
         && claim.access_modes.iter().all(|mode| modes.contains(mode));
     if !same {
         let has = claim.access_modes.join(", ");
-        return Fit::Another(format!("its volume is for {has}, and {} is wanted", modes.join(", ")));
+        let modes = modes.join(", ");
+        return Fit::Replace(format!("its PVC has access modes {has}, but the spec requests {modes}"));
     }
     let size = &wanted.resources.requests.storage;
     let Some(asked) = claim.requested.clone().map(Quantity) else { return Fit::Fits };
@@ -70,27 +74,30 @@ fn claim_fit(claim: &ClaimView, wanted: &ClaimSpec) -> Fit {
     }
 }
 
-/// What a claim may ask for in place of a size that its volume never had. Kubernetes takes nothing that is not above what the
-/// volume has, so that it grows by the least that its class knows where the spec wants no more.
+/// Returns a smaller request for a PVC whose volume never reached the requested size.
+///
+/// Kubernetes accepts a lowered request only if it exceeds the current capacity. If the spec asks for no more
+/// than that capacity, the volume therefore grows by the smallest step that its StorageClass supports.
 fn lower(claim: &ClaimView, asked: &Quantity, wanted: &Quantity) -> Option<Quantity> {
     let has = Quantity(claim.capacity.clone()?);
     let least = if is_less(&has, wanted) { wanted.clone() } else { has.above()? };
     is_less(&least, asked).then_some(least)
 }
 
-fn is_less(one: &Quantity, other: &Quantity) -> bool {
-    one.compare(other) == Some(Ordering::Less)
+fn is_less(size: &Quantity, other: &Quantity) -> bool {
+    size.compare(other) == Some(Ordering::Less)
 }
 
-/// What a volume still lacks of the size that its claim asks for, if the spec wants it: it is being expanded, or could not be.
+/// Returns a message if a volume is smaller than both its PVC's request and the spec. The expansion is either
+/// in progress or has failed.
 pub fn growing(claim: &ClaimView, wanted: Option<&Storage>) -> Option<String> {
     let (asked, has) = (Quantity(claim.requested.clone()?), Quantity(claim.capacity.clone()?));
     let wanted = wanted.and_then(|storage| storage.volume_claim_template.as_ref());
     let enough = wanted.is_some_and(|wanted| !is_less(&has, &wanted.spec.resources.requests.storage));
     (is_less(&has, &asked) && !enough).then(|| {
         format!(
-            "claim {} asks for {asked} and its volume still has {has}: it is being expanded, or `kubectl describe pvc` \
-             says why not",
+            "PVC {} requests {asked}, but its capacity is still {has}; if the expansion does not finish, \
+             check `kubectl describe pvc`",
             claim.identity.name
         )
     })
@@ -112,7 +119,7 @@ mod tests {
         ))
     }
 
-    /// A claim of 1 GiB of the class `standard`, as it is made by default.
+    /// Returns a 1 GiB PVC with the StorageClass `standard` and the default access mode.
     fn claim() -> ClaimView {
         ClaimView {
             class: Some("standard".into()),
@@ -123,9 +130,9 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_held_to_what_the_spec_says_and_to_nothing_else() {
+    fn a_pvc_is_compared_only_with_the_fields_that_the_spec_sets() {
         let larger = |wanted: &str| Fit::Larger { has: "1Gi".into(), wanted: Quantity(wanted.into()) };
-        let another = |text: &str| Fit::Another(text.into());
+        let another = |text: &str| Fit::Replace(text.into());
         let table = [
             ("", "1Gi", Fit::Fits),
             ("", "1024Mi", Fit::Fits),
@@ -137,17 +144,17 @@ mod tests {
             (
                 "storageClassName: fast, ",
                 "2Gi",
-                another("its volume is of storage class \"standard\", and \"fast\" is wanted"),
+                another("its PVC has StorageClass \"standard\", but the spec requests \"fast\""),
             ),
             (
                 "storageClassName: \"\", ",
                 "1Gi",
-                another("its volume is of storage class \"standard\", and \"\" is wanted"),
+                another("its PVC has StorageClass \"standard\", but the spec requests \"\""),
             ),
             (
                 "accessModes: [ReadWriteOncePod], ",
                 "1Gi",
-                another("its volume is for ReadWriteOnce, and ReadWriteOncePod is wanted"),
+                another("its PVC has access modes ReadWriteOnce, but the spec requests ReadWriteOncePod"),
             ),
         ];
         for (fields, size, expected) in table {
@@ -155,16 +162,12 @@ mod tests {
             assert_eq!(fit(None, Some(&claim()), Some(&wanted)), expected, "{fields}{size}");
         }
         let wanted = template("storageClassName: fast, ", "2Gi");
-        assert_eq!(
-            fit(None, None, Some(&wanted)),
-            Fit::Fits,
-            "a claim that is gone is no claim that is too small"
-        );
-        assert_eq!(fit(None, Some(&claim()), None), Fit::Fits, "the platform chose");
+        assert_eq!(fit(None, None, Some(&wanted)), Fit::Fits, "a missing PVC does not count as too small");
+        assert_eq!(fit(None, Some(&claim()), None), Fit::Fits, "the spec has no storage");
     }
 
     #[test]
-    fn a_claim_whose_volume_never_grew_goes_back_as_far_as_kubernetes_lets_it() {
+    fn a_request_that_was_never_reached_is_lowered_as_far_as_kubernetes_allows() {
         let fits = |by_operator, asked: &str, has: Option<&str>, wanted: &str| {
             let claim = ClaimView {
                 requested: Some(asked.into()),
@@ -180,25 +183,25 @@ mod tests {
         assert_eq!(fits(true, "100Gi", Some("2Gi"), "1Gi"), lower("2147483649"), "the driver rounded up");
         assert_eq!(fits(true, "1073741825", Some("1Gi"), "1Gi"), Fit::Fits, "once is enough");
         assert_eq!(fits(true, "2Gi", Some("2Gi"), "1Gi"), Fit::Fits, "it did grow");
-        assert_eq!(fits(true, "2Gi", None, "1Gi"), Fit::Fits, "a claim that is not bound can't be changed");
-        assert_eq!(fits(false, "2Gi", Some("1Gi"), "1Gi"), Fit::Fits, "somebody else wants it larger");
+        assert_eq!(fits(true, "2Gi", None, "1Gi"), Fit::Fits, "an unbound PVC cannot be changed");
+        assert_eq!(fits(false, "2Gi", Some("1Gi"), "1Gi"), Fit::Fits, "a user raised the request");
     }
 
     #[test]
-    fn an_empty_dir_is_what_it_was_made_from() {
+    fn an_empty_dir_is_compared_with_its_original_spec() {
         let (old, new) = (storage("{emptyDir: {}}"), storage("{emptyDir: {sizeLimit: 1Gi}}"));
         assert_eq!(fit(Some(&old), None, Some(&old)), Fit::Fits);
-        assert!(matches!(fit(Some(&old), None, Some(&new)), Fit::Another(_)));
+        assert!(matches!(fit(Some(&old), None, Some(&new)), Fit::Replace(_)));
     }
 
     #[test]
-    fn a_policy_makes_no_other_volume() {
+    fn the_resize_policy_is_not_part_of_the_volume() {
         let old = storage("{emptyDir: {}}");
         let new = storage("{emptyDir: {}, resizePolicy: Replace}");
-        assert!(!made_otherwise(Some(&old), Some(&new)));
-        assert!(made_otherwise(Some(&template("", "1Gi")), Some(&template("", "2Gi"))));
-        assert!(made_otherwise(None, Some(&old)));
-        assert!(!made_otherwise(None, None));
+        assert!(!volume_spec_differs(Some(&old), Some(&new)));
+        assert!(volume_spec_differs(Some(&template("", "1Gi")), Some(&template("", "2Gi"))));
+        assert!(volume_spec_differs(None, Some(&old)));
+        assert!(!volume_spec_differs(None, None));
     }
 
     #[test]
@@ -212,8 +215,8 @@ mod tests {
             assert_eq!(growing(&claim, Some(&template("", "1Gi"))), None, "the spec wants no more");
             growing(&claim, Some(&template("", asked)))
         };
-        assert!(sized("2Gi", Some("1Gi")).unwrap().contains("asks for 2Gi and its volume still has 1Gi"));
-        assert_eq!(sized("1Gi", Some("10Gi")), None, "a volume that was there may be larger");
+        assert!(sized("2Gi", Some("1Gi")).unwrap().contains("requests 2Gi, but its capacity is still 1Gi"));
+        assert_eq!(sized("1Gi", Some("10Gi")), None, "an existing volume may be larger");
         assert_eq!(sized("1Gi", None), None, "it is not bound yet");
     }
 }

@@ -1,4 +1,4 @@
-//! What can be told about volumes from outside, and done: gone for good, too small, to be kept or not.
+//! Manages member volumes: detects permanent loss, expands PVCs and applies the deletion policy.
 
 pub(super) mod fit;
 mod nodes;
@@ -23,48 +23,48 @@ use crate::{
     labels, render,
 };
 
-/// How long an answer about a volume or a class is trusted: they change when people change them.
-const TRUSTED_FOR: Duration = Duration::from_secs(20);
+/// How long a lookup of a volume or a StorageClass is cached. Both change rarely.
+const CACHE_TTL: Duration = Duration::from_secs(20);
 
-/// What was found out about volumes and storage classes a moment ago.
+/// Caches which volumes are lost and which StorageClasses do not allow expansion.
 #[derive(Debug, Default)]
 pub struct Volumes {
-    gone: Answers,
-    unexpandable: Answers,
+    gone: LookupCache,
+    unexpandable: LookupCache,
 }
 
-/// Why something is so, by the name of what was asked about, and when that was; `None` where it is not so.
+/// Cached lookups by object name: the time of the lookup, and the problem that it found, if any.
 #[derive(Debug, Default)]
-struct Answers(Mutex<BTreeMap<String, (Instant, Option<String>)>>);
+struct LookupCache(Mutex<BTreeMap<String, (Instant, Option<String>)>>);
 
-impl Answers {
-    /// The answer of a moment ago, or a new one. One that could not be had is not kept.
+impl LookupCache {
+    /// Returns the cached result, or awaits the lookup if that has expired. Errors are not cached.
     async fn get(
         &self,
         name: &str,
-        ask: impl Future<Output = Result<Option<String>, String>>,
+        lookup: impl Future<Output = Result<Option<String>, String>>,
     ) -> Result<Option<String>, String> {
         let known = self.0.lock().get(name).cloned();
-        if let Some((_, answer)) = known.filter(|(at, _)| at.elapsed() < TRUSTED_FOR) {
+        if let Some((_, answer)) = known.filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return Ok(answer);
         }
-        let answer = ask.await?;
+        let answer = lookup.await?;
         self.0.lock().insert(name.to_owned(), (Instant::now(), answer.clone()));
         Ok(answer)
     }
 }
 
-/// The difference between the members' storage and that of the spec.
+/// The differences between the members' storage and the spec.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Storage {
-    /// The members that only another volume brings to it, by name: what differs, in words.
+    /// The members that need a new volume, by name, each with a description of the difference.
     pub misplaced: BTreeMap<String, String>,
-    /// What is still to happen, or could not be done: one sentence each.
+    /// A message for each change that is pending or has failed.
     pub refused: BTreeSet<String>,
 }
 
-/// The claim of a member, and whether its storage is what the spec asks for.
-fn held_to_spec<'c>(
+/// Returns a member's PVC, and how its storage compares with the spec.
+fn compare_with_spec<'c>(
     member: &MemberView,
     claims: &'c [Arc<ClaimView>],
     cluster: &EtcdCluster,
@@ -75,9 +75,10 @@ fn held_to_spec<'c>(
 }
 
 impl Volumes {
-    /// Why a member's volume can never be reached again; `None` while there is hope. Looked into only while its Pod
-    /// can't be scheduled: a volume on a node whose Node object is deleted, or that people took out of service, is as
-    /// good as burnt.
+    /// Returns why a member's volume is permanently unreachable, or `None` if it may come back.
+    ///
+    /// Checks only while the Pod is unschedulable. A volume is lost if its PV was deleted, or if it is local
+    /// to a node that was deleted or marked as out of service.
     pub async fn gone(
         &self,
         writer: &ApiWriter,
@@ -86,25 +87,25 @@ impl Volumes {
     ) -> Option<String> {
         let (pod, claim) = (pod?, claim?);
         let volume = claim.volume.as_ref().filter(|_| pod.unschedulable.is_some())?;
-        let ask = async {
+        let lookup = async {
             let found = match writer.volume(volume).await {
                 Ok(Some(found)) => found,
-                Ok(None) => return Ok(Some(format!("the volume {volume} of its claim is gone"))),
-                // An unanswered question is no proof.
+                Ok(None) => return Ok(Some(format!("the volume {volume} of its PVC no longer exists"))),
+                // A failed request does not prove that the volume is lost.
                 Err(_) => return Ok(None),
             };
             let mut known = BTreeMap::new();
-            for place in nodes::places(&found) {
+            for place in nodes::node_labels(&found) {
                 let Ok(there) = writer.nodes(&place.0, &place.1).await else { return Ok(None) };
                 known.insert(place, there);
             }
-            Ok(nodes::burnt(&known).map(|why| format!("its volume {volume} is on node {why}")))
+            Ok(nodes::lost_reason(&known).map(|why| format!("its volume {volume} is on node {why}")))
         };
-        self.gone.get(volume, ask).await.unwrap_or_default()
+        self.gone.get(volume, lookup).await.unwrap_or_default()
     }
 
-    /// Lets the claims of members ask for what the spec says, where their class can expand volumes, and lets them outlive the
-    /// cluster or not. Answers what could not be done, one sentence each.
+    /// Applies the spec's deletion policy, PVC metadata and size to the PVCs. A PVC grows only if its
+    /// StorageClass allows expansion. Returns a message for each failure.
     pub async fn ensure(
         &self,
         writer: &ApiWriter,
@@ -132,9 +133,11 @@ impl Volumes {
             }
         }
         for member in members {
-            let (Some(claim), fit) = held_to_spec(member, claims, cluster) else { continue };
+            let (Some(claim), fit) = compare_with_spec(member, claims, cluster) else { continue };
             let size = match fit {
-                Fit::Larger { wanted, .. } if self.expands(writer, claim).await == Ok(None) => wanted,
+                Fit::Larger { wanted, .. } if self.expansion_obstacle(writer, claim).await == Ok(None) => {
+                    wanted
+                }
                 Fit::Lower(size) => size,
                 _ => continue,
             };
@@ -145,7 +148,7 @@ impl Volumes {
         refused
     }
 
-    /// Compares the members' volumes with the storage of the spec.
+    /// Compares the members' volumes with `spec.storage`.
     pub async fn observe(
         &self,
         writer: &ApiWriter,
@@ -156,27 +159,30 @@ impl Volumes {
         let mut storage = Storage::default();
         for member in members {
             let name = &member.identity.name;
-            match held_to_spec(member, claims, cluster) {
-                (_, Fit::Another(why)) => {
+            match compare_with_spec(member, claims, cluster) {
+                (_, Fit::Replace(why)) => {
                     storage.misplaced.insert(name.clone(), why);
                 }
                 (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
                     storage
                         .refused
-                        .insert(format!("{name} keeps its volume of {has}: the cluster is paused"));
+                        .insert(format!("the volume of {name} stays at {has}: the cluster is paused"));
                 }
-                (Some(claim), Fit::Larger { has, wanted }) => match self.expands(writer, claim).await {
-                    Ok(None) => {}
-                    Ok(Some(why)) => {
-                        let why = format!("its volume has {has}, {wanted} is wanted, and {why}");
-                        storage.misplaced.insert(name.clone(), why);
+                (Some(claim), Fit::Larger { has, wanted }) => {
+                    match self.expansion_obstacle(writer, claim).await {
+                        Ok(None) => {}
+                        Ok(Some(why)) => {
+                            let why =
+                                format!("its volume has {has}, but the spec requests {wanted} and {why}");
+                            storage.misplaced.insert(name.clone(), why);
+                        }
+                        Err(why) => {
+                            storage.refused.insert(format!("the volume of {name} stays at {has}: {why}"));
+                        }
                     }
-                    Err(why) => {
-                        storage.refused.insert(format!("{name} keeps its volume of {has}: {why}"));
-                    }
-                },
+                }
                 (claim, Fit::Fits | Fit::Lower(_) | Fit::Larger { .. }) => {
-                    let growing = claim.and_then(|one| fit::growing(one, cluster.spec.storage.as_ref()));
+                    let growing = claim.and_then(|claim| fit::growing(claim, cluster.spec.storage.as_ref()));
                     storage.refused.extend(growing);
                 }
             }
@@ -184,17 +190,23 @@ impl Volumes {
         storage
     }
 
-    /// Why the volume of a claim can't be expanded; `None` when it can.
-    async fn expands(&self, writer: &ApiWriter, claim: &ClaimView) -> Result<Option<String>, String> {
+    /// Returns why a PVC's volume cannot be expanded, or `None` if it can.
+    async fn expansion_obstacle(
+        &self,
+        writer: &ApiWriter,
+        claim: &ClaimView,
+    ) -> Result<Option<String>, String> {
         let class = claim.class.as_deref().unwrap_or_default();
-        let ask = async {
+        let lookup = async {
             Ok(match writer.class(class).await.map_err(|error| error.to_string())? {
                 Some(found) if found.allow_volume_expansion => None,
-                Some(_) => Some(format!("storage class {class:?} can't expand volumes")),
-                None => Some(format!("storage class {class:?}, which does not exist, can't expand volumes")),
+                Some(_) => Some(format!("StorageClass {class:?} does not allow volume expansion")),
+                None => {
+                    Some(format!("StorageClass {class:?} does not exist, so the volume cannot be expanded"))
+                }
             })
         };
-        self.unexpandable.get(class, ask).await
+        self.unexpandable.get(class, lookup).await
     }
 }
 

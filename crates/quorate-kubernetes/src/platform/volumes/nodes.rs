@@ -1,42 +1,43 @@
-//! The nodes of a volume: whether it is lost with them. Pure.
+//! Determines whether a local volume was lost with its nodes. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cache::partial_types::{Node, NodeSelectorTerm, PersistentVolume};
 
-/// The labels by which drivers of local volumes name the one node that has it: Kubernetes' own, which the node's name need
-/// not be equal to, and those of TopoLVM and OpenEBS. A label of a zone is none: a zone without nodes gets some again.
-const OF_ONE_NODE: [&str; 3] = ["kubernetes.io/hostname", "topology.topolvm.io/node", "openebs.io/nodename"];
-/// The taint by which people say that a node is shut down and stays so:
+/// The labels with which local volume drivers pin a volume to one node: the Kubernetes host name label (which
+/// may differ from the node's name), and the labels of TopoLVM and OpenEBS. Zone labels do not count, because
+/// a zone without nodes can get new ones.
+const NODE_NAME_LABELS: [&str; 3] =
+    ["kubernetes.io/hostname", "topology.topolvm.io/node", "openebs.io/nodename"];
+/// The taint with which an administrator marks a node as permanently shut down:
 /// <https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown>.
 pub(super) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// A label and its value: who bears it has the volume.
-pub(super) type Place = (String, String);
+/// A node label and its value. Nodes with this label can access the volume.
+pub(super) type NodeLabel = (String, String);
 
-/// Where a volume can be used; nothing when it may be anywhere else too.
-pub(super) fn places(volume: &PersistentVolume) -> BTreeSet<Place> {
+/// Returns the node labels that a volume is pinned to. The set is empty if the volume is not node-local.
+pub(super) fn node_labels(volume: &PersistentVolume) -> BTreeSet<NodeLabel> {
     let terms = &volume.spec.node_affinity.required.node_selector_terms;
-    // One term is enough for a node, so each of them has to name its node.
+    // A node has to match only one term, so every term must be node-specific.
     let all: Option<Vec<_>> = terms.iter().map(of_term).collect();
     all.unwrap_or_default().into_iter().flatten().collect()
 }
 
-fn of_term(term: &NodeSelectorTerm) -> Option<Vec<Place>> {
-    let names_a_node = |key: &String| OF_ONE_NODE.contains(&key.as_str());
-    let named = term.match_expressions.iter().find(|one| names_a_node(&one.key) && one.operator == "In")?;
+fn of_term(term: &NodeSelectorTerm) -> Option<Vec<NodeLabel>> {
+    let names_a_node = |key: &String| NODE_NAME_LABELS.contains(&key.as_str());
+    let named =
+        term.match_expressions.iter().find(|rule| names_a_node(&rule.key) && rule.operator == "In")?;
     Some(named.values.iter().map(|value| (named.key.clone(), value.clone())).collect())
 }
 
-/// Why a volume that can only be used in these places is lost, given the nodes of each; `None` while one of them is there or
-/// may come back.
-pub(super) fn burnt(nodes: &BTreeMap<Place, Vec<Node>>) -> Option<String> {
+/// Returns why a node-local volume is lost, given the nodes that match each of its labels. Returns `None` if
+/// any of these nodes exists and is not marked as out of service.
+pub(super) fn lost_reason(nodes: &BTreeMap<NodeLabel, Vec<Node>>) -> Option<String> {
     let lost = nodes.iter().map(|((label, value), nodes)| {
         let out = |node: &Node| node.spec.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE);
         match nodes.is_empty() {
-            true => Some(format!(
-                "{value}, which does not exist any more (no node has the label {label}={value})"
-            )),
+            true => Some(format!("{value}, which no longer exists (no node has the label {label}={value})")),
             false => nodes.iter().all(out).then(|| format!("{value}, which has the taint {OUT_OF_SERVICE}")),
         }
     });
@@ -57,8 +58,8 @@ mod tests {
     }
 
     fn why(nodes: &[(&str, &[Node])]) -> Option<String> {
-        let place = |name: &str| (OF_ONE_NODE[0].to_owned(), name.to_owned());
-        burnt(&nodes.iter().map(|(name, nodes)| (place(name), nodes.to_vec())).collect())
+        let place = |name: &str| (NODE_NAME_LABELS[0].to_owned(), name.to_owned());
+        lost_reason(&nodes.iter().map(|(name, nodes)| (place(name), nodes.to_vec())).collect())
     }
 
     #[test]
@@ -66,7 +67,7 @@ mod tests {
         assert_eq!(why(&[]), None, "a volume that names no node may be anywhere");
         assert_eq!(why(&[("a", &[node(None)])]), None);
         assert_eq!(why(&[("a", &[node(Some("node.kubernetes.io/unreachable"))])]), None, "it may come back");
-        assert!(why(&[("a", &[])]).unwrap().contains("a, which does not exist"));
+        assert!(why(&[("a", &[])]).unwrap().contains("a, which no longer exists"));
         let out = || node(Some(OUT_OF_SERVICE));
         assert!(why(&[("a", &[out()])]).unwrap().contains("out-of-service"));
         assert_eq!(why(&[("a", &[out(), node(None)])]), None);
@@ -74,21 +75,21 @@ mod tests {
         assert!(why(&[("a", &[]), ("b", &[out()])]).is_some());
     }
 
-    fn placed(terms: Value) -> Vec<Place> {
+    fn placed(terms: Value) -> Vec<NodeLabel> {
         let volume = json!({ "metadata": {}, "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": terms } } } });
-        places(&serde_json::from_value(volume).unwrap()).into_iter().collect()
+        node_labels(&serde_json::from_value(volume).unwrap()).into_iter().collect()
     }
 
     #[test]
     fn the_nodes_of_a_local_volume_are_read() {
         let on = |key: &str, values: &[&str]| json!({ "key": key, "operator": "In", "values": values });
-        let one = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let label = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let zone = on("topology.kubernetes.io/zone", &["a"]);
         let host = on("kubernetes.io/hostname", &["node1"]);
         let term = |all: &[&Value]| json!({ "matchExpressions": all });
-        assert_eq!(placed(json!([term(&[&host, &zone])])), [one("kubernetes.io/hostname", "node1")]);
+        assert_eq!(placed(json!([term(&[&host, &zone])])), [label("kubernetes.io/hostname", "node1")]);
         let lvm = on("topology.topolvm.io/node", &["b"]);
-        assert_eq!(placed(json!([term(&[&lvm])])), [one("topology.topolvm.io/node", "b")]);
+        assert_eq!(placed(json!([term(&[&lvm])])), [label("topology.topolvm.io/node", "b")]);
         assert_eq!(placed(json!([term(&[&zone])])), [], "a zone has other nodes, or gets some");
         assert_eq!(
             placed(json!([term(&[&host]), term(&[&zone])])),

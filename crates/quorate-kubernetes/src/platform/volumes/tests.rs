@@ -1,5 +1,5 @@
-//! Volumes that are lost with their nodes, and claims that grow: beside an API server that expands volumes as the driver of
-//! a storage class does.
+//! Tests PVC expansion and the deletion policy against a mock API server that also acts as the storage
+//! driver.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,15 +19,15 @@ use serde_json::Value;
 use super::*;
 use crate::cache::{partial_types::PersistentVolumeClaim, watch::Stores};
 
-/// What the acted API server holds, and what it was asked.
+/// The mock API server's objects, and the requests that it received.
 #[derive(Default)]
 struct Held {
     claims: BTreeMap<String, Value>,
     classes_read: usize,
     changes: usize,
-    /// Which claims were tied to their cluster, or let go.
+    /// The PVCs whose owner reference was added (`true`) or removed (`false`).
     tied: Vec<(String, bool)>,
-    /// It does not let the operator read storage classes.
+    /// Whether reading a StorageClass is forbidden.
     forbids_classes: bool,
 }
 
@@ -51,7 +51,7 @@ async fn class(State(server): State<Server>, Path(name): Path<String>) -> (Statu
     }
 }
 
-/// Merges what is asked for; the volume has its size until [`expand`].
+/// Applies a patch to a PVC. Its capacity stays the same until [`expand`] is called.
 async fn change(State(server): State<Server>, Path(name): Path<String>, change: String) -> String {
     let change: Value = serde_json::from_str(&change).unwrap();
     let mut held = server.lock();
@@ -69,7 +69,7 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
     let claim = held.claims.get_mut(&name).unwrap();
     assert_eq!(
         change["metadata"]["uid"], claim["metadata"]["uid"],
-        "another claim of that name may not grow"
+        "the patch must not apply to another PVC with the same name"
     );
     claim["spec"]["resources"]["requests"] = change["spec"]["resources"]["requests"].clone();
     let fields = json!({ "f:spec": { "f:resources": { "f:requests": { "f:storage": {} } } } });
@@ -77,14 +77,14 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
     claim.to_string()
 }
 
-/// What the driver does some time after the request grew.
+/// Grows each volume to its requested size, as the storage driver eventually would.
 fn expand(server: &Server) {
     for claim in server.lock().claims.values_mut() {
         claim["status"]["capacity"] = claim["spec"]["resources"]["requests"].clone();
     }
 }
 
-/// A server with three claims of 1 GiB of a class, and writer that talk to it.
+/// Starts a server with three 1 GiB PVCs of this StorageClass, and returns it with a client.
 async fn server(class_name: &str) -> (Server, ApiWriter) {
     let claim = |name: &str| {
         let claim = json!({
@@ -128,7 +128,7 @@ async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, wante
         MemberView::of(EtcdMember::new(name, serde_json::from_value(spec).unwrap())).into()
     };
     let members: Vec<_> = NAMES.iter().map(member).collect();
-    // As a pass does.
+    // Like a reconcile pass, skip `ensure` while the cluster is paused.
     let refused = match wanted.spec.paused {
         true => BTreeSet::new(),
         false => volumes.ensure(writer, wanted, &members, &claims(server)).await,
@@ -150,7 +150,7 @@ async fn claims_grow_where_their_class_can_and_are_watched_until_they_have() {
     let (server, writer) = server("elastic").await;
     let volumes = Volumes::default();
     assert_eq!(settle(&volumes, &server, &writer, "1Gi").await, Storage::default());
-    assert_eq!(server.lock().classes_read, 0, "nothing is asked while nothing differs");
+    assert_eq!(server.lock().classes_read, 0, "no lookup is needed while the size matches");
     let growing = settle(&volumes, &server, &writer, "2Gi").await;
     assert_eq!(server.lock().changes, 3);
     assert!(growing.misplaced.is_empty(), "{growing:?}");
@@ -158,7 +158,7 @@ async fn claims_grow_where_their_class_can_and_are_watched_until_they_have() {
         growing
             .refused
             .iter()
-            .any(|one| one.contains("claim demo-b asks for 2Gi and its volume still has 1Gi"))
+            .any(|message| message.contains("PVC demo-b requests 2Gi, but its capacity is still 1Gi"))
     );
     expand(&server);
     assert_eq!(settle(&volumes, &server, &writer, "2Gi").await, Storage::default());
@@ -180,20 +180,24 @@ async fn a_size_that_was_never_reached_is_given_up_with_the_spec() {
 
 #[tokio::test]
 async fn claims_that_can_not_grow_are_named_with_class_and_sizes() {
-    for (class, words) in [
-        ("fixed", "its volume has 1Gi, 2Gi is wanted, and storage class \"fixed\" can't expand volumes"),
-        ("gone", "storage class \"gone\", which does not exist, can't expand volumes"),
+    for (class, expected) in [
+        (
+            "fixed",
+            "its volume has 1Gi, but the spec requests 2Gi and StorageClass \"fixed\" does not allow volume \
+             expansion",
+        ),
+        ("gone", "StorageClass \"gone\" does not exist, so the volume cannot be expanded"),
     ] {
         let (server, writer) = server(class).await;
         let settled = settle(&Volumes::default(), &server, &writer, "2Gi").await;
         assert_eq!(settled.misplaced.keys().collect::<Vec<_>>(), NAMES);
-        assert!(settled.misplaced.values().all(|why| why.contains(words)), "{settled:?}");
+        assert!(settled.misplaced.values().all(|why| why.contains(expected)), "{settled:?}");
         assert!(settled.refused.is_empty() && server.lock().changes == 0);
     }
 }
 
 #[tokio::test]
-async fn claims_go_with_the_cluster_or_stay_as_the_spec_says_now() {
+async fn owner_references_follow_the_deletion_policy() {
     let (server, writer) = server("elastic").await;
     let wanted = |policy: &str, paused| {
         let mut wanted = cluster("1Gi", paused);
@@ -218,23 +222,27 @@ async fn claims_go_with_the_cluster_or_stay_as_the_spec_says_now() {
 }
 
 #[tokio::test]
-async fn a_paused_cluster_is_told_and_not_touched() {
+async fn a_paused_cluster_is_reported_and_not_changed() {
     let (server, writer) = server("elastic").await;
     let settled = settle_as(&Volumes::default(), &server, &writer, &cluster("2Gi", true)).await;
-    assert!(settled.refused.contains("demo-a keeps its volume of 1Gi: the cluster is paused"), "{settled:?}");
+    let message = "the volume of demo-a stays at 1Gi: the cluster is paused";
+    assert!(settled.refused.contains(message), "{settled:?}");
     let held = server.lock();
     assert_eq!((held.changes, held.classes_read), (0, 0));
 }
 
 #[tokio::test]
-async fn nobody_is_misplaced_for_a_class_that_can_not_be_read() {
+async fn an_unreadable_storage_class_causes_no_replacement() {
     let (server, writer) = server("elastic").await;
     server.lock().forbids_classes = true;
     let volumes = Volumes::default();
     let settled = settle(&volumes, &server, &writer, "2Gi").await;
     assert!(settled.misplaced.is_empty(), "{settled:?}");
-    assert!(settled.refused.iter().any(|one| one.contains("demo-c keeps its volume of 1Gi")), "{settled:?}");
+    assert!(
+        settled.refused.iter().any(|message| message.contains("the volume of demo-c stays at 1Gi")),
+        "{settled:?}"
+    );
     server.lock().forbids_classes = false;
     settle(&volumes, &server, &writer, "2Gi").await;
-    assert_eq!(server.lock().changes, 3, "an answer is believed, silence is not");
+    assert_eq!(server.lock().changes, 3, "a failed lookup is not cached");
 }
