@@ -1,4 +1,4 @@
-//! Reading and writing the small files of a cluster's folder: whole or not at all.
+//! Reads and atomically writes small files, such as those in a cluster directory.
 
 use std::{
     fs::{self, File, Metadata},
@@ -11,113 +11,116 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::yaml;
 
-/// A file that could not be read or written.
+/// An error while reading or writing a file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("{doing} {path} failed: {source}{hint}", path = path.display(), hint = hint(source))]
     Io {
-        /// `reading`, `writing` and the like.
+        /// The operation as a gerund, such as `reading` or `writing`.
         doing: &'static str,
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         #[source]
         source: io::Error,
     },
-    /// The content is not what it should be.
+    /// The content cannot be decoded or parsed, or a value cannot be serialized.
     #[error("{path} is damaged: {source}; restore it from a copy", path = path.display())]
     Content {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The YAML or encoding error.
         #[source]
         source: yaml::Error,
     },
-    /// The content reads well and says what can't be.
+    /// The content was parsed but has invalid values. Holds the path and the reason.
     #[error("{path} is not valid: {1}; restore it from a copy", path = .0.display())]
     Invalid(PathBuf, String),
 }
 
-/// What a person can do about the errors that are not Quorate's to mend.
+/// Returns advice to append to the message of an error that only an administrator can fix.
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::StorageFull => "; free some space on its file system, it goes on by itself then",
-        io::ErrorKind::ReadOnlyFilesystem => "; mount the file system writable",
-        io::ErrorKind::PermissionDenied => "; give the user that runs Quorate the right to it",
+        io::ErrorKind::StorageFull => {
+            "; free some space on the file system, and Quorate resumes automatically"
+        }
+        io::ErrorKind::ReadOnlyFilesystem => "; remount the file system read-write",
+        io::ErrorKind::PermissionDenied => "; grant access to the user that runs Quorate",
         _ => "",
     }
 }
 
 impl FileError {
-    /// Wraps what the system said about a file.
+    /// Wraps an I/O error. `doing` is the operation as a gerund, such as `reading`.
     pub fn io(doing: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { doing, path: path.to_owned(), source }
     }
 }
 
-/// Writes a value as YAML so that a reader, or a crash, sees the old content or the new one and nothing between.
+/// Serializes a value as YAML and writes it atomically, like [`write()`].
 ///
 /// # Errors
-/// When the file system refuses, or is full; the old content is still there then.
+/// Returns an error if the value cannot be serialized or the file cannot be written.
 pub fn write_yaml<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError> {
     let text =
         yaml::to_string(value).map_err(|source| FileError::Content { path: path.to_owned(), source })?;
     write(path, &text)
 }
 
-/// Writes a text like [`write_yaml`] does.
+/// Writes a file atomically and durably. A reader sees either the old or the new content, even after a crash.
 ///
 /// # Errors
-/// The same.
+/// Returns an error if the file cannot be written, for example on a full disk. The file is never left
+/// partially written.
 pub fn write(path: &Path, text: &str) -> Result<(), FileError> {
-    write_as(path, text, 0o666)
+    write_with_mode(path, text, 0o666)
 }
 
-/// The same, and only its owner may read it.
+/// Like [`write()`], but makes the file readable only by its owner.
 ///
 /// # Errors
-/// The same.
+/// Returns an error if the file cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), FileError> {
-    write_as(path, text, 0o400)
+    write_with_mode(path, text, 0o400)
 }
 
-fn write_as(path: &Path, text: &str, mode: u32) -> Result<(), FileError> {
-    let fresh = path.with_extension("new");
+fn write_with_mode(path: &Path, text: &str, mode: u32) -> Result<(), FileError> {
+    let temp = path.with_extension("new");
     let write_out = || -> io::Result<()> {
-        // What a crash left may be open to others.
-        let _ = fs::remove_file(&fresh);
-        let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&fresh)?;
+        // A temporary file left by a crash may have broader permissions.
+        let _ = fs::remove_file(&temp);
+        let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&temp)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&fresh, path)?;
+        fs::rename(&temp, path)?;
         sync_parent(path)
     };
     write_out().map_err(|source| {
-        // Half a file is worth nothing; that it can't be deleted either is no second error.
-        let _ = fs::remove_file(&fresh);
+        // Remove the partial file. A failure to do so would only obscure the original error.
+        let _ = fs::remove_file(&temp);
         FileError::io("writing", path, source)
     })
 }
 
-/// Renames a file or folder, durably.
+/// Renames a file or directory durably.
 ///
 /// # Errors
-/// When the file system refuses.
+/// Returns an error if the rename or the sync of a parent directory fails.
 pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     let renamed = fs::rename(from, to).and_then(|()| sync_parent(from)).and_then(|()| sync_parent(to));
     renamed.map_err(|error| FileError::io("renaming", from, error))
 }
 
-/// A rename is durable only once its folder is.
+/// Syncs the parent directory of `path`, which makes a rename durable.
 fn sync_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-/// Reads a text; `None` when it does not exist.
+/// Reads a text file. Returns `None` if the file does not exist.
 ///
 /// # Errors
-/// When the file system refuses, or it is no text.
+/// Returns an error if the file cannot be read, or is neither UTF-8 nor UTF-16.
 pub fn read(path: &Path) -> Result<Option<String>, FileError> {
     match fs::read(path) {
         Ok(bytes) => yaml::decode(&bytes)
@@ -128,27 +131,27 @@ pub fn read(path: &Path) -> Result<Option<String>, FileError> {
     }
 }
 
-/// The names of what is in a folder, in their order; none when it does not exist.
+/// Returns the sorted names of the entries in a directory, or an empty list if the directory does not exist.
 ///
 /// # Errors
-/// When the file system refuses.
-pub fn names(folder: &Path) -> Result<Vec<String>, FileError> {
+/// Returns an error if the directory cannot be read.
+pub fn names(dir: &Path) -> Result<Vec<String>, FileError> {
     let listed = || -> io::Result<Vec<String>> {
-        let entries = fs::read_dir(folder)?;
+        let entries = fs::read_dir(dir)?;
         entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     };
     let mut names = match listed() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        listed => listed.map_err(|error| FileError::io("reading", folder, error))?,
+        listed => listed.map_err(|error| FileError::io("reading", dir, error))?,
     };
     names.sort();
     Ok(names)
 }
 
-/// Reads a YAML file; `None` when it does not exist.
+/// Reads a YAML file. Returns `None` if the file does not exist.
 ///
 /// # Errors
-/// When the file system refuses or the content is damaged.
+/// Returns an error if the file cannot be read or parsed.
 pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
     let Some(text) = read(path)? else { return Ok(None) };
     let value =
@@ -156,15 +159,16 @@ pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileErro
     Ok(Some(value))
 }
 
-/// What tells a file or folder from every other one that is there; nothing when it is not there.
+/// Returns the device and inode numbers that identify a file or directory, or `None` if its metadata could
+/// not be read.
 pub fn identity(found: io::Result<Metadata>) -> Option<(u64, u64)> {
     found.map(|meta| (meta.dev(), meta.ino())).ok()
 }
 
-/// Deletes a file that may be gone already.
+/// Deletes a file. Succeeds if the file does not exist.
 ///
 /// # Errors
-/// When the file system refuses.
+/// Returns an error if the file cannot be deleted.
 pub fn remove(path: &Path) -> Result<(), FileError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(FileError::io("deleting", path, error)),
@@ -172,26 +176,24 @@ pub fn remove(path: &Path) -> Result<(), FileError> {
     }
 }
 
-/// Deletes a folder that may be gone already, with all that is in it.
+/// Deletes a directory recursively. Succeeds if the directory does not exist.
 ///
 /// # Errors
-/// When the file system refuses.
-pub fn remove_folder(folder: &Path) -> Result<(), FileError> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(FileError::io("deleting", folder, error))
-        }
+/// Returns an error if the directory cannot be deleted.
+pub fn remove_folder(dir: &Path) -> Result<(), FileError> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(FileError::io("deleting", dir, error)),
         _ => Ok(()),
     }
 }
 
-/// Makes an empty folder, in the place of whatever a crash left.
+/// Creates an empty directory, first deleting any directory that a crash left at the same path.
 ///
 /// # Errors
-/// When the file system refuses.
-pub fn make_empty(folder: &Path) -> Result<(), FileError> {
-    remove_folder(folder)?;
-    fs::create_dir_all(folder).map_err(|error| FileError::io("creating", folder, error))
+/// Returns an error if the directory cannot be deleted or created.
+pub fn make_empty(dir: &Path) -> Result<(), FileError> {
+    remove_folder(dir)?;
+    fs::create_dir_all(dir).map_err(|error| FileError::io("creating", dir, error))
 }
 
 #[cfg(test)]
@@ -201,9 +203,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_comes_back_and_a_missing_file_is_none() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x.yaml");
+    fn a_value_round_trips_and_a_missing_file_is_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.yaml");
         assert!(read_yaml::<Vec<String>>(&path).unwrap().is_none());
         write_yaml(&path, &vec!["a".to_owned(), "yes".to_owned()]).unwrap();
         assert_eq!(read_yaml::<Vec<String>>(&path).unwrap().unwrap(), ["a", "yes"]);
@@ -213,8 +215,8 @@ mod tests {
 
     #[test]
     fn a_damaged_file_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("record.yaml");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("record.yaml");
         fs::write(&path, "serial: {").unwrap();
         let message = read_yaml::<BTreeMap<String, u64>>(&path).unwrap_err().to_string();
         assert!(message.contains("record.yaml is damaged") && message.contains("restore it"), "{message}");

@@ -1,4 +1,5 @@
-//! Utilities that know nothing about etcd clusters: YAML, atomic file writes, child processes and stop signals.
+//! Utilities that know nothing about etcd clusters: YAML, atomic file writes, child processes and stop
+//! signals.
 //!
 //! ```
 //! use std::collections::BTreeMap;

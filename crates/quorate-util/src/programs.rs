@@ -1,22 +1,23 @@
-//! How etcd and the programs that come with it are run, in a Pod and on one machine.
+//! Builds commands for etcd and its tools, in a Pod or on a host.
 
 use std::{path::Path, process::Stdio};
 
 use tokio::process::Command;
 
-/// One of these programs with these flags, to be run.
+/// Returns a command that runs `program` in its own process group, without stdin or `ETCD_*` variables.
 pub fn command(program: &Path, flags: &[String]) -> Command {
     let mut command = Command::new(program);
-    // A group of its own: Ctrl-C at the terminal is for who started etcd, and then stops it in order.
+    // With a separate process group, Ctrl-C reaches only the parent, which then stops etcd gracefully.
     command.args(flags).stdin(Stdio::null()).process_group(0);
-    // etcd ends with an error when a variable and a flag name the same thing, and a Service named etcd makes variables.
+    // etcd exits with an error if a variable and a flag set the same option, and Kubernetes injects ETCD_*
+    // variables for a Service named etcd.
     for (variable, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_")) {
         command.env_remove(variable);
     }
     command
 }
 
-/// A text as one word of a shell.
+/// Quotes `text` as a single POSIX shell word, if quoting is needed.
 pub fn quoted(text: impl ToString) -> String {
     let text = text.to_string();
     let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));

@@ -1,10 +1,10 @@
-//! Being told to stop: SIGINT (Ctrl-C) and SIGTERM.
+//! Handles the stop signals SIGINT (Ctrl-C) and SIGTERM.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Listens for the signals that end a program in an orderly way.
+/// Listens for the signals that request a graceful shutdown.
 #[derive(Debug)]
 pub struct StopSignals {
     interrupt: Signal,
@@ -12,15 +12,15 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Begins to listen; from now on the signals no longer end the program by themselves.
+    /// Installs the signal handlers. After this call, the signals no longer terminate the process.
     ///
     /// # Errors
-    /// When the system refuses a signal handler.
+    /// Returns an error if a signal handler cannot be installed.
     pub fn listen() -> io::Result<Self> {
         Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
     }
 
-    /// Ready once one of them came.
+    /// Waits for SIGINT or SIGTERM.
     pub async fn received(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

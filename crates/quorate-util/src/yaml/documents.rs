@@ -1,6 +1,6 @@
-//! Several documents in one file, as kubectl takes them.
+//! Splits a multi-document YAML file, as accepted by kubectl.
 
-/// One document of a text.
+/// One document of a YAML file.
 #[derive(Debug, Clone, Copy)]
 pub struct Document<'a> {
     text: &'a str,
@@ -9,24 +9,25 @@ pub struct Document<'a> {
 }
 
 impl<'a> Document<'a> {
-    /// Its own lines.
+    /// Returns the text of this document only.
     pub fn alone(self) -> &'a str {
         self.text.get(self.start..self.end).unwrap_or_default()
     }
 
-    /// The whole text with everything else blanked, so that lines, columns and byte offsets stay those of the file that the person
-    /// sees. That is too much for each of a thousand.
+    /// Returns the whole file with the other documents replaced by spaces, so that lines, columns and byte
+    /// offsets match the original. This copies the whole file, so avoid calling it for each of many
+    /// documents.
     pub fn in_place(self) -> String {
-        only(self.text, self.start, self.end)
+        blank_outside(self.text, self.start, self.end)
     }
 }
 
-/// The documents of a text that hold something, in their order, each in its place.
+/// Returns the non-empty documents of `text` in order, each padded as by [`Document::in_place`].
 pub fn documents(text: &str) -> Vec<String> {
     split(text).map(Document::in_place).collect()
 }
 
-/// The same before they are put there.
+/// Returns the non-empty documents of `text` in order, without copying them.
 pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
     let mut documents = Vec::new();
     let mut start = 0;
@@ -46,10 +47,10 @@ pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
     documents
         .into_iter()
         .map(move |(start, end)| Document { text, start, end })
-        .filter(|one| one.alone().lines().any(holds_something))
+        .filter(|document| document.alone().lines().any(has_content))
 }
 
-/// YAML reserves these at the start of a line, inside of block texts too.
+/// YAML reserves the markers `---` and `...` at the start of a line, even inside block scalars.
 fn opens_document(line: &str) -> bool {
     marker(line, "---").is_some()
 }
@@ -62,15 +63,15 @@ fn marker<'a>(line: &'a str, marker: &str) -> Option<&'a str> {
     line.strip_prefix(marker).filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
 }
 
-fn holds_something(line: &str) -> bool {
+fn has_content(line: &str) -> bool {
     let rest = marker(line, "---").or_else(|| marker(line, "...")).unwrap_or(line);
     let rest = rest.trim_start_matches('\u{feff}').trim();
     !rest.is_empty() && !rest.starts_with(['#', '%'])
 }
 
-fn only(text: &str, start: usize, end: usize) -> String {
+fn blank_outside(text: &str, start: usize, end: usize) -> String {
     let blank = |part: Option<&str>| -> String {
-        // A character of several bytes becomes as many spaces, which keeps byte offsets.
+        // Replace each byte, not each character, with a space to preserve byte offsets.
         part.unwrap_or_default().bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
     };
     format!(
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_no_document() {
+    fn empty_documents_are_skipped() {
         for text in ["", "\n\n", "# hi\n", "---\n", "---\n# hi\n---\n...\n", "\u{feff}"] {
             assert!(documents(text).is_empty(), "{text:?}");
         }

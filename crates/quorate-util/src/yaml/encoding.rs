@@ -1,11 +1,11 @@
-//! From the bytes of a file to its text.
+//! Decodes the bytes of a file to text.
 
 use super::{Error, Position};
 
-/// The text of a file, as YAML has it: in UTF-8, or in UTF-16 as Windows saves it, with a byte order mark or without.
+/// Decodes UTF-8 or UTF-16 (as saved by Windows tools), with or without a byte order mark.
 ///
 /// # Errors
-/// When it is neither; the place is the first that can't be read.
+/// Returns an error with the position of the first invalid character.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
     match bytes {
         [0xff, 0xfe, wide @ ..] | wide @ [_, 0, ..] => decode_wide(wide, u16::from_le_bytes),
@@ -26,17 +26,17 @@ fn decode_wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> 
     Ok(with_line_ends(&text))
 }
 
-/// Old Macs ended lines with a carriage return alone.
+/// Converts the lone carriage returns that classic Mac OS uses as line endings.
 fn with_line_ends(text: &str) -> String {
     if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") }
 }
 
-/// What comes after `before` can't be read.
+/// Returns the error for an invalid character that follows the text `before`.
 fn unreadable(before: &str) -> Error {
     let line = before.rsplit('\n').next().unwrap_or_default();
     let at =
         Position { line: before.matches('\n').count() as u64 + 1, column: line.chars().count() as u64 + 1 };
-    let message = "a character of another encoding stands here: save the file in UTF-8".to_owned();
+    let message = "invalid character encoding: save the file as UTF-8".to_owned();
     Error { at: Some(at), message, missing: None }
 }
 
@@ -61,19 +61,19 @@ mod tests {
         }
         assert_eq!(decode(b"").unwrap(), "");
         assert_eq!(decode(b"a: b\rc: d\r").unwrap(), "a: b\nc: d\n");
-        assert_eq!(decode(b"a: b\r\nc: d").unwrap(), "a: b\r\nc: d", "Windows keeps its line ends");
+        assert_eq!(decode(b"a: b\r\nc: d").unwrap(), "a: b\r\nc: d", "CRLF line endings are preserved");
     }
 
     #[test]
-    fn what_is_in_another_encoding_is_told_with_its_place() {
-        for (bytes, place) in [
+    fn an_invalid_encoding_is_reported_with_its_position() {
+        for (bytes, position) in [
             (&b"name: \xe9\n"[..], "line 1, column 7: "),
             (b"a: b\n\nn\xc3\xa9: x\xff", "line 3, column 6: "),
             (b"a: b\r\n\xb4", "line 2, column 1: "),
             (b"\xff\xfea\0\n\0\x00\xd8", "line 2, column 1: "),
         ] {
-            let said = decode(bytes).unwrap_err().to_string();
-            assert!(said.starts_with(place) && said.contains("UTF-8"), "{said}");
+            let message = decode(bytes).unwrap_err().to_string();
+            assert!(message.starts_with(position) && message.contains("UTF-8"), "{message}");
         }
     }
 }

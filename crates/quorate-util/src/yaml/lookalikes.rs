@@ -1,37 +1,41 @@
-//! What people take for YAML and no reader does, since it comes from a web page or a word processor.
+//! Detects text that only looks like YAML, typically because it was pasted from a web page or a word
+//! processor.
 
 use super::{Error, Position, Shape, outline};
 
-/// What opens and closes a text in typographic quotes.
+/// Typographic opening and closing quotes.
 const QUOTES: [char; 8] = ['“', '”', '„', '‘', '’', '‚', '«', '»'];
 
-/// Refuses values in typographic quotes: the quotes would be a part of them.
+/// Rejects values in typographic quotes, because YAML treats the quotes as part of the value.
 pub(super) fn refuse_quotes(text: &str) -> Result<(), Error> {
     let quoted = |text: &str| text.starts_with(QUOTES) && text.ends_with(QUOTES);
     let nodes = outline(text).unwrap_or_default();
     match nodes.iter().find(|node| matches!(&node.shape, Shape::Plain(text) if quoted(text))) {
-        Some(node) => Err(error(node.at, "typographic quotes would be a part of the text: write plain ones")),
+        Some(node) => {
+            Err(error(node.at, "typographic quotes would be part of the value: use straight quotes"))
+        }
         None => Ok(()),
     }
 }
 
-/// The likely cause why a text can't be read, if something stands where a space or a colon belongs.
+/// Returns the likely cause of a parse error, if a line has a lookalike of a space, a colon or a comment, or
+/// a Markdown code fence.
 pub(super) fn cause(text: &str) -> Option<Error> {
     text.lines().zip(1..).find_map(|(line, number)| {
         let content = line.trim_start_matches([' ', '-']);
-        let key = |one: char| one.is_ascii_alphanumeric() || "._-/\"'".contains(one);
+        let key = |c: char| c.is_ascii_alphanumeric() || "._-/\"'".contains(c);
         let is_comment = content.starts_with("//");
         let behind =
             if is_comment { content } else { content.trim_start_matches(key).trim_start_matches([':', ' ']) };
         let message = match behind.chars().next()? {
-            '：' => "a full-width colon stands here: write a plain one",
-            '/' if is_comment => "a comment begins with # here",
+            '：' => "found a full-width colon: use an ASCII colon",
+            '/' if is_comment => "found a // comment: YAML comments begin with #",
             '\t' if content.starts_with('\t') && !text.trim_start().starts_with('{') => {
-                "a tab indents this line: write spaces"
+                "found a tab in the indentation: use spaces"
             }
-            '`' if behind.starts_with("```") => "the fence of a code block stands here: remove it",
-            one if !one.is_ascii() && (one.is_whitespace() || matches!(one, '\u{200b}' | '\u{feff}')) => {
-                "a space of another kind stands here, as in text from a web page: write a plain one"
+            '`' if behind.starts_with("```") => "found a Markdown code fence: remove it",
+            c if !c.is_ascii() && (c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')) => {
+                "found a non-ASCII space, possibly pasted from a web page: use a regular space"
             }
             _ => return None,
         };
@@ -49,20 +53,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_only_looks_like_yaml_is_named_with_its_place() {
+    fn lookalikes_are_reported_with_their_position() {
         for (text, expected) in [
-            ("a: b\nsize:\u{a0}3", "line 2, column 6: a space of another kind"),
-            ("a:\n\u{a0}\u{a0}size: 3", "line 2, column 1: a space of another kind"),
-            ("- a:\u{3000}3", "line 1, column 5: a space of another kind"),
-            ("spec:\n\tsize: 3", "line 2, column 1: a tab indents"),
-            ("size：3", "line 1, column 5: a full-width colon"),
-            ("{\n  // three\n  \"size\": 3}", "line 2, column 3: a comment begins with #"),
-            ("```yaml\nsize: 3\n```", "line 1, column 1: the fence"),
+            ("a: b\nsize:\u{a0}3", "line 2, column 6: found a non-ASCII space"),
+            ("a:\n\u{a0}\u{a0}size: 3", "line 2, column 1: found a non-ASCII space"),
+            ("- a:\u{3000}3", "line 1, column 5: found a non-ASCII space"),
+            ("spec:\n\tsize: 3", "line 2, column 1: found a tab in the indentation"),
+            ("size：3", "line 1, column 5: found a full-width colon"),
+            ("{\n  // three\n  \"size\": 3}", "line 2, column 3: found a // comment"),
+            ("```yaml\nsize: 3\n```", "line 1, column 1: found a Markdown code fence"),
         ] {
             let found = cause(text).map(|error| error.to_string()).unwrap_or_default();
             assert!(found.starts_with(expected), "{text:?}: {found}");
         }
-        assert_eq!(cause("{\n\t\"a\": 3}"), None, "JSON takes tabs");
+        assert_eq!(cause("{\n\t\"a\": 3}"), None, "JSON allows tabs");
         assert_eq!(cause("a: //b"), None);
         assert_eq!(cause("a: b\u{a0}c # 3：4\n# “x”\nname: é\n\n"), None);
     }

@@ -1,7 +1,7 @@
-//! The only place that reads and writes YAML, so that every file is read by the same rules: those that kubectl and the
-//! API server apply, where texts in place of numbers, numbers in place of texts and duplicate keys are refused.
+//! Reads and writes all of Quorate's YAML, so that every file follows the same rules as kubectl and the API
+//! server. A string in place of a number, a number in place of a string and a duplicate key are errors.
 //!
-//! Pure: text in, values out.
+//! This module does no I/O.
 
 mod documents;
 mod encoding;
@@ -17,10 +17,10 @@ pub use documents::{Document, documents, split};
 pub use encoding::decode;
 pub use outline::{Node, Shape, outline};
 
-/// A place in a text; both counts start with 1.
+/// A position in a text. Lines and columns start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The line.
+    /// The line number.
     pub line: u64,
     /// The column, in characters.
     pub column: u64,
@@ -32,14 +32,14 @@ impl fmt::Display for Position {
     }
 }
 
-/// Why a text could not be read, or a value could not be written.
+/// An error while parsing or serializing YAML.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// Where, if it is known.
+    /// The position of the error, if known.
     pub at: Option<Position>,
-    /// What is wrong, without the place.
+    /// The error message, without the position.
     pub message: String,
-    /// The field that is missing, when that is what is wrong; `at` is then somewhere in the object that lacks it.
+    /// The name of the missing field, if that is the error. `at` then points into the object that lacks it.
     pub missing: Option<&'static str>,
 }
 
@@ -54,29 +54,29 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Reads the one document of a text; JSON is YAML too.
+/// Parses a single YAML or JSON document.
 ///
 /// # Errors
-/// When the text is not YAML, repeats a key, holds more than one document, or does not fit the type.
+/// Returns an error if the text is not YAML, has a duplicate key or several documents, or does not match `T`.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
     serde_saphyr::from_str_with_options(text, options())
-        .map_err(|error| lookalikes::cause(text).unwrap_or_else(|| Error::of_reading(&error)))
+        .map_err(|error| lookalikes::cause(text).unwrap_or_else(|| Error::from_parse_error(&error)))
 }
 
-/// Reads the one document of a text that a person wrote, and lists the paths of the fields that the type does not have.
+/// Parses a single user-written document, and also returns the paths of the fields that `T` does not have.
 ///
 /// # Errors
-/// As [`from_str`], and when a value is in typographic quotes.
+/// Fails like [`from_str`], and also if a value is in typographic quotes.
 pub fn from_str_with_ignored<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
     lookalikes::refuse_quotes(text)?;
-    let Listing { value, ignored } = from_str(text)?;
+    let WithIgnored { value, ignored } = from_str(text)?;
     Ok((value, ignored))
 }
 
-/// Writes a value as YAML that every reader understands the same way, YAML 1.1 readers such as kubectl included.
+/// Serializes a value as YAML that all parsers interpret alike, including YAML 1.1 parsers such as kubectl's.
 ///
 /// # Errors
-/// When the value can't be YAML, such as a map whose keys are maps.
+/// Returns an error if the value cannot be represented, such as a map whose keys are maps.
 pub fn to_string<T: Serialize>(value: &T) -> Result<String, Error> {
     serde_saphyr::to_string(value).map_err(|error| Error {
         at: None,
@@ -87,30 +87,31 @@ pub fn to_string<T: Serialize>(value: &T) -> Result<String, Error> {
 
 fn options() -> serde_saphyr::Options {
     serde_saphyr::options! {
-        // The API server refuses a number or a bool where a text is expected, so this reader has to as well.
+        // Reject a number or a boolean where a string is expected, as the API server does.
         no_schema: true,
         with_snippet: false,
     }
 }
 
 impl Error {
-    fn of_reading(error: &serde_saphyr::Error) -> Self {
+    fn from_parse_error(error: &serde_saphyr::Error) -> Self {
         use serde_saphyr::Error as E;
         let mut cause = error.without_snippet();
         while let E::AliasError { error, .. } = cause {
             cause = error;
         }
         let message = match cause {
+            // The manifest reader replaces the prefix "this is" with the offending value.
             E::InvalidScalar { ty, .. } => format!("this is not {}", described(ty)),
             E::SerdeInvalidType { expected, .. } => format!("this is not {}", described(expected)),
             E::QuotingRequired { value, .. } => {
-                format!("a text is expected: write it in quotes, \"{value}\"")
+                format!("expected a string: write it in quotes, \"{value}\"")
             }
             E::DuplicateMappingKey { key: Some(key), .. } => {
-                format!("{key} is there twice; remove one of them")
+                format!("duplicate key {key}; remove one of them")
             }
-            E::NullIntoString { .. } => "a text is expected, and there is no value".into(),
-            E::Unexpected { expected, .. } => format!("{} is expected", described(expected)),
+            E::NullIntoString { .. } => "expected a string, but the value is empty".into(),
+            E::Unexpected { expected, .. } => format!("expected {}", described(expected)),
             other => UserMessageFormatter.format_message(other).into_owned(),
         };
         let missing = match cause {
@@ -122,30 +123,30 @@ impl Error {
     }
 }
 
-/// The parser's words for what it expected, in the words of people.
+/// Translates the parser's name of an expected type for use in an error message.
 fn described(expected: &str) -> &str {
     match expected {
-        "i64" | "u64" | "i32" | "u32" | "u8" => "a whole number",
+        "i64" | "u64" | "i32" | "u32" | "u8" => "an integer",
         "f64" | "f32" => "a number",
         "bool" | "boolean" => "true or false",
-        "mapping start" => "an object with fields",
+        "mapping start" => "an object",
         "sequence start" => "a list",
-        "string scalar" => "a text",
+        "string scalar" => "a string",
         other => other,
     }
 }
 
-/// A value with the paths that its type does not have.
-struct Listing<T> {
+/// A deserialized value, with the paths of the fields that its type ignored.
+struct WithIgnored<T> {
     value: T,
     ignored: Vec<String>,
 }
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Listing<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for WithIgnored<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut ignored = Vec::new();
         let value = serde_ignored::deserialize(deserializer, |path| {
-            // serde_ignored writes a question mark where it passed through an Option.
+            // serde_ignored adds a question mark to the path for each Option.
             ignored.push(path.to_string().replace("?.", "").replace(".?", ""));
         })?;
         Ok(Self { value, ignored })
@@ -169,29 +170,29 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_a_place_and_a_plain_message() {
+    fn errors_have_a_position_and_a_plain_message() {
         let table = [
-            ("count: three", "line 1, column 8: this is not a whole number"),
-            ("count: 3.5", "line 1, column 8: this is not a whole number"),
-            ("count:", "line 1, column 6: this is not a whole number"),
+            ("count: three", "line 1, column 8: this is not an integer"),
+            ("count: 3.5", "line 1, column 8: this is not an integer"),
+            ("count:", "line 1, column 6: this is not an integer"),
             ("name: x", "missing field `count`"),
-            ("count: 1\nname: 5", "line 2, column 7: a text is expected: write it in quotes, \"5\""),
+            ("count: 1\nname: 5", "line 2, column 7: expected a string: write it in quotes, \"5\""),
             (
                 "count: 1\ninner: {a: true}",
-                "line 2, column 12: a text is expected: write it in quotes, \"true\"",
+                "line 2, column 12: expected a string: write it in quotes, \"true\"",
             ),
-            ("count: 1\ninner: {a: }", "a text is expected, and there is no value"),
-            ("count: 1\ncount: 2", "line 2, column 1: count is there twice; remove one of them"),
-            ("count: 1\ninner: {a: x, a: y}", "a is there twice"),
-            ("count: 1\ninner: [x]", "line 2, column 8: an object with fields is expected"),
-            ("count: 1\ninner: x", "line 2, column 8: an object with fields is expected"),
-            ("count: 1\nlist: {a: b}", "line 2, column 7: a list is expected"),
-            ("count: 1\nlist: a", "line 2, column 7: a list is expected"),
-            ("count: 1\nname: [a]", "line 2, column 7: a text is expected"),
+            ("count: 1\ninner: {a: }", "expected a string, but the value is empty"),
+            ("count: 1\ncount: 2", "line 2, column 1: duplicate key count; remove one of them"),
+            ("count: 1\ninner: {a: x, a: y}", "duplicate key a"),
+            ("count: 1\ninner: [x]", "line 2, column 8: expected an object"),
+            ("count: 1\ninner: x", "line 2, column 8: expected an object"),
+            ("count: 1\nlist: {a: b}", "line 2, column 7: expected a list"),
+            ("count: 1\nlist: a", "line 2, column 7: expected a list"),
+            ("count: 1\nname: [a]", "line 2, column 7: expected a string"),
             ("count: 1\nlit: 3", "line 2, column 6: this is not true or false"),
             ("count: [1", "line 1"),
             ("count: 1\n---\ncount: 2", "line 3, column 1: only single YAML document expected"),
-            ("count: 99999999999999999999", "line 1, column 8: this is not a whole number"),
+            ("count: 99999999999999999999", "line 1, column 8: this is not an integer"),
         ];
         let mut wrong = Vec::new();
         for (text, expected) in table {
@@ -216,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_look_like_something_else_are_quoted() {
+    fn ambiguous_strings_are_quoted() {
         let texts =
             ["yes", "on", "y", "null", "~", "3", "0x1f", "1e3", "1_000", "012", "1:30", "2026-01-01", ""];
         let value: BTreeMap<String, String> =
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn long_and_odd_texts_come_back_the_same() {
+    fn long_and_unusual_strings_round_trip() {
         for text in
             ["a\nb", "a\nb\n", "  lead", "trail  ", "a: b # c", "'\"\\", &"long words ".repeat(40), "\ttab"]
         {

@@ -1,4 +1,4 @@
-//! Where each field of a document is written: for messages with a place, and for edits that keep the layout.
+//! Locates each value in a YAML document, for error positions and for edits that preserve formatting.
 
 use std::ops::Range;
 
@@ -9,19 +9,19 @@ use super::{Error, Position};
 /// One value of a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// The keys and list indexes that lead to it; empty for the whole document.
+    /// The keys and list indexes that lead to the value. Empty for the document root.
     pub path: Vec<String>,
-    /// Where its key begins; its own place when it has none.
+    /// The position of the value's key, or of the value itself if it has no key.
     pub key: Position,
-    /// Where it begins.
+    /// The position of the value.
     pub at: Position,
-    /// The bytes of the text that it fills, if they are known.
+    /// The byte range of the value in the text, if known.
     pub bytes: Option<Range<usize>>,
-    /// What it is.
+    /// The kind of value.
     pub shape: Shape,
 }
 
-/// What a value is.
+/// The kind of a YAML value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shape {
     /// A mapping.
@@ -30,14 +30,14 @@ pub enum Shape {
     List,
     /// A scalar without quotes.
     Plain(String),
-    /// A scalar in quotes or as a block.
+    /// A quoted or block scalar.
     Text(String),
     /// A reference to another value.
     Alias,
 }
 
 impl Node {
-    /// The path as people write it: `spec.etcd.extraArgs`, `spec.accessModes[0]`.
+    /// Returns the path in dotted notation, such as `spec.etcd.extraArgs` or `spec.accessModes[0]`.
     pub fn dotted(&self) -> String {
         let mut dotted = String::new();
         for part in &self.path {
@@ -50,10 +50,10 @@ impl Node {
     }
 }
 
-/// Lists the values of a text with one document, outer ones before inner ones, in the order of the text.
+/// Returns all values of a single document in document order, each parent before its children.
 ///
 /// # Errors
-/// When the text is not YAML.
+/// Returns an error if the text is not YAML.
 pub fn outline(text: &str) -> Result<Vec<Node>, Error> {
     let mut walk = Walk { nodes: Vec::new(), open: Vec::new() };
     for event in Parser::new_from_str(text) {
@@ -65,18 +65,18 @@ pub fn outline(text: &str) -> Result<Vec<Node>, Error> {
             message: error.info(),
             missing: None,
         })?;
-        walk.see(event, span);
+        walk.visit(event, span);
     }
     Ok(walk.nodes)
 }
 
-/// A container that has not ended yet.
+/// A mapping or sequence whose end has not been parsed yet.
 struct Open {
     path: Vec<String>,
     entry: Entry,
 }
 
-/// What comes next in a container.
+/// The next element expected in a mapping or sequence.
 enum Entry {
     Key,
     Value(String, Position),
@@ -89,7 +89,7 @@ struct Walk {
 }
 
 impl Walk {
-    fn see(&mut self, event: Event<'_>, span: Span) {
+    fn visit(&mut self, event: Event<'_>, span: Span) {
         match event {
             Event::MappingStart(..) => self.container(Shape::Object, Entry::Key, span),
             Event::SequenceStart(..) => self.container(Shape::List, Entry::Item(0), span),
@@ -103,7 +103,7 @@ impl Walk {
         }
     }
 
-    /// A value that holds no others, or the key of one.
+    /// Handles a scalar or an alias, which is either a value or a mapping key.
     fn scalar(&mut self, shape: Shape, span: Span) {
         let Some(open) = self.open.last_mut().filter(|open| matches!(open.entry, Entry::Key)) else {
             self.value(shape, span);
@@ -118,7 +118,7 @@ impl Walk {
         self.open.push(Open { path, entry });
     }
 
-    /// Notes a value, moves its container on to the next entry, and returns the value's path.
+    /// Records a value, advances its container to the next entry, and returns the value's path.
     fn value(&mut self, shape: Shape, span: Span) -> Vec<String> {
         let at = position(span);
         let mut key = at;
@@ -126,13 +126,13 @@ impl Walk {
         if let Some(open) = self.open.last_mut() {
             path.clone_from(&open.path);
             match std::mem::replace(&mut open.entry, Entry::Key) {
-                // A container as a key has no name, and the value after it goes by the same placeholder.
+                // A container used as a key has no name, so the key and its value both get a placeholder.
                 Entry::Key => {
                     path.push("?".into());
                     open.entry = Entry::Value("?".into(), at);
                 }
-                Entry::Value(name, place) => {
-                    key = place;
+                Entry::Value(name, key_position) => {
+                    key = key_position;
                     path.push(name);
                 }
                 Entry::Item(index) => {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn every_value_has_its_path_and_place() {
+    fn every_value_has_its_path_and_position() {
         let text = "spec:\n  size: 3 # three\n  list: [a, {b: c}]\n";
         let expected = [
             ("", "line 1, column 1"),
