@@ -1,4 +1,7 @@
-//! The authorities of one side as they are kept: the certificate and the key of each under its ID, and who signs.
+//! The stored form of a cluster's peer CAs or client CAs.
+//!
+//! The entries are the keys of a Secret or the files of a directory: `<id>.crt` and `<id>.key` for each CA,
+//! `issuer` and `newest`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,34 +13,36 @@ use quorate_plan::{
 
 use super::{Authority, Certificate, PkiError, SecretKey, blocks};
 
-/// The entry with the ID of the authority that signs.
+/// The entry that holds the ID of the signing CA.
 const ISSUER: &str = "issuer";
-/// The entry with the ID of the one that was made last: its date may say otherwise, since clocks are set back.
+/// The entry that holds the ID of the most recently created CA. Certificate dates cannot determine the order,
+/// because the clock may have been set back.
 const NEWEST: &str = "newest";
 
-/// Entries to be written; what is to go is named without a value.
+/// Changes to stored entries, by name. A value of `None` deletes the entry.
 pub type Entries = BTreeMap<String, Option<String>>;
 
-/// What is known of the authorities of one side.
+/// The peer CAs or the client CAs of a cluster.
 #[derive(Debug, Default)]
 pub struct Authorities {
-    /// Those that are to be trusted, the oldest first: what each says, and its PEM.
+    /// The trusted CAs, oldest first, each parsed and as PEM.
     trusted: Vec<(Certificate, String)>,
-    /// The one that signs.
+    /// The signing CA.
     issuer: Option<Authority>,
-    /// What is wrong, in words.
+    /// A message that describes why the stored CAs are incomplete or unusable.
     problem: Option<String>,
 }
 
 impl Authorities {
-    /// Reads what is kept. What can't be used is told as a problem, since the members that run need none of it.
+    /// Parses the stored entries. An unusable entry is recorded as a problem instead of returning an error,
+    /// because running members do not depend on these entries.
     pub fn of(entries: &BTreeMap<String, String>) -> Self {
         let mut found = Self::default();
-        let mut wrong = Vec::new();
+        let mut problems = Vec::new();
         for (name, pem) in entries.iter().filter(|(name, _)| name.ends_with(".crt")) {
             match Certificate::read(pem) {
                 Ok(facts) => found.trusted.push((facts, pem.clone())),
-                Err(error) => wrong.push(format!("{name}: {error}")),
+                Err(error) => problems.push(format!("{name}: {error}")),
             }
         }
         let newest = entries.get(NEWEST).map(|text| text.trim());
@@ -46,46 +51,46 @@ impl Authorities {
         let appointed = entries.get(ISSUER).map(|text| text.trim().to_owned());
         match appointed.or_else(|| found.trusted.first().map(id)).map(|id| found.load(entries, &id)) {
             Some(Ok(authority)) => found.issuer = Some(authority),
-            Some(Err(why)) => wrong.push(why),
-            None => wrong.push("there is no certificate of an authority in it".to_owned()),
+            Some(Err(why)) => problems.push(why),
+            None => problems.push("no CA certificate found".to_owned()),
         }
-        // Whoever signs next has to be able to, before members are told to trust it.
+        // The next CA must be able to sign before members are configured to trust it.
         let signs = |id: &String| found.issuer.as_ref().is_some_and(|issuer| issuer.id().0 == *id);
         let next = found.trusted.last().map(id).filter(|next| !signs(next));
-        wrong.extend(next.and_then(|next| found.load(entries, &next).err()));
-        found.problem = wrong.first().map(|what| found.complaint(what));
+        problems.extend(next.and_then(|next| found.load(entries, &next).err()));
+        found.problem = problems.first().map(|cause| found.problem_message(cause));
         found
     }
 
-    /// Whether an entry of this name belongs to them.
+    /// Returns whether `name` is the name of a CA entry.
     pub fn keeps(name: &str) -> bool {
         matches!(name, ISSUER | NEWEST) || name.ends_with(".crt") || name.ends_with(".key")
     }
 
-    /// Those that somebody else keeps: whom to trust, and who signs, if that is done here at all.
-    pub(super) fn of_others(trusted: Vec<(Certificate, String)>, issuer: Option<Authority>) -> Self {
+    /// Creates a set of externally managed CAs. `issuer` is set only if Quorate signs certificates with one.
+    pub(super) fn external(trusted: Vec<(Certificate, String)>, issuer: Option<Authority>) -> Self {
         let mut found = Self { trusted, issuer, problem: None };
         found.trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
-        found.trusted.dedup_by(|(one, _), (other, _)| one.id == other.id);
+        found.trusted.dedup_by(|(a, _), (b, _)| a.id == b.id);
         found
     }
 
-    /// The same, with something that is wrong.
+    /// Replaces the recorded problem.
     pub(super) fn with_problem(self, problem: Option<String>) -> Self {
         Self { problem, ..self }
     }
 
-    /// The same, with something that is wrong, unless something else is.
+    /// Records `problem` unless a problem is already recorded.
     pub fn or_problem(self, problem: String) -> Self {
         Self { problem: self.problem.or(Some(problem)), ..self }
     }
 
-    /// The same, with the place where they are kept in the words of their problem.
+    /// Prefixes the recorded problem, if any, with the storage location, such as the name of a Secret.
     pub fn kept_in(self, place: &str) -> Self {
         Self { problem: self.problem.map(|problem| format!("{place}: {problem}")), ..self }
     }
 
-    /// None can be used, for this reason.
+    /// Returns an empty set with `why` as its problem.
     pub fn unusable(why: String) -> Self {
         Self { problem: Some(why), ..Self::default() }
     }
@@ -98,37 +103,35 @@ impl Authorities {
         Authority::load(pem, SecretKey::new(text.as_str())).map_err(|error| format!("{name}: {error}"))
     }
 
-    fn complaint(&self, what: &str) -> String {
-        let meanwhile = match self.issuer {
-            Some(_) => "no other authority takes over",
-            None => "nothing is signed",
+    fn problem_message(&self, cause: &str) -> String {
+        let impact = match self.issuer {
+            Some(_) => "CA rotation is blocked",
+            None => "no certificates can be issued",
         };
-        format!(
-            "{what}; restore it from a copy: members go on with what they have, and {meanwhile} meanwhile"
-        )
+        format!("{cause}; restore it from a copy. Members keep their current certificates, but {impact}")
     }
 
-    /// The one that signs.
+    /// Returns the signing CA, or `None` if no CA can sign.
     pub fn issuer(&self) -> Option<&Authority> {
         self.issuer.as_ref()
     }
 
-    /// What those that are to be trusted say.
+    /// Returns the parsed certificates of the trusted CAs, oldest first.
     pub fn certificates(&self) -> Vec<Certificate> {
         self.trusted.iter().map(|(facts, _)| facts.clone()).collect()
     }
 
-    /// The certificate of one of them, in PEM.
+    /// Returns the PEM certificate of the trusted CA with the given ID.
     pub fn certificate(&self, id: &AuthorityId) -> Option<&str> {
         self.trusted.iter().find(|(facts, _)| facts.id == *id).map(|(_, pem)| pem.as_str())
     }
 
-    /// All certificates that are to be trusted, as one PEM.
+    /// Returns the certificates of all trusted CAs as one PEM bundle.
     pub fn bundle(&self) -> String {
         self.trusted.iter().map(|(_, pem)| pem.as_str()).collect()
     }
 
-    /// What the plan is told; the certificates that are in use are added by whoever looks at the members.
+    /// Returns the observed state for the planner. The caller adds the certificates that members use.
     pub fn observed(&self) -> Certificates {
         Certificates {
             authorities: self.trusted.iter().map(|(facts, _)| certificates::Authority::from(facts)).collect(),
@@ -139,31 +142,33 @@ impl Authorities {
         }
     }
 
-    /// The entries of a new authority; none when there is one already that is trusted and does not sign yet.
+    /// Generates a new CA and returns the entries to store. Returns no entries if a rotation is in progress,
+    /// that is, if the newest trusted CA is not yet the signing CA.
     ///
     /// # Errors
-    /// When there is no randomness.
+    /// Returns an error if the key or the certificate cannot be generated.
     pub fn with_another(&self, name: &str, now: Timestamp, life: Duration) -> Result<Entries, PkiError> {
         let signs = self.issuer.as_ref().map(Authority::id);
         if self.trusted.last().is_some_and(|(newest, _)| Some(&newest.id) != signs) {
             return Ok(Entries::new());
         }
-        let made = Authority::generate(name, now, life)?;
-        let id = &made.id().0;
-        // Who signs is written down each time: in what an older version kept, the oldest does without a word.
+        let generated = Authority::generate(name, now, life)?;
+        let id = &generated.id().0;
+        // Always store the issuer: earlier releases omit the entry, and then the oldest CA signs implicitly.
         let signs = signs.map_or(id, |signs| &signs.0);
         Ok(Entries::from([
-            (certificate(id), Some(made.certificate().to_owned())),
-            (key(id), Some(made.key().reveal().to_owned())),
+            (certificate(id), Some(generated.certificate().to_owned())),
+            (key(id), Some(generated.key().reveal().to_owned())),
             (NEWEST.to_owned(), Some(id.clone())),
             (ISSUER.to_owned(), Some(signs.clone())),
         ]))
     }
 
-    /// The entries for authorities that others made: all of a PEM are trusted, and the one signs whose key this is.
+    /// Returns the entries that import existing CAs. Every certificate in `pem` is trusted, and the CA that
+    /// `secret` belongs to becomes the signing CA.
     ///
     /// # Errors
-    /// When it is the key of none.
+    /// Returns an error if a certificate cannot be parsed, or if the key belongs to none of the CAs.
     pub fn taken_over(pem: &str, secret: &SecretKey) -> Result<BTreeMap<String, String>, PkiError> {
         let (mut entries, mut signs) = (BTreeMap::new(), Err(PkiError::Mismatch));
         for block in blocks(pem) {
@@ -179,12 +184,12 @@ impl Authorities {
         Ok(entries)
     }
 
-    /// The entries that let one of them sign.
+    /// Returns the change that makes the given CA the signing CA.
     pub fn appointing(id: &AuthorityId) -> Entries {
         Entries::from([(ISSUER.to_owned(), Some(id.0.clone()))])
     }
 
-    /// The entries without one of them.
+    /// Returns the changes that delete the certificate and the key of the given CA.
     pub fn without(id: &AuthorityId) -> Entries {
         Entries::from([(certificate(&id.0), None), (key(&id.0), None)])
     }
@@ -214,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn one_takes_over_from_another() {
+    fn a_new_ca_replaces_the_old_one() {
         let mut kept = BTreeMap::new();
         let first = Authorities::default().with_another("demo", now(), YEAR).unwrap();
         let known = applied(&mut kept, first);
@@ -235,37 +240,37 @@ mod tests {
     }
 
     #[test]
-    fn the_next_one_is_the_next_one_also_after_the_clock_was_set_back() {
-        for (back, told) in [(1, true), (1, false), (30, true), (30, false)] {
+    fn ca_order_survives_a_clock_that_was_set_back() {
+        for (back, has_markers) in [(1, true), (1, false), (30, true), (30, false)] {
             let mut kept = BTreeMap::new();
             applied(&mut kept, Authorities::default().with_another("demo", now(), YEAR).unwrap());
-            if !told {
+            if !has_markers {
                 kept.retain(|name, _| !matches!(name.as_str(), ISSUER | NEWEST));
             }
             let known = Authorities::of(&kept);
             let old = known.issuer().unwrap().id().clone();
             let earlier = now() - Duration::from_secs(back * 3600);
             let known = applied(&mut kept, known.with_another("demo", earlier, YEAR).unwrap());
-            let order: Vec<_> = known.observed().authorities.into_iter().map(|one| one.id).collect();
-            assert_eq!((order.len(), &order[0]), (2, &old), "{back} h, {told}");
-            assert_eq!(known.issuer().unwrap().id(), &old, "nobody trusts the other one yet");
+            let order: Vec<_> = known.observed().authorities.into_iter().map(|ca| ca.id).collect();
+            assert_eq!((order.len(), &order[0]), (2, &old), "{back} h, {has_markers}");
+            assert_eq!(known.issuer().unwrap().id(), &old, "no member trusts the new CA yet");
         }
     }
 
     #[test]
-    fn what_is_lost_is_told_and_nothing_of_a_key_is() {
+    fn lost_entries_are_reported_without_leaking_keys() {
         let mut kept = BTreeMap::new();
         let known = applied(&mut kept, Authorities::default().with_another("demo", now(), YEAR).unwrap());
         let id = known.issuer().unwrap().id().clone();
         for (name, value, expected) in [
             (key(&id.0), None, "is missing"),
-            (key(&id.0), Some("garbage"), "no private key"),
+            (key(&id.0), Some("garbage"), "no usable PEM private key"),
             (certificate(&id.0), None, "is missing"),
-            (certificate(&id.0), Some("garbage"), "no certificate in PEM"),
+            (certificate(&id.0), Some("garbage"), "no valid PEM certificate"),
         ] {
-            let mut spoilt = kept.clone();
+            let mut damaged = kept.clone();
             let change = Entries::from([(name, value.map(str::to_owned))]);
-            let observed = applied(&mut spoilt, change).observed();
+            let observed = applied(&mut damaged, change).observed();
             let problem = observed.problem.unwrap();
             assert!(problem.contains(expected) && problem.contains("restore it"), "{problem}");
             assert!(!problem.contains("PRIVATE KEY"), "{problem}");
@@ -275,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_cannot_sign_stops_the_rotation_before_it_takes_over() {
+    fn a_new_ca_that_cannot_sign_blocks_the_rotation() {
         let mut kept = BTreeMap::new();
         let known = applied(&mut kept, Authorities::default().with_another("demo", now(), YEAR).unwrap());
         let old = known.issuer().unwrap().id().clone();
@@ -283,7 +288,7 @@ mod tests {
         let next = known.observed().authorities.last().unwrap().id.clone();
         let observed = applied(&mut kept, Entries::from([(key(&next.0), None)])).observed();
         let problem = observed.problem.unwrap();
-        assert!(problem.contains(&key(&next.0)) && problem.contains("no other authority"), "{problem}");
-        assert_eq!(observed.issuer, Some(old), "it signs on");
+        assert!(problem.contains(&key(&next.0)) && problem.contains("CA rotation is blocked"), "{problem}");
+        assert_eq!(observed.issuer, Some(old), "the old CA keeps signing");
     }
 }

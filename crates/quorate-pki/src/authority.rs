@@ -1,4 +1,4 @@
-//! An authority: it signs the certificates of one side of one cluster.
+//! A CA that issues the peer certificates or the client certificates of one cluster.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -19,12 +19,12 @@ pub struct Authority {
     facts: Certificate,
 }
 
-/// What a certificate is asked to say.
+/// The subject of a certificate to issue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// Its common name.
+    /// The common name (CN). etcd uses the CN of a client certificate as the user name.
     pub common_name: String,
-    /// The DNS names and IP addresses of a server; empty for one that is only a client.
+    /// The subject alternative names: DNS names and IP addresses. Empty for a client-only certificate.
     pub names: Vec<String>,
 }
 
@@ -33,30 +33,31 @@ pub struct Request {
 pub struct Issued {
     /// The certificate, in PEM.
     pub certificate: String,
-    /// Its key.
+    /// The private key.
     pub key: SecretKey,
 }
 
 impl Authority {
-    /// Makes a new one, which signs itself.
+    /// Generates a self-signed CA.
     ///
     /// # Errors
-    /// When there is no randomness.
+    /// Returns an error if the key or the certificate cannot be generated.
     pub fn generate(common_name: &str, now: Timestamp, life: Duration) -> Result<Self, PkiError> {
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(unmade)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_error)?;
         let mut params = params(common_name, now, life);
-        // It signs leaves and no further authorities.
+        // A path length of 0 allows end-entity certificates but no intermediate CAs.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&key).map_err(unmade)?.pem();
+        let certificate = params.self_signed(&key).map_err(generation_error)?.pem();
         let facts = Certificate::read(&certificate)?;
         Ok(Self { certificate, key: SecretKey::new(key.serialize_pem()), facts })
     }
 
-    /// Takes one that was made before, by Quorate or by somebody else.
+    /// Loads an existing CA, which need not have been created by Quorate.
     ///
     /// # Errors
-    /// When the certificate is not one of an authority, or the key is not its own.
+    /// Returns an error if the certificate is not a CA certificate, or if the key is unusable or does not
+    /// match.
     pub fn load(certificate: &str, key: SecretKey) -> Result<Self, PkiError> {
         let facts = Certificate::read(certificate)?;
         if !facts.is_authority {
@@ -69,48 +70,51 @@ impl Authority {
         Ok(Self { certificate: certificate.to_owned(), key, facts })
     }
 
-    /// What tells it from others.
+    /// Returns the ID of the CA, which is derived from its certificate.
     pub fn id(&self) -> &AuthorityId {
         &self.facts.id
     }
 
-    /// What its certificate says.
+    /// Returns the parsed CA certificate.
     pub fn facts(&self) -> &Certificate {
         &self.facts
     }
 
-    /// Its certificate, in PEM.
+    /// Returns the CA certificate in PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// Its key.
+    /// Returns the private key of the CA.
     pub fn key(&self) -> &SecretKey {
         &self.key
     }
 
-    /// Makes a certificate with a key of its own. It serves as that of a server and of a client: members are both to each
-    /// other, and etcd's gateway is a client of its own member.
+    /// Issues a certificate with a new key.
     ///
-    /// It is never valid for longer than the authority itself.
+    /// A certificate with alternative names is valid for both server and client authentication, because
+    /// members act as both toward each other and etcd's gRPC gateway is a client of its own member. A
+    /// certificate without them is valid for client authentication only.
+    ///
+    /// The certificate never expires later than the CA.
     ///
     /// # Errors
-    /// When a name is none.
+    /// Returns an error if a name is neither a DNS name nor an IP address, or if signing fails.
     pub fn issue(&self, request: &Request, now: Timestamp, life: Duration) -> Result<Issued, PkiError> {
         let pair = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate, pair).map_err(unmade)?;
+        let issuer = Issuer::from_ca_cert_pem(&self.certificate, pair).map_err(generation_error)?;
         let left = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
         let mut params = params(&request.common_name, now, life.min(left));
         params.subject_alt_names =
-            request.names.iter().map(|name| alternative(name)).collect::<Result<_, _>>()?;
+            request.names.iter().map(|name| subject_alt_name(name)).collect::<Result<_, _>>()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match request.names.is_empty() {
             true => vec![ExtendedKeyUsagePurpose::ClientAuth],
             false => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         };
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(unmade)?;
-        let certificate = params.signed_by(&key, &issuer).map_err(unmade)?.pem();
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_error)?;
+        let certificate = params.signed_by(&key, &issuer).map_err(generation_error)?.pem();
         Ok(Issued { certificate, key: SecretKey::new(key.serialize_pem()) })
     }
 }
@@ -126,7 +130,7 @@ fn params(common_name: &str, now: Timestamp, life: Duration) -> CertificateParam
     params
 }
 
-fn alternative(name: &str) -> Result<SanType, PkiError> {
+fn subject_alt_name(name: &str) -> Result<SanType, PkiError> {
     match name.parse::<IpAddr>() {
         Ok(address) => Ok(SanType::IpAddress(address)),
         Err(_) => match name.try_into() {
@@ -136,8 +140,8 @@ fn alternative(name: &str) -> Result<SanType, PkiError> {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is named where `map_err` hands over a value")]
-fn unmade(error: rcgen::Error) -> PkiError {
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
+fn generation_error(error: rcgen::Error) -> PkiError {
     PkiError::Unmade(error.to_string())
 }
 
@@ -151,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_what_it_was_asked_to() {
+    fn a_certificate_matches_its_request() {
         let authority = authority();
         let names = ["demo-a.demo-peers.default.svc", "127.0.0.1", "::1"].map(str::to_owned);
         let request = Request { common_name: "demo-a".into(), names: names.to_vec() };
@@ -178,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn it_comes_back_from_its_pem() {
+    fn a_ca_loads_from_its_pem() {
         let authority = authority();
         let again = Authority::load(authority.certificate(), authority.key().clone()).unwrap();
         assert_eq!(again.id(), authority.id());
@@ -196,17 +200,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_authority_is_refused_and_told() {
+    fn an_invalid_ca_is_rejected_with_the_reason() {
         let one = authority();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let leaf = one.issue(&request, now(), YEAR).unwrap();
-        let said = |certificate: &str, key: &SecretKey| {
+        let message = |certificate: &str, key: &SecretKey| {
             Authority::load(certificate, key.clone()).unwrap_err().to_string()
         };
-        assert!(said(&leaf.certificate, &leaf.key).contains("basic constraints"));
-        assert!(said(one.certificate(), &leaf.key).contains("does not belong"));
-        assert!(said(one.certificate(), &SecretKey::new("nonsense")).contains("no private key"));
-        assert!(said("nonsense", one.key()).contains("no certificate in PEM"));
+        assert!(message(&leaf.certificate, &leaf.key).contains("basic constraints"));
+        assert!(message(one.certificate(), &leaf.key).contains("does not match"));
+        assert!(
+            message(one.certificate(), &SecretKey::new("nonsense")).contains("no usable PEM private key")
+        );
+        assert!(message("nonsense", one.key()).contains("no valid PEM certificate"));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Certificates that somebody else keeps, in the entries of a Secret of the type `kubernetes.io/tls`: `tls.crt` and
-//! `tls.key`, and beside them `ca.crt`.
+//! Externally managed certificates, read from the `tls.crt`, `tls.key` and `ca.crt` keys of a Secret of type
+//! `kubernetes.io/tls`.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,19 @@ use quorate_plan::certificates::{Kept, LeafFacts};
 
 use super::{Authorities, Authority, Certificate, Issued, PkiError, SecretKey, kept, read};
 
-/// What such a Secret holds.
+/// The parsed content of an externally managed TLS Secret.
 #[derive(Debug, Default)]
 pub struct ExternalCertificate {
-    /// Whom to trust; who signs, if `tls.crt` is the certificate of an authority; and what is wrong.
+    /// The trusted CAs and any problem with the Secret. Includes a signing CA if `tls.crt` is a CA
+    /// certificate.
     pub authorities: Authorities,
-    /// `tls.crt` and `tls.key` otherwise, as long as they can be used.
+    /// `tls.crt` and `tls.key`, if they are a usable end-entity certificate and its key.
     pub leaf: Option<(LeafFacts, Issued)>,
 }
 
 impl ExternalCertificate {
-    /// Reads one. What can't be used is told as the problem of its authorities: members that run need none of it.
+    /// Parses the data of a Secret. Unusable data is recorded as a problem in `authorities` instead of
+    /// returning an error, because running members do not depend on the Secret.
     pub fn of(entries: &BTreeMap<String, String>, now: Timestamp) -> Self {
         let pair = pair(entries);
         let authority = match &pair {
@@ -28,60 +30,61 @@ impl ExternalCertificate {
             _ => None,
         };
         let mut problem = None;
-        let mut complain = |what: String| {
+        let mut report = |cause: String| {
             problem.get_or_insert_with(|| {
-                format!("{what}; put it right: members go on with what they have, and nothing of it is used meanwhile")
+                format!("{cause}; fix the Secret. Until then, members keep their current certificates")
             });
         };
         let bundle =
             entry(entries, "ca.crt").and_then(|pem| blocks(pem).map_err(|error| format!("ca.crt: {error}")));
         let mut trusted = match bundle {
             Ok(trusted) => trusted,
-            // One that signs is trusted without being named there too.
+            // A signing CA is trusted implicitly, so ca.crt is optional in that case.
             Err(_) if authority.is_some() && !entries.contains_key("ca.crt") => Vec::new(),
             Err(why) => {
-                complain(why);
+                report(why);
                 Vec::new()
             }
         };
-        let issuer = authority.map(|authority| authority.map_err(&mut complain).ok());
+        let issuer = authority.map(|authority| authority.map_err(&mut report).ok());
         if let Some(Some(issuer)) = &issuer {
             trusted.push((issuer.facts().clone(), issuer.certificate().to_owned()));
         }
         let known: Vec<_> = trusted.iter().map(|(facts, _)| facts.clone()).collect();
         let leaf = match (&issuer, pair) {
             (Some(_), _) => None,
-            (None, pair) => pair.and_then(|pair| usable(pair, &known, now)).map_err(complain).ok(),
+            (None, pair) => pair.and_then(|pair| usable(pair, &known, now)).map_err(report).ok(),
         };
-        let authorities = Authorities::of_others(trusted, issuer.flatten()).with_problem(problem);
+        let authorities = Authorities::external(trusted, issuer.flatten()).with_problem(problem);
         Self { authorities, leaf }
     }
 
-    /// What keeps its certificate from being of use, in words: names that it has to have, for whoever shows it as a server
-    /// or as a client.
+    /// Returns a message if the certificate does not cover all `names`, or lacks the extended key usage for
+    /// the requested `server` or `client` role. Returns `None` if there is no usable end-entity certificate
+    /// to check.
     pub fn lacks(&self, names: &[String], server: bool, client: bool) -> Option<String> {
         let (facts, issued) = self.leaf.as_ref()?;
         let missing: Vec<_> = names.iter().filter(|name| !covers(facts, name)).map(String::as_str).collect();
         if !missing.is_empty() {
             return Some(format!(
-                "tls.crt does not name {}: have it made anew with these names too",
+                "tls.crt is not valid for {}: reissue the certificate with these names added",
                 missing.join(", ")
             ));
         }
         let uses = Certificate::read(&issued.certificate).ok()?;
-        let refused = |wanted, allowed: bool| wanted && !allowed;
-        let usage = match (refused(server, uses.for_servers), refused(client, uses.for_clients)) {
-            (true, _) => "servers (serverAuth",
-            (_, true) => "clients (clientAuth",
+        let missing = |required, allowed: bool| required && !allowed;
+        let usage = match (missing(server, uses.for_servers), missing(client, uses.for_clients)) {
+            (true, _) => "serverAuth",
+            (_, true) => "clientAuth",
             _ => return None,
         };
         Some(format!(
-            "tls.crt is not for {usage} in its extended key usage): have it made anew with that too"
+            "tls.crt lacks the extended key usage {usage}: reissue the certificate with this usage added"
         ))
     }
 }
 
-/// `tls.crt` and `tls.key`, unread.
+/// Returns `tls.crt` and `tls.key` without parsing them.
 fn pair(entries: &BTreeMap<String, String>) -> Result<Issued, String> {
     let certificate = entry(entries, "tls.crt")?.to_owned();
     Ok(Issued { certificate, key: SecretKey::new(entry(entries, "tls.key")?) })
@@ -95,13 +98,13 @@ fn entry<'a>(entries: &'a BTreeMap<String, String>, name: &str) -> Result<&'a st
         .ok_or_else(|| format!("{name} is missing"))
 }
 
-/// The certificates of a bundle, each with a PEM of its own.
+/// Splits a bundle into certificates, each parsed and as PEM.
 fn blocks(pem: &str) -> Result<Vec<(Certificate, String)>, PkiError> {
     read::bundle(pem)?;
     read::blocks(pem).into_iter().map(|block| Ok((Certificate::read(&block)?, block))).collect()
 }
 
-/// The authority in `tls.crt` and `tls.key`.
+/// Loads `tls.crt` and `tls.key` as a signing CA.
 fn signing(pair: &Issued, now: Timestamp) -> Result<Authority, String> {
     let authority =
         Authority::load(&pair.certificate, pair.key.clone()).map_err(|error| format!("tls.key: {error}"))?;
@@ -109,10 +112,10 @@ fn signing(pair: &Issued, now: Timestamp) -> Result<Authority, String> {
     Ok(authority)
 }
 
-/// Whether `tls.crt` is valid now.
+/// Checks that `now` is within the validity period of `tls.crt`.
 fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), String> {
     if now >= until {
-        Err(format!("tls.crt ended at {until:.0}"))
+        Err(format!("tls.crt expired at {until:.0}"))
     } else if now < since {
         Err(format!("tls.crt is not valid before {since:.0}"))
     } else {
@@ -123,17 +126,17 @@ fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), Strin
 fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
     let facts = match kept(Some((&pair.certificate, &pair.key)), trusted) {
         Kept::Leaf(facts) => facts,
-        Kept::Unreadable { why } => return Err(format!("tls.crt can't be used: {why}")),
+        Kept::Unreadable { why } => return Err(format!("tls.crt is unusable: {why}")),
         Kept::Missing => return Err("tls.crt is missing".into()),
     };
-    if !trusted.iter().any(|one| one.id == facts.issuer) {
-        return Err("none of the authorities in ca.crt signed tls.crt".into());
+    if !trusted.iter().any(|ca| ca.id == facts.issuer) {
+        return Err("tls.crt is not signed by any CA in ca.crt".into());
     }
     valid(facts.not_before, facts.not_after, now)?;
     Ok((facts, pair))
 }
 
-/// Whether a certificate has a name, itself or by a wildcard, which stands for one label (RFC 6125).
+/// Returns whether a certificate covers `name`, exactly or by a wildcard that matches one label (RFC 6125).
 fn covers(facts: &LeafFacts, name: &str) -> bool {
     let wildcard = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
     facts.names.contains(name) || wildcard.is_some_and(|wildcard| facts.names.contains(&wildcard))
@@ -175,12 +178,12 @@ mod tests {
         assert_eq!(given.leaf.as_ref().unwrap().0.issuer, *new.id());
         let names = ["demo-a.demo-peers.ns.svc.cluster.local", "127.0.0.1"].map(str::to_owned);
         assert_eq!(given.lacks(&names, true, true), None);
-        let said = given.lacks(&["demo-peers.ns.svc.cluster.local".to_owned()], true, true).unwrap();
-        assert!(said.contains("does not name demo-peers.ns.svc.cluster.local:"), "{said}");
+        let message = given.lacks(&["demo-peers.ns.svc.cluster.local".to_owned()], true, true).unwrap();
+        assert!(message.contains("is not valid for demo-peers.ns.svc.cluster.local:"), "{message}");
     }
 
     #[test]
-    fn a_certificate_of_clients_is_none_for_servers() {
+    fn a_client_certificate_is_not_valid_for_servers() {
         let authority = authority("one");
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let own = authority.issue(&request, now(), YEAR).unwrap();
@@ -199,7 +202,7 @@ mod tests {
         assert_eq!(given.authorities.issuer().map(Authority::id), Some(own.id()));
         assert_eq!((given.authorities.certificates().len(), given.leaf.is_some()), (2, false));
         let alone = ExternalCertificate::of(&entries(own.certificate(), own.certificate(), own.key()), now());
-        assert_eq!(alone.authorities.certificates().len(), 1, "named twice, trusted once");
+        assert_eq!(alone.authorities.certificates().len(), 1, "a CA listed twice is trusted once");
         let mut unnamed = entries(own.certificate(), own.certificate(), own.key());
         unnamed.remove("ca.crt");
         let unnamed = ExternalCertificate::of(&unnamed, now());
@@ -210,9 +213,9 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_used_is_told_and_nothing_of_a_key_is() {
+    fn unusable_data_is_reported_without_leaking_keys() {
         let [one, other] = ["one", "other"].map(authority);
-        let (own, strange) = (leaf(&one), leaf(&other));
+        let (own, foreign) = (leaf(&one), leaf(&other));
         let whole = entries(one.certificate(), &own.certificate, &own.key);
         let with = |name: &str, text: Option<&str>| {
             let mut changed = whole.clone();
@@ -222,23 +225,27 @@ mod tests {
         };
         for (case, now, expected) in [
             (with("ca.crt", None), now(), "ca.crt is missing"),
-            (with("ca.crt", Some("garbage")), now(), "ca.crt: there is no certificate"),
+            (with("ca.crt", Some("garbage")), now(), "ca.crt: no valid PEM certificate"),
             (with("tls.crt", None), now(), "tls.crt is missing"),
-            (with("tls.crt", Some("garbage")), now(), "no certificate in PEM"),
-            (with("tls.crt", Some(&strange.certificate)), now(), "private key"),
+            (with("tls.crt", Some("garbage")), now(), "no valid PEM certificate"),
+            (with("tls.crt", Some(&foreign.certificate)), now(), "private key"),
             (with("tls.key", None), now(), "tls.key is missing"),
             (with("tls.key", Some("garbage")), now(), "private key"),
-            (with("ca.crt", Some(other.certificate())), now(), "none of the authorities in ca.crt"),
-            (whole.clone(), now() + YEAR, "tls.crt ended at 2027"),
+            (with("ca.crt", Some(other.certificate())), now(), "not signed by any CA in ca.crt"),
+            (whole.clone(), now() + YEAR, "tls.crt expired at 2027"),
             (whole.clone(), now() - YEAR, "not valid before"),
-            (entries(one.certificate(), one.certificate(), other.key()), now(), "does not belong"),
-            (entries(one.certificate(), one.certificate(), one.key()), now() + YEAR, "tls.crt ended at 2027"),
+            (entries(one.certificate(), one.certificate(), other.key()), now(), "does not match"),
+            (
+                entries(one.certificate(), one.certificate(), one.key()),
+                now() + YEAR,
+                "tls.crt expired at 2027",
+            ),
         ] {
             let given = ExternalCertificate::of(&case, now);
-            let said = given.authorities.observed().problem.expect(expected);
-            assert!(said.contains(expected) && said.contains("put it right"), "{said}");
-            assert!(!said.contains("PRIVATE KEY") && given.leaf.is_none(), "{said}");
-            assert!(given.authorities.issuer().is_none(), "{said}");
+            let message = given.authorities.observed().problem.expect(expected);
+            assert!(message.contains(expected) && message.contains("fix the Secret"), "{message}");
+            assert!(!message.contains("PRIVATE KEY") && given.leaf.is_none(), "{message}");
+            assert!(given.authorities.issuer().is_none(), "{message}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! From certificates as they are kept to what the plan is told of them.
+//! Converts stored certificates to the observed state that the planner uses.
 
 use jiff::Timestamp;
 use quorate_plan::{
@@ -8,7 +8,8 @@ use quorate_plan::{
 
 use super::{Authority, Certificate, Request, SecretKey, bundle};
 
-/// What stands where a certificate and its key are kept. `authorities` are those that may have signed it.
+/// Classifies a stored certificate and key as missing, unreadable or usable. The issuer is looked up in
+/// `authorities`.
 pub fn kept(pair: Option<(&str, &SecretKey)>, authorities: &[Certificate]) -> Kept {
     let Some((certificate, key)) = pair else { return Kept::Missing };
     let facts = match Certificate::read(certificate) {
@@ -16,18 +17,20 @@ pub fn kept(pair: Option<(&str, &SecretKey)>, authorities: &[Certificate]) -> Ke
         Err(error) => return Kept::Unreadable { why: error.to_string() },
     };
     if !facts.fits(key) {
-        return Kept::Unreadable { why: "its private key is missing or belongs to another one".into() };
+        return Kept::Unreadable {
+            why: "the private key is missing or does not match the certificate".into(),
+        };
     }
     Kept::Leaf(LeafFacts {
         issuer: issuer(certificate, &facts, authorities)
-            .map_or_else(|| AuthorityId("an unknown authority".into()), |one| one.id.clone()),
+            .map_or_else(|| AuthorityId("(unknown)".into()), |ca| ca.id.clone()),
         names: facts.names.into_iter().collect(),
         not_before: facts.since,
         not_after: facts.until,
     })
 }
 
-/// What the plan is told of a certificate that is kept, if it can be used.
+/// Returns the planner's view of a stored certificate that `holder` uses, or `None` if it is unusable.
 pub fn in_use(kept: &Kept, holder: &str) -> Option<Leaf> {
     match kept {
         Kept::Leaf(facts) => Some(facts.leaf(holder)),
@@ -36,23 +39,23 @@ pub fn in_use(kept: &Kept, holder: &str) -> Option<Leaf> {
 }
 
 impl Authority {
-    /// Why this authority has to make a certificate in place of what is kept, in words; nothing while that will do.
+    /// Returns the reason why this CA must reissue the stored certificate, or `None` if no renewal is due.
     pub fn renews(&self, kept: &Kept, request: &Request, now: Timestamp) -> Option<String> {
         let names = request.names.iter().cloned().collect();
         certificates::leaf_due(kept, &WantedLeaf { issuer: self.id().clone(), names }, now)
     }
 }
 
-/// Who signed a certificate; of a chain, the authority it ends in.
+/// Returns the CA in `authorities` that signed `leaf`, directly or through the intermediates in `pem`.
 fn issuer<'a>(pem: &str, leaf: &Certificate, authorities: &'a [Certificate]) -> Option<&'a Certificate> {
     let chain = bundle(pem).unwrap_or_default();
     let mut top = leaf;
-    // As many steps as there are certificates: a ring of them ends as well.
+    // Limit the steps to the length of the chain, so that a cycle terminates.
     for _ in 0..=chain.len() {
-        if let Some(found) = authorities.iter().find(|one| top.is_signed_by(one)) {
+        if let Some(found) = authorities.iter().find(|ca| top.is_signed_by(ca)) {
             return Some(found);
         }
-        top = chain.iter().find(|one| one.id != top.id && top.is_signed_by(one))?;
+        top = chain.iter().find(|ca| ca.id != top.id && top.is_signed_by(ca))?;
     }
     None
 }
@@ -69,7 +72,7 @@ mod tests {
     use crate::samples::YEAR;
 
     #[test]
-    fn what_is_kept_is_judged_by_the_plan() {
+    fn the_planner_decides_when_a_stored_certificate_is_due() {
         let now = Timestamp::now();
         let [old, new] = ["old", "new"].map(|name| Authority::generate(name, now, YEAR).unwrap());
         let known = [old.facts().clone(), new.facts().clone()];
@@ -77,16 +80,16 @@ mod tests {
         let request = Request { common_name: "demo-a".into(), names: names.to_vec() };
         let leaf = new.issue(&request, now, YEAR).unwrap();
         let stale = old.issue(&request, now, YEAR).unwrap();
-        let said = |pair, known| new.renews(&kept(pair, known), &request, now);
-        assert_eq!(said(Some((leaf.certificate.as_str(), &leaf.key)), &known), None);
+        let message = |pair, known| new.renews(&kept(pair, known), &request, now);
+        assert_eq!(message(Some((leaf.certificate.as_str(), &leaf.key)), &known), None);
         let due = |pair, known, expected: &str| {
-            let words = said(pair, known).unwrap();
-            assert!(words.contains(expected), "{words}");
+            let reason = message(pair, known).unwrap();
+            assert!(reason.contains(expected), "{reason}");
         };
-        due(None, &known[..], "there is none");
-        due(Some((stale.certificate.as_str(), &stale.key)), &known, "signs now");
-        due(Some((stale.certificate.as_str(), &stale.key)), &known[1..], "an unknown authority signed it");
-        due(Some((leaf.certificate.as_str(), &stale.key)), &known, "its private key");
-        due(Some(("garbage", &leaf.key)), &known, "no certificate in PEM");
+        due(None, &known[..], "no certificate exists");
+        due(Some((stale.certificate.as_str(), &stale.key)), &known, "but the current CA is");
+        due(Some((stale.certificate.as_str(), &stale.key)), &known[1..], "issued by CA (unknown)");
+        due(Some((leaf.certificate.as_str(), &stale.key)), &known, "the private key");
+        due(Some(("garbage", &leaf.key)), &known, "no valid PEM certificate");
     }
 }

@@ -34,26 +34,26 @@ pub use read::{Certificate, blocks, bundle};
 pub use secret::SecretKey;
 pub use user::USER_FILES;
 
-/// Why a certificate can't be made or used. No message holds anything of a key.
+/// The reason why a certificate cannot be created or used. No message contains key material.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// There is no certificate, or not in PEM.
-    #[error("there is no certificate in PEM: {0}")]
+    /// The input contains no PEM certificate, or a certificate is malformed.
+    #[error("no valid PEM certificate found: {0}")]
     NoCertificate(String),
-    /// It is no certificate of an authority.
-    #[error("the certificate is not one of an authority: its basic constraints do not say CA")]
+    /// The certificate is not a CA certificate.
+    #[error("the certificate is not a CA certificate: its basic constraints lack CA:TRUE")]
     NoAuthority,
-    /// There is no private key, or none of a kind that is known.
-    #[error("there is no private key in PEM that could be used")]
+    /// The input contains no PEM private key of a supported type.
+    #[error("no usable PEM private key found")]
     NoKey,
-    /// The two do not belong to each other.
-    #[error("the private key does not belong to the certificate")]
+    /// The private key belongs to a different certificate.
+    #[error("the private key does not match the certificate")]
     Mismatch,
-    /// A name that no certificate can have.
+    /// The name is not valid as a subject alternative name.
     #[error("{0:?} is neither a DNS name nor an IP address")]
     Name(String),
-    /// The library refused.
-    #[error("a certificate could not be made: {0}")]
+    /// Key generation or signing failed, or no signing key is available.
+    #[error("cannot issue a certificate: {0}")]
     Unmade(String),
 }
 

@@ -1,7 +1,7 @@
-//! Passwords, for where there are no certificates.
+//! Passwords, for clients that connect without certificates.
 //!
-//! A cluster keeps one: that of its administrator. Those of all users follow from it, so a user's Secret and etcd can't come to
-//! differ, whichever is written first or lost.
+//! A cluster stores only its admin password and derives all user passwords from it. A user's Secret and etcd
+//! therefore always agree, regardless of which is written first or lost.
 
 use std::fmt;
 
@@ -11,38 +11,43 @@ use serde::{Deserialize, Serialize};
 
 use super::read::hex;
 
-/// A password. It prints as what it is, never as what it holds.
+/// A password. Its `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password(String);
 
 impl Password {
-    /// Takes one from a file or a Secret, without the end of its line.
+    /// Creates a password from the content of a file or a Secret, without trailing line breaks.
     pub fn new(text: &str) -> Self {
         Self(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// That of the administrator, from its Secret. The user tells that Secret from others, and not its owner: people bring it along with a backup.
+    /// Returns the admin password from the fields of a credentials Secret, or `None` if the user name is not
+    /// the admin's or the password is empty.
+    ///
+    /// The Secret is identified by its user name instead of its owner reference, because users copy it along
+    /// with a backup.
     pub fn of_login(username: Option<&String>, password: Option<&String>) -> Option<Self> {
         let password = Self::new(password?);
         (username? == ADMIN && !password.0.is_empty()).then_some(password)
     }
 
-    /// A new one, of 122 random bits.
+    /// Generates a password with 122 random bits.
     pub fn generate() -> Self {
         Self(uuid::Uuid::new_v4().simple().to_string())
     }
 
-    /// The text, to be written where only its owner reads it.
+    /// Returns the password in plaintext. Write it only to storage with restricted access.
     pub fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// That of a user of the cluster whose administrator has this one.
+    /// Derives the password of `user` from this admin password.
     pub fn of_user(&self, user: &str) -> Self {
         if user == ADMIN { self.clone() } else { Self(self.derived(user, 16)) }
     }
 
-    /// What tells it from others and gives nothing away. No user's name begins with a colon.
+    /// Returns a short identifier that does not reveal the password. It cannot collide with a derived
+    /// password, because no user name begins with a colon.
     pub fn fingerprint(&self) -> String {
         self.derived(":fingerprint", 6)
     }

@@ -1,4 +1,4 @@
-//! What a certificate says.
+//! Parses X.509 certificates.
 
 use std::net::IpAddr;
 
@@ -17,27 +17,28 @@ use x509_parser::{
 
 use super::{PkiError, SecretKey};
 
-/// How much of the SHA-256 of a certificate tells authorities apart, in bytes: a cluster has two or three of them.
+/// The length of a CA ID, in bytes of the certificate's SHA-256 hash. Six bytes are enough to distinguish the
+/// two or three CAs of a cluster.
 const ID_LENGTH: usize = 6;
 
-/// What one certificate says.
+/// The parsed fields of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// The beginning of its own SHA-256: its name, if it is one of an authority.
+    /// A prefix of the certificate's SHA-256 hash, which serves as the ID of a CA.
     pub id: AuthorityId,
-    /// Its common name; empty when it has none.
+    /// The common name, or an empty string if there is none.
     pub common_name: String,
-    /// The DNS names, in lower case, and IP addresses it is for.
+    /// The subject alternative names: DNS names in lowercase, and IP addresses.
     pub names: Vec<String>,
-    /// From when on it is valid.
+    /// The start of the validity period (`notBefore`).
     pub since: Timestamp,
-    /// Until when it is valid.
+    /// The end of the validity period (`notAfter`).
     pub until: Timestamp,
-    /// Whether it may sign others.
+    /// Whether this is a CA certificate.
     pub is_authority: bool,
-    /// Whether servers may show it to clients.
+    /// Whether the extended key usage allows server authentication.
     pub for_servers: bool,
-    /// Whether clients may show it to servers.
+    /// Whether the extended key usage allows client authentication.
     pub for_clients: bool,
     pub(super) public_key: Vec<u8>,
     subject: Vec<u8>,
@@ -47,16 +48,18 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Reads the first certificate of a PEM.
+    /// Parses the first certificate of a PEM bundle.
     ///
     /// # Errors
-    /// When there is none.
+    /// Returns an error if the bundle has no certificate or a malformed one.
     pub fn read(pem: &str) -> Result<Self, PkiError> {
-        bundle(pem)?.into_iter().next().ok_or_else(|| PkiError::NoCertificate("it is empty".into()))
+        bundle(pem)?.into_iter().next().ok_or_else(|| PkiError::NoCertificate("the input is empty".into()))
     }
 
-    /// Whether an authority signed it, going by names and key identifiers: enough to tell a cluster's own authorities
-    /// apart, while etcd and its clients check the signature itself.
+    /// Returns whether `authority` issued this certificate, by comparing names and key identifiers.
+    ///
+    /// The signature is not verified. The comparison is enough to distinguish a cluster's own CAs, and etcd
+    /// and its clients verify signatures themselves.
     pub fn is_signed_by(&self, authority: &Certificate) -> bool {
         let keys = match (&self.issuer_key_id, &authority.key_id) {
             (Some(named), Some(own)) => named == own,
@@ -65,7 +68,8 @@ impl Certificate {
         self.issuer == authority.subject && keys
     }
 
-    /// Whether a private key is that of this certificate: an ECDSA, RSA or Ed25519 key in any form that TLS takes.
+    /// Returns whether `key` is the private key of this certificate. Accepts ECDSA, RSA and Ed25519 keys in
+    /// any PEM format that rustls supports.
     pub fn fits(&self, key: &SecretKey) -> bool {
         let key = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok();
         let key = key.and_then(|key| any_supported_type(&key).ok());
@@ -73,10 +77,10 @@ impl Certificate {
     }
 }
 
-/// Reads all certificates of a PEM, in their order.
+/// Parses all certificates of a PEM bundle, in order. Other PEM blocks are ignored.
 ///
 /// # Errors
-/// When something in it is no certificate, or there is none at all.
+/// Returns an error if the bundle has no certificate or a malformed one.
 pub fn bundle(pem: &str) -> Result<Vec<Certificate>, PkiError> {
     let broken = |why: &dyn std::fmt::Display| PkiError::NoCertificate(why.to_string());
     let mut found = Vec::new();
@@ -88,10 +92,10 @@ pub fn bundle(pem: &str) -> Result<Vec<Certificate>, PkiError> {
         let parsed = block.parse_x509().map_err(|error| broken(&error))?;
         found.push(facts(&parsed, &block.contents)?);
     }
-    if found.is_empty() { Err(broken(&"nothing in it begins with BEGIN CERTIFICATE")) } else { Ok(found) }
+    if found.is_empty() { Err(broken(&"the input has no BEGIN CERTIFICATE line")) } else { Ok(found) }
 }
 
-/// The certificates of a PEM as texts, each a PEM of its own.
+/// Splits a PEM bundle into one PEM string per certificate.
 pub fn blocks(pem: &str) -> Vec<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
@@ -100,9 +104,9 @@ pub fn blocks(pem: &str) -> Vec<String> {
 }
 
 fn facts(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiError> {
-    let moment = |seconds: i64| {
+    let timestamp = |seconds: i64| {
         Timestamp::from_second(seconds)
-            .map_err(|_| PkiError::NoCertificate("its validity is out of all bounds".into()))
+            .map_err(|_| PkiError::NoCertificate("the validity period is out of range".into()))
     };
     let extensions = || parsed.extensions().iter().map(|extension| extension.parsed_extension());
     let names = extensions().find_map(|extension| match extension {
@@ -125,8 +129,8 @@ fn facts(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiErr
             .unwrap_or_default()
             .to_owned(),
         names: names.unwrap_or_default(),
-        since: moment(parsed.validity().not_before.timestamp())?,
-        until: moment(parsed.validity().not_after.timestamp())?,
+        since: timestamp(parsed.validity().not_before.timestamp())?,
+        until: timestamp(parsed.validity().not_after.timestamp())?,
         is_authority: parsed.is_ca(),
         for_servers: uses.is_none_or(|uses| uses.any || uses.server_auth),
         for_clients: uses.is_none_or(|uses| uses.any || uses.client_auth),
@@ -164,14 +168,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_bundle_is_told() {
+    fn an_invalid_bundle_is_reported() {
         for (pem, expected) in [
-            ("", "nothing in it begins"),
-            ("garbage", "nothing in it begins"),
-            ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "no certificate in PEM"),
+            ("", "no BEGIN CERTIFICATE line"),
+            ("garbage", "no BEGIN CERTIFICATE line"),
+            ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "no valid PEM certificate"),
         ] {
-            let said = bundle(pem).unwrap_err().to_string();
-            assert!(said.contains(expected), "{pem:?}: {said}");
+            let message = bundle(pem).unwrap_err().to_string();
+            assert!(message.contains(expected), "{pem:?}: {message}");
         }
     }
 }

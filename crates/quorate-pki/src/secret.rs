@@ -1,18 +1,18 @@
-//! A private key, kept out of what is printed.
+//! A wrapper that keeps private keys out of logs and error messages.
 
 use std::fmt;
 
-/// A private key in PEM. It prints as what it is, never as what it holds.
+/// A private key in PEM. Its `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretKey(String);
 
 impl SecretKey {
-    /// Takes a text that is a private key, or is to be one.
+    /// Wraps a PEM string without validating it.
     pub fn new(pem: impl Into<String>) -> Self {
         Self(pem.into())
     }
 
-    /// The PEM, to be written where only its owner reads it.
+    /// Returns the PEM string. Write it only to storage with restricted access.
     pub fn reveal(&self) -> &str {
         &self.0
     }

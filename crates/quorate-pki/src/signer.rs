@@ -1,4 +1,5 @@
-//! The key of an authority in any form that TLS takes. rcgen reads PKCS#8 alone, and cfssl, kubeadm and cert-manager write others.
+//! Signs with a CA key in any format that rustls supports. rcgen reads only PKCS#8, but cfssl, kubeadm and
+//! cert-manager write other formats.
 
 use rcgen::{PublicKeyData, SignatureAlgorithm, SigningKey, SubjectPublicKeyInfo};
 use rustls::{

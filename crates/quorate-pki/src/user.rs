@@ -1,4 +1,4 @@
-//! All that the clients of a user need: the entries of a Secret, or the files of a folder.
+//! The connection files of an etcd user, stored as the keys of a Secret or as files in a directory.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,14 +6,15 @@ use jiff::Timestamp;
 
 use super::{Authorities, Password, PkiError, Request, SecretKey, kept};
 
-/// Their names.
+/// The names of a user's connection files.
 pub const USER_FILES: [&str; 6] = ["ca.crt", "tls.crt", "tls.key", "endpoints", "username", "password"];
 
 impl Authorities {
-    /// The files of a user, with a password if that of the administrator is given. The certificate among those that are `held` stays until it is due.
+    /// Returns the connection files of `user`. Includes a password if the `admin` password is provided. The
+    /// certificate in the existing files, `held`, is reused until it is due for renewal.
     ///
     /// # Errors
-    /// When none of these authorities can sign, and there is no password either.
+    /// Returns an error if issuing the certificate fails, or if no CA can sign and `admin` is `None`.
     pub fn user_files(
         &self,
         user: &str,
@@ -33,7 +34,7 @@ impl Authorities {
         let Some(issuer) = self.issuer() else {
             return admin
                 .and(Some(files))
-                .ok_or_else(|| PkiError::Unmade("the key of the clients' authority is not there".into()));
+                .ok_or_else(|| PkiError::Unmade("the key of the client CA is not available".into()));
         };
         put("ca.crt", &self.bundle());
         let [certificate, key] = ["tls.crt", "tls.key"].map(|name| held.get(name).map_or("", String::as_str));
@@ -47,9 +48,10 @@ impl Authorities {
         Ok(files)
     }
 
-    /// A text that is another one whenever users need other files for the sake of these.
+    /// Returns a fingerprint of the trusted CAs and the signing CA. When it changes, user files need an
+    /// update.
     pub fn mark(&self) -> String {
-        let trusted = self.certificates().into_iter().map(|one| one.id.0);
-        trusted.chain(self.issuer().map(|one| one.id().0.clone())).collect()
+        let trusted = self.certificates().into_iter().map(|ca| ca.id.0);
+        trusted.chain(self.issuer().map(|ca| ca.id().0.clone())).collect()
     }
 }
