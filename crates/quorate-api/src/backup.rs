@@ -1,4 +1,5 @@
-//! `EtcdBackup`: one backup of a cluster. `spec.bootstrap.from` of an EtcdCluster names the same stores.
+//! The `EtcdBackup` resource, and the backup types that `spec.backup` and `spec.bootstrap.from` of an
+//! EtcdCluster share with it.
 
 use kube::{CustomResource, KubeSchema};
 use quorate_plan::status::Condition;
@@ -7,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{rules, scalars, template::Template};
 
-/// What is backed up, and where to.
+/// Specifies the cluster to back up and the backup store. The cluster and store fields are immutable.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(clippy::duplicated_attributes, reason = "each column has a type and a path of its own")]
+#[allow(clippy::duplicated_attributes, reason = "each printer column has its own type and path")]
 #[kube(
     group = "quorate.dev",
     version = "v1alpha1",
@@ -19,101 +20,108 @@ use super::{rules, scalars, template::Template};
     namespaced,
     status = "EtcdBackupStatus",
     derive = "PartialEq",
-    doc = "One backup of an etcd cluster. What it put into the store stays there when this object is deleted.",
+    doc = "EtcdBackup requests a single backup of an etcd cluster. Deleting this object does not delete the \
+           backup from the store.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(
         name = "Status",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Complete")].reason"#,
-        description = "What is done, or what became of it."
+        description = "The progress or result of the backup."
     ),
     printcolumn(name = "Revision", type_ = "integer", json_path = ".status.revision"),
     printcolumn(name = "Size", type_ = "string", json_path = ".status.size"),
     printcolumn(name = "Place", type_ = "string", json_path = ".status.place", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
-#[x_kube(validation = rules::backup_stays())]
+#[x_kube(validation = rules::backup_immutable())]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupSpec {
-    /// The EtcdCluster, in the same namespace.
+    /// Name of the EtcdCluster to back up, in the same namespace. Immutable.
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub cluster: String,
-    /// Where the backup is put.
+    /// Backup store to write the backup to. Immutable.
     pub store: BackupStore,
-    /// Whether the backup is not proven by a restore. It may then turn out to be worth nothing when it is needed.
+    /// Skips the test restore that verifies the backup. An unverified backup may turn out to be unusable when
+    /// you need it. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub skip_verification: bool,
-    /// How long other backups of this cluster are kept, such as 14d or 36h: older ones are deleted once this one is proven. None
-    /// is deleted when absent.
+    /// Retention period for the other backups of this cluster, in hours or days, such as 36h or 14d. Older
+    /// backups are deleted after this backup is verified. If unset, no backups are deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
-    #[x_kube(validation = rules::keep())]
+    #[x_kube(validation = rules::retention())]
     pub keep: Option<String>,
-    /// What the Pod that makes the backup has beside the operator's own: metadata and spec of a Pod, merged strategically. Its
-    /// serviceAccountName gives it the identity of a cloud, and its container is named backup.
+    /// Customizes the backup Pod. The metadata and spec are applied to the generated Pod as a strategic merge
+    /// patch. The container is named "backup". Set serviceAccountName to use a cloud workload identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Template>")]
     pub pod_template: Option<serde_json::Value>,
 }
 
-/// Backups that are taken regularly.
+/// Configuration of scheduled backups.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupPolicy {
-    /// Where they are put.
+    /// Backup store to write the backups to.
     pub store: BackupStore,
-    /// When, as a CronJob says it: minute, hour, day of the month, month and day of the week, in UTC. "0 3 * * *" is every night at
-    /// three. One that is due while the last one is not over is left out.
+    /// Schedule in cron format, in UTC: minute, hour, day of month, month and day of week. For example,
+    /// "0 3 * * *" runs daily at 03:00. A run is skipped if the previous backup has not finished.
     #[schemars(length(max = rules::SCHEDULE_LENGTH))]
     #[x_kube(validation = rules::schedule())]
     pub schedule: String,
-    /// Whether what happens between backups is recorded as well, so that the data comes back as it was at any moment.
+    /// Enables point-in-time recovery by recording every change between backups in a change log in the backup
+    /// store. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub continuous: bool,
-    /// How long they are kept, such as 14d or 36h; for ever when absent. The newest one that was proven stays however old it is.
+    /// Retention period in hours or days, such as 36h or 14d. The newest verified backup is always kept. If
+    /// unset, backups are kept indefinitely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
-    #[x_kube(validation = rules::keep())]
+    #[x_kube(validation = rules::retention())]
     pub keep: Option<String>,
-    /// As in an EtcdBackup.
+    /// Customizes the Pods of the backups and of the change log recorder. The metadata and spec are applied
+    /// to the generated Pods as a strategic merge patch, as in an EtcdBackup. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Template>")]
     pub pod_template: Option<serde_json::Value>,
 }
 
 impl BackupPolicy {
-    /// Each of them.
+    /// Returns the spec of one scheduled backup of `cluster`.
     pub fn backup_of(&self, cluster: String) -> EtcdBackupSpec {
         let Self { store, keep, pod_template, .. } = self.clone();
         EtcdBackupSpec { cluster, store, skip_verification: false, keep, pod_template }
     }
 }
 
-/// Where backups are kept: exactly one of url and claimName.
+/// The location of backups. Exactly one of url and claimName must be set.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = rules::one_store())]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
-    /// An object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. On one machine also a folder,
-    /// file:///FOLDER.
+    /// URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local
+    /// mode, file:///DIRECTORY selects a local directory. Exactly one of url and claimName must be set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::URL_LENGTH))]
     #[x_kube(validation = rules::store_url())]
     pub url: Option<String>,
-    /// A claim of the same namespace: backups are kept on its volume. A new cluster also begins with what a member of any etcd
-    /// cluster left there.
+    /// Name of a PVC in the same namespace that holds the backups. For a restore, the PVC can instead hold
+    /// the data directory of a member of any etcd cluster. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub claim_name: Option<String>,
-    /// A folder on that volume or below that URL. For a restore also a file of `etcdctl snapshot save`.
+    /// Directory on the PVC or under the URL. For a restore, the path can also name a snapshot file written
+    /// by `etcdctl snapshot save`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// A Secret of the same namespace with the settings of the object store, such as AWS_ACCESS_KEY_ID, each under its name. When
-    /// absent, the identity of the Pod is used. On one machine they are variables of the environment.
+    /// Name of a Secret in the same namespace with the credentials and settings of the object store, one key
+    /// per setting, such as AWS_ACCESS_KEY_ID. If unset, the Pod's identity is used. In local mode, set
+    /// environment variables with the same names instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
@@ -121,7 +129,7 @@ pub struct BackupStore {
 }
 
 impl BackupStore {
-    /// The store as a program names it, which has the volume of the claim at `mount`.
+    /// Returns the URL or path of the store, for a process that has the PVC mounted at `mount`.
     pub fn address(&self, mount: &str) -> String {
         let base = self.url.as_deref().unwrap_or(mount);
         match &self.path {
@@ -131,69 +139,70 @@ impl BackupStore {
     }
 }
 
-/// The backup that a new cluster begins with.
+/// The backup to restore a cluster from.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSource {
-    /// Where it is kept.
+    /// Backup store that holds the backup.
     pub store: BackupStore,
-    /// Whose backup it is, as NAMESPACE/NAME. When absent, that of a cluster with the namespace and name of the new one, or of
-    /// the only one that the store knows.
+    /// Cluster that the backup was taken from, as NAMESPACE/NAME. The namespace is _ in local mode. Defaults
+    /// to the namespace and name of the new cluster, or else to the only cluster in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::namespace_and_name())]
     pub cluster: Option<String>,
-    /// The data as it was then: a time such as 2026-12-19T10:04:59Z, or a revision in quotes. Where no changes were recorded that is the
-    /// newest backup of then or before. Everything that is there when absent.
+    /// Point in time to restore: an RFC 3339 time such as 2026-12-19T10:04:59Z, or a revision as a quoted
+    /// string. Without a change log, the newest backup at or before that point is restored. Defaults to the
+    /// latest available data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::TIME_LENGTH))]
-    #[x_kube(validation = rules::moment())]
+    #[x_kube(validation = rules::restore_point())]
     pub at: Option<String>,
 }
 
-/// What a person wants a cluster to go on with in place of its data.
+/// A request to replace the data of an existing cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct DataRequest {
-    /// When it was asked for: the same again is another request.
+    /// When the request was made. Distinguishes repeated requests for the same data.
     pub asked: String,
-    /// Where the data is.
+    /// The source of the new data.
     pub from: BackupSource,
 }
 
-/// What became of a backup.
+/// The observed state of the backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct EtcdBackupStatus {
-    /// Complete and Failed, as a Job has them.
+    /// Conditions of the backup. As in a Job, the types are Complete and Failed.
     pub conditions: Vec<Condition>,
-    /// Where the backup lies in the store.
+    /// Location of the backup in the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
-    /// The revision of its data.
+    /// etcd revision of the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// Its size in bytes.
+    /// Size of the backup in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
-    /// Its size for people.
+    /// Size of the backup in human-readable form.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,
-    /// The time of its data.
+    /// Point in time that the backup represents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
-    /// Whether it was restored for a test and found to hold what the cluster held.
+    /// True if a test restore confirmed that the backup matches the cluster's data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub verified: bool,
 }
 
 impl EtcdBackupStatus {
-    /// Whether the condition of that name is `True`.
+    /// Returns whether the condition of type `kind` is `True`.
     pub fn is(&self, kind: &str) -> bool {
-        self.conditions.iter().any(|one| one.kind == kind && one.status == "True")
+        self.conditions.iter().any(|condition| condition.kind == kind && condition.status == "True")
     }
 
-    /// Whether nothing more happens.
+    /// Returns whether the backup has completed or failed.
     pub fn is_over(&self) -> bool {
         self.is("Complete") || self.is("Failed")
     }

@@ -1,4 +1,4 @@
-//! `EtcdCluster`: what a person asks for.
+//! The `EtcdCluster` resource.
 
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use super::{
     user::Auth,
 };
 
-/// What the cluster shall be.
+/// The desired state of the cluster.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
     group = "quorate.dev",
@@ -28,7 +28,7 @@ use super::{
     namespaced,
     status = "quorate_plan::status::ClusterStatus",
     derive = "PartialEq",
-    doc = "An etcd cluster: what it shall be, and what it is.",
+    doc = "EtcdCluster describes an etcd cluster that Quorate manages.",
     scale(
         spec_replicas_path = ".spec.size",
         status_replicas_path = ".status.size",
@@ -38,32 +38,32 @@ use super::{
         name = "Ready",
         type_ = "string",
         json_path = ".status.ready",
-        description = "How many members serve, of how many that are wanted."
+        description = "The number of members that are serving, out of the desired number."
     ),
     printcolumn(
         name = "Size",
         type_ = "integer",
         json_path = ".spec.size",
         priority = 1,
-        description = "How many members are wanted."
+        description = "The desired number of members."
     ),
     printcolumn(
         name = "Version",
         type_ = "string",
         json_path = ".status.version",
-        description = "The lowest version of etcd among the members."
+        description = "The lowest etcd version among the members."
     ),
     printcolumn(
         name = "Leader",
         type_ = "string",
         json_path = ".status.leader",
-        description = "The member that leads."
+        description = "The member that is the leader."
     ),
     printcolumn(
         name = "Status",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
-        description = "Why the cluster is ready, or why not."
+        description = "The reason of the Ready condition."
     ),
     printcolumn(
         name = "DB",
@@ -72,23 +72,24 @@ use super::{
         description = "The size of the largest database among the members."
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    validation = rules::name_shape(),
+    validation = rules::name_format(),
     validation = rules::name_length(),
-    validation = rules::name_stays(),
+    validation = rules::name_immutable(),
     validation = rules::claim_does_not_shrink()
 )]
 #[x_kube(
-    validation = rules::token_stays(),
-    validation = rules::sleep_keeps_data(),
+    validation = rules::token_immutable(),
+    validation = rules::asleep_needs_persistent_storage(),
     validation = option_rules::options_of_version(),
     validation = rules::storage_is_not_added_or_removed(),
-    validation = rules::tls_goes_through_plain_text("peer"),
-    validation = rules::tls_goes_through_plain_text("client")
+    validation = rules::tls_mode_transition("peer"),
+    validation = rules::tls_mode_transition("client")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdClusterSpec {
-    /// How many members: 3, 5, 7 or 9. Each further pair lets the cluster survive the loss of one more member, and makes
-    /// every write wait for one more disk. `kubectl scale` changes it.
+    /// Number of members: 3, 5, 7 or 9. Every two additional members let the cluster tolerate one more
+    /// failure, and make each write wait for one more disk. Members are added or removed one at a time. You
+    /// can change this field with `kubectl scale`.
     #[serde(deserialize_with = "scalars::Scalar::read")]
     #[x_kube(
         validation = rules::size_not_too_small(),
@@ -97,126 +98,142 @@ pub struct EtcdClusterSpec {
     )]
     pub size: i64,
 
-    /// The version of etcd, without a leading v: a release of 3.5 (from 3.5.11 on), 3.6 or 3.7. A change reaches the members
-    /// one by one. It goes one minor version at a time, up or down, between 3.5 and 3.6 from 3.5.32 on, between 3.6 and 3.7
-    /// from 3.6.11 on. When absent, a new cluster gets the one that Quorate chooses, and a cluster that is there keeps its
-    /// own.
+    /// etcd version, without a leading "v": a release of 3.5 (3.5.11 or later), 3.6 or 3.7. If unset, a new
+    /// cluster gets Quorate's default version and an existing cluster keeps its version. Changing this field
+    /// starts a rolling update. You can upgrade or downgrade by one minor version at a time. Moving between
+    /// 3.5 and 3.6 requires 3.5.32 or later, and moving between 3.6 and 3.7 requires 3.6.11 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::VERSION_LENGTH))]
     #[x_kube(
-        validation = rules::version_known(),
-        validation = rules::version_works(),
+        validation = rules::version_supported(),
+        validation = rules::version_has_readyz(),
         validation = rules::version_skips_no_minor(),
         validation = rules::version_floor_3_6(),
         validation = rules::version_floor_3_7()
     )]
     pub version: Option<String>,
 
-    /// Where the members keep their data: claims of persistent volumes, or emptyDir volumes. It cannot be added, removed
-    /// or exchanged for the other kind later. When absent, the platform chooses.
+    /// Storage for the members' data: a PVC for each member, or emptyDir volumes. After the cluster is
+    /// created, you cannot add or remove this field, or switch between the two kinds. If unset, each member
+    /// gets a 10Gi PVC of the default StorageClass. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
 
-    /// The image of etcd; quay.io/coreos/etcd:v<version> when absent.
+    /// Container image of etcd. Defaults to quay.io/coreos/etcd:v<version>. Changing this field starts a
+    /// rolling update. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::IMAGE_LENGTH))]
     #[x_kube(validation = rules::image())]
     pub image: Option<String>,
 
-    /// When the image is pulled: Always, IfNotPresent or Never, as in a Pod.
+    /// Pull policy of the etcd image, as in a Pod: Always, IfNotPresent or Never. Changing this field starts
+    /// a rolling update. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::PULL_POLICIES))]
     pub image_pull_policy: Option<String>,
 
-    /// What the members' Pods have beside the operator's own: metadata and spec of a Pod, merged strategically.
+    /// Customizes the members' Pods. The metadata and spec are applied to the generated Pods as a strategic
+    /// merge patch. The etcd container is named "etcd". Changes to labels, annotations, CPU and memory are
+    /// applied to running Pods where possible. Other changes start a rolling update. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Template>")]
     pub pod_template: Option<serde_json::Value>,
 
-    /// What the Services have beside the operator's own.
+    /// Customizes the cluster's Services. Changing this field does not restart members. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub services: Option<Services>,
 
-    /// Whether the volumes are deleted with the cluster: Retain (when absent) or Delete.
+    /// Controls what happens to the members' PVCs when the EtcdCluster is deleted. Retain keeps the PVCs, and
+    /// Delete deletes them with their data. Defaults to Retain. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::DELETION_POLICIES))]
     pub deletion_policy: Option<String>,
 
-    /// Options of etcd. An absent option leaves etcd's own default.
+    /// etcd configuration. An unset option keeps etcd's default, except that a new cluster gets periodic
+    /// auto-compaction with a retention of 1h and the initial corruption check is enabled. Changing an option
+    /// starts a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd: Option<EtcdSpec>,
 
-    /// Whether members and clients talk under TLS.
+    /// TLS configuration for peer and client connections. A new cluster uses TLS for both by default, with
+    /// certificates that Quorate manages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
-    /// Whether clients have to be users of etcd.
+    /// Configuration of etcd authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<Auth>,
 
-    /// What is done for the database without a person; everything when absent.
+    /// Automatic database maintenance. All tasks are enabled by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<MaintenanceSpec>,
 
-    /// Backups that are taken regularly.
+    /// Scheduled backups and point-in-time recovery. If unset, no backups are scheduled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupPolicy>,
 
-    /// How the cluster comes into being. It has no effect once the cluster formed.
+    /// Controls how the cluster is first created: empty, from retained PVCs, from a backup, or by migration.
+    /// Has no effect after the cluster has formed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
-    /// Whether the operator only looks and reports, and touches nothing.
+    /// Pauses reconciliation. The operator keeps observing the cluster and reporting its status, but makes no
+    /// changes, not even to recreate a deleted Pod. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub paused: bool,
 
-    /// Whether all members are stopped. They keep their data, names and certificates.
+    /// Hibernates the cluster by stopping all members. The members keep their data, names and certificates,
+    /// and start again when this field is unset. Not allowed with emptyDir storage. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub asleep: bool,
 }
 
-/// How the cluster comes into being.
+/// Controls how the cluster is first created.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = join::one_way())]
+#[x_kube(validation = join::exclusive_bootstrap())]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// The text before the UID in etcd's --initial-cluster-token, which keeps members of different clusters apart; the
-    /// name of the cluster when absent. Letters, digits, dots, underscores and dashes, at most 64. It cannot be changed,
-    /// added or removed later.
+    /// Prefix of etcd's --initial-cluster-token, which keeps the members of different clusters apart. The
+    /// cluster's UID is appended. Defaults to the cluster name. Must be 1 to 64 letters, digits, dots,
+    /// underscores or dashes. Cannot be changed, added or removed after the cluster is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::TOKEN_LENGTH))]
-    #[x_kube(validation = rules::token_shape())]
+    #[x_kube(validation = rules::token_format())]
     pub token: Option<String>,
-    /// Whether the volumes that a deleted cluster of this name left are taken up: the cluster comes back with their data. On hosts:
-    /// whether an etcd that was started there by hand is taken in.
+    /// Adopts the PVCs left by a deleted cluster of the same name, so that the cluster starts with their
+    /// data. On hosts, adopts etcd members that were started manually on those hosts. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub adopt: bool,
-    /// The backup that the cluster begins with. Its first member gets the data, and the others join it. Users, passwords and
-    /// leases come with the data, and revisions go on a billion later. On one machine `quorate restore` does it.
+    /// Restores the new cluster from a backup. The first member restores the data and the other members join
+    /// it. Users, passwords and leases are restored too, and the revision is advanced by at least one
+    /// billion. In local mode, use `quorate restore`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<BackupSource>,
-    /// An etcd that runs elsewhere, and becomes this cluster without stopping. Its members stay until `quorate join finish`.
+    /// Migrates an existing etcd cluster to Quorate without downtime. New members join the existing cluster,
+    /// and the source members remain until you run `quorate join finish`. Cannot be combined with adopt or
+    /// from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join: Option<Box<JoinSpec>>,
 }
 
-/// What the Services have beside the operator's own.
+/// Customizations of the cluster's Services.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Services {
-    /// The Service for clients: metadata (labels, annotations) and spec, merged strategically.
+    /// Customizes the client Service. The metadata (labels and annotations) and spec are applied to the
+    /// generated Service as a strategic merge patch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Template>")]
     pub client: Option<serde_json::Value>,
 }
 
 impl EtcdClusterSpec {
-    /// A spec with a size and otherwise defaults.
+    /// Returns a spec with the given size and all other fields unset.
     pub fn new(size: i64) -> Self {
         Self {
             size,
@@ -238,12 +255,12 @@ impl EtcdClusterSpec {
         }
     }
 
-    /// The etcd that is joined, if any.
+    /// Returns `spec.bootstrap.join`, if set.
     pub fn join(&self) -> Option<&JoinSpec> {
         self.bootstrap.as_ref()?.join.as_deref()
     }
 
-    /// The token, if the spec has one.
+    /// Returns `spec.bootstrap.token`, if set.
     pub fn token(&self) -> Option<&str> {
         self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.token.as_deref())
     }

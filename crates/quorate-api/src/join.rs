@@ -1,53 +1,62 @@
-//! `spec.bootstrap.join`: an etcd that others run.
+//! `spec.bootstrap.join`: migration of an existing etcd cluster.
 
 use kube::{KubeSchema, core::Rule};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{self, rule};
 
-pub(super) const ENDPOINTS: &str =
-    "write 1 to 9 client URLs like https://10.9.17.201:2379, with a port and without a user or a path";
-pub(super) const ONE_PLACE: &str = "write either secretName or folder";
-pub(super) const ONE_WAY: &str = "a cluster that joins another has the data of that; remove adopt and from";
+pub(super) const INVALID_ENDPOINTS: &str =
+    "must be 1 to 9 client URLs like https://10.9.17.201:2379, with a port and without a user or a path";
+pub(super) const SECRET_OR_FOLDER: &str = "set either secretName or folder";
+pub(super) const EXCLUSIVE_BOOTSTRAP: &str =
+    "a migration keeps the data of the source cluster; remove adopt and from, or remove join";
 const URL: &str = r"^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\]):[0-9]{1,5}$";
 const URL_LENGTH: usize = 280;
 
-/// An etcd that others run.
+/// The existing etcd cluster to migrate.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinSpec {
-    /// Client URLs of its members. One is enough where the others are reached at what they advertise.
+    /// Client URLs of the source members, such as https://10.9.17.201:2379. Must have 1 to 9 entries. One URL
+    /// is enough if the other members are reachable at their advertised client URLs.
     #[schemars(length(max = 9), inner(length(max = URL_LENGTH)))]
-    #[x_kube(validation = rule(format!("self.size() > 0 && self.all(url, url.matches('{URL}'))"), ENDPOINTS))]
+    #[x_kube(validation = rule(
+        format!("self.size() > 0 && self.all(url, url.matches('{URL}'))"),
+        INVALID_ENDPOINTS
+    ))]
     pub endpoints: Vec<String>,
-    /// Under TLS: ca.crt and ca.key, its authority; peer-ca.crt and peer-ca.key where peers have another; tls.crt and tls.key where
-    /// a certificate is the user with the role root.
+    /// TLS files of the source cluster. Required if it uses TLS. Provide the CA certificate and key as ca.crt
+    /// and ca.key. Add peer-ca.crt and peer-ca.key if peers use a different CA. If users authenticate with
+    /// certificates, add tls.crt and tls.key of a user with the root role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<JoinSecret>,
-    /// While its authentication is on: password (or etcd-root-password), and username unless that is root.
+    /// Admin credentials of the source cluster, if it uses password authentication. Provide password (or
+    /// etcd-root-password), and username unless the user is root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<JoinSecret>,
 }
 
-/// Where entries are. They are read when the join begins, and never again.
+/// The location of the source cluster's TLS files or credentials. They are read only when the migration
+/// begins.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = rule("has(self.secretName) != has(self.folder)", ONE_PLACE))]
+#[x_kube(validation = rule("has(self.secretName) != has(self.folder)", SECRET_OR_FOLDER))]
 #[serde(rename_all = "camelCase")]
 pub struct JoinSecret {
-    /// On Kubernetes: a Secret of this namespace.
+    /// Name of a Secret in the same namespace, with one key per file. Kubernetes only. Exactly one of
+    /// secretName and folder must be set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub secret_name: Option<String>,
-    /// With `quorate up`: a folder where that runs, with a file for each.
+    /// Directory that contains the files, on the machine that runs `quorate up`. Not supported on Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
 }
 
-pub(super) fn one_way() -> Rule {
-    rule("!has(self.join) || !has(self.from) && !(has(self.adopt) && self.adopt)", ONE_WAY)
+pub(super) fn exclusive_bootstrap() -> Rule {
+    rule("!has(self.join) || !has(self.from) && !(has(self.adopt) && self.adopt)", EXCLUSIVE_BOOTSTRAP)
 }
 
-/// Whether a text is a client URL, and holds no password.
+/// Returns whether `text` is an HTTP or HTTPS URL with a host and a port, and without credentials or a path.
 pub fn is_client_url(text: &str) -> bool {
     let rest =
         text.strip_prefix("https://").or(text.strip_prefix("http://")).filter(|_| text.len() <= URL_LENGTH);

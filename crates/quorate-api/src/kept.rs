@@ -1,27 +1,28 @@
-//! What a spec may leave open, and a cluster keeps: its version of etcd, and how old revisions are forgotten.
+//! Defaults that a cluster keeps for its lifetime: the etcd version and the auto-compaction settings.
 //!
-//! A new cluster gets what this Quorate takes for best. A cluster that is there keeps what its members have, so that neither a
-//! line that is removed from a manifest nor a newer Quorate with other defaults changes it.
+//! If the spec leaves these fields unset, a new cluster gets the defaults of this release. An existing
+//! cluster keeps the values of its members, so that neither removing a field from the manifest nor upgrading
+//! to a Quorate release with other defaults changes the cluster.
 
 use quorate_plan::{EtcdOptions, join::Join, version::DEFAULT_VERSION};
 
 use super::{EtcdClusterSpec, options::EtcdSpec};
 
-/// How a new cluster forgets old revisions. Without that, a database that is written to all the time is full one day, however
-/// little it holds; an hour is what etcd's own documentation shows.
+/// The auto-compaction mode and retention of a new cluster. Without compaction, a database under constant
+/// writes eventually reaches its quota, however few keys it holds. etcd's documentation uses one hour.
 const COMPACTION: (&str, &str) = ("periodic", "1h");
 
-/// What the members of a cluster have of that.
+/// The values to use for the version and the auto-compaction fields when the spec leaves them unset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kept {
-    /// The version of etcd.
+    /// The etcd version.
     pub version: String,
-    /// `autoCompactionMode` and `autoCompactionRetention`; `None` where everything is kept.
+    /// `autoCompactionMode` and `autoCompactionRetention`, or `None` if auto-compaction is not configured.
     pub compaction: Option<(String, String)>,
 }
 
 impl Kept {
-    /// That of a new cluster.
+    /// Returns the defaults for a new cluster.
     pub fn of_new_cluster() -> Self {
         let (mode, retention) = COMPACTION;
         Self {
@@ -30,19 +31,20 @@ impl Kept {
         }
     }
 
-    /// That of a cluster which others formed: nobody can read how its old members compact, so all history is kept.
+    /// Returns the values for a migrated cluster. The compaction settings of the source members cannot be
+    /// read, so all history is kept.
     pub fn of_join(join: &Join) -> Self {
         Self { version: join.version.to_string(), compaction: None }
     }
 
-    /// That of a cluster with this spec, in which nothing is left open.
+    /// Returns the values of a spec that has already been completed.
     pub fn of_spec(spec: &EtcdClusterSpec) -> Self {
         let version = spec.version.as_deref().unwrap_or(DEFAULT_VERSION);
         let EtcdSpec(options) = spec.etcd.clone().unwrap_or_default();
         Self::of_members(version, &options)
     }
 
-    /// That of members which are made for a version, with such options.
+    /// Returns the values of members that were created with the given version and options.
     pub fn of_members(version: impl ToString, options: &EtcdOptions) -> Self {
         let compaction = options.auto_compaction_mode.clone().zip(options.auto_compaction_retention.clone());
         Self { version: version.to_string(), compaction }
@@ -50,13 +52,13 @@ impl Kept {
 }
 
 impl EtcdClusterSpec {
-    /// The same spec with nothing left open.
+    /// Returns a copy of the spec with the unset version and auto-compaction fields filled in from `kept`.
     pub fn completed(&self, kept: Kept) -> Self {
         let mut spec = self.clone();
         spec.version.get_or_insert(kept.version);
         if let Some((mode, retention)) = kept.compaction {
             let EtcdSpec(etcd) = spec.etcd.get_or_insert_default();
-            // With one of the two, the spec is refused, and says why.
+            // If only one of the two fields is set, leave the other unset so that validation reports it.
             if etcd.auto_compaction_mode.is_none() && etcd.auto_compaction_retention.is_none() {
                 etcd.auto_compaction_mode = Some(mode);
                 etcd.auto_compaction_retention = Some(retention);
@@ -79,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_spec_leaves_open_is_what_the_members_have() {
+    fn unset_fields_keep_the_values_of_the_members() {
         let open = EtcdClusterSpec::new(3);
         let completed = |kept| {
             let spec = open.completed(kept);
@@ -91,7 +93,7 @@ mod tests {
         assert_eq!(
             completed(plain),
             ("3.5.35".to_owned(), None),
-            "nothing is switched on in a cluster that is there"
+            "compaction is not enabled in an existing cluster"
         );
         let by_revision = compacting("revision", "1000");
         assert_eq!(
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_spec_says_counts() {
+    fn fields_set_in_the_spec_take_precedence() {
         let mut spec = EtcdClusterSpec::new(3);
         spec.version = Some("3.7.3".into());
         for etcd in [

@@ -1,7 +1,7 @@
 //! The custom resources that users write on every platform, their validation, and the manifest reader.
 //!
-//! Each validation rule exists twice: as CEL in the CRD, which the API server evaluates, and in [`validate`], which needs no
-//! server. One table of test cases checks both. This crate does no I/O.
+//! Each validation rule exists twice: as CEL in the CRD, which the API server evaluates, and in [`validate`],
+//! which needs no server. One table of test cases checks both. This crate does no I/O.
 //!
 //! ```
 //! use quorate_api::{manifest, validate};
@@ -51,7 +51,7 @@ pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, permissions
 
 use quorate_plan::options::scalars;
 
-/// The API group and version of the resource, as it stands in `apiVersion`.
+/// The `apiVersion` of all Quorate resources.
 pub const API_VERSION: &str = "quorate.dev/v1alpha1";
-/// The kind of the resource.
+/// The `kind` of the cluster resource.
 pub const KIND: &str = "EtcdCluster";

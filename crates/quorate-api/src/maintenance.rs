@@ -1,4 +1,4 @@
-//! `spec.maintenance`: what is done for the database without a person.
+//! `spec.maintenance`: automatic database maintenance.
 
 use kube::KubeSchema;
 use quorate_plan::maintenance::Maintenance;
@@ -6,22 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use super::rules;
 
-/// The care of the database. Each part is Automatic (when absent) or Never.
+/// Automatic database maintenance. Each task is Automatic (the default) or Never.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceSpec {
-    /// Automatic or Never: a member is defragmented once its file has 100 MB, of which 45 % are free.
+    /// Controls defragmentation: Automatic (the default) or Never. With Automatic, a member is defragmented
+    /// when its database file is at least 100 MB and at least 45% of the file is unused. Members are
+    /// defragmented one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::MAINTENANCE_MODES))]
     pub defragment: Option<String>,
-    /// Automatic or Never: under the alarm NOSPACE, history beyond autoCompactionRetention is compacted, members are
-    /// defragmented, and the alarm is disarmed.
+    /// Controls recovery from the NOSPACE alarm: Automatic (the default) or Never. With Automatic, Quorate
+    /// compacts the history beyond autoCompactionRetention, defragments the members and disarms the alarm.
+    /// Keys are never deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::MAINTENANCE_MODES))]
     pub make_space: Option<String>,
-    /// Automatic or Never: a member whose data differs from that of a quorum is replaced, and its data deleted.
+    /// Controls the replacement of corrupt members: Automatic (the default) or Never. With Automatic, a
+    /// member whose data differs from the data of a quorum is replaced, and its data is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::MAINTENANCE_MODES))]

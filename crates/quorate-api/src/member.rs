@@ -1,4 +1,4 @@
-//! `EtcdMember`: one incarnation of a member on Kubernetes. The operator makes it; people only read it.
+//! The `EtcdMember` resource: one member on Kubernetes. The operator manages it, and users only read it.
 
 use kube::{CustomResource, KubeSchema};
 use quorate_plan::{Admission, EtcdOptions, EtcdVersion, Transport};
@@ -8,11 +8,11 @@ use serde_json::Value;
 
 use super::{backup::BackupSource, storage::Storage, template::Open};
 
-/// All that the Pod and the volume of one member are made from. The operator writes it, from the EtcdCluster as it was
-/// when the member was made or restarted last.
-#[allow(clippy::duplicated_attributes, reason = "each column has a type, and two of them the same")]
+/// The member template, from which the member's Pod and PVC are created. The operator copies it from the
+/// EtcdCluster when the member is created or restarted. Do not edit it.
+#[allow(clippy::duplicated_attributes, reason = "two printer columns have the same type")]
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[allow(clippy::duplicated_attributes, reason = "each column has a type and a path of its own")]
+#[allow(clippy::duplicated_attributes, reason = "each printer column has its own type and path")]
 #[kube(
     group = "quorate.dev",
     version = "v1alpha1",
@@ -22,75 +22,81 @@ use super::{backup::BackupSource, storage::Storage, template::Open};
     namespaced,
     status = "EtcdMemberStatus",
     derive = "PartialEq",
-    doc = "One life of a member of an etcd cluster: made, looked after and deleted by the operator.",
+    doc = "EtcdMember represents one member of an etcd cluster. The operator creates, updates and deletes \
+           these objects.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Version", type_ = "string", json_path = ".spec.version"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdMemberSpec {
-    /// The name of the EtcdCluster.
+    /// Name of the EtcdCluster that the member belongs to.
     pub cluster: String,
-    /// The UID of the EtcdCluster.
+    /// UID of the EtcdCluster that the member belongs to.
     pub cluster_uid: String,
-    /// Which name of the cluster it bears: names are given out in order and never again.
+    /// Sequence number from which the member's name is derived. Numbers are assigned in order and never
+    /// reused.
     pub serial: i64,
-    /// The version of etcd it is made for.
+    /// etcd version that the member is configured for.
     #[schemars(with = "String")]
     pub version: EtcdVersion,
-    /// The image of etcd.
+    /// Container image of etcd.
     pub image: String,
-    /// When the image is pulled.
+    /// Pull policy of the etcd image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_pull_policy: Option<String>,
-    /// What the spec of the cluster says about etcd.
+    /// etcd configuration, from spec.etcd of the EtcdCluster.
     #[serde(default)]
     #[schemars(with = "Open")]
     pub options: EtcdOptions,
-    /// How it is reached, and whom it trusts.
+    /// Whether the member uses TLS or plaintext for peers and clients, and which CAs it trusts.
     #[serde(default, skip_serializing_if = "Transport::is_default")]
     #[schemars(with = "Open")]
     pub transport: Transport,
-    /// Where it keeps its data; a claim of the default class when absent.
+    /// Storage for the member's data. If unset, the member gets a PVC of the default StorageClass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Open>")]
     pub storage: Option<Storage>,
-    /// Whether its claim is deleted with the cluster: Retain (when absent) or Delete.
+    /// Controls whether the member's PVC is deleted with the cluster: Retain (the default) or Delete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_policy: Option<String>,
-    /// What the Pod has beside the operator's own.
+    /// Customization of the member's Pod, from spec.podTemplate of the EtcdCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Open>")]
     pub pod_template: Option<Value>,
-    /// How it enters the cluster; absent while it is only a place.
+    /// Initial cluster state and member list that etcd starts with. Unset while the member is only reserved
+    /// and has not been admitted to the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Open>")]
     pub admission: Option<Admission>,
-    /// The backup that it begins with, as the first member of a restored cluster.
+    /// Backup that the member restores. Set only on the first member of a restored cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Open>")]
     pub restores: Option<BackupSource>,
-    /// The highest revision that is known of the data which that backup replaces.
+    /// Highest known revision of the data that the backup replaces. The restored cluster starts at a higher
+    /// revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_revision: Option<i64>,
-    /// When it was told how it enters the cluster.
+    /// Time at which admission was set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admitted: Option<String>,
-    /// Since when clients are told to leave it.
+    /// Time at which the operator began to drain clients from the member. Unset if the member is not
+    /// draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draining: Option<String>,
-    /// When clients were told last that they may come back to it.
+    /// Time at which the member was last reopened to clients after draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<String>,
-    /// Whether it is being deleted with its data: nothing of it is made again.
+    /// True if the member is being deleted together with its data. Its Pod and PVC are not recreated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub discarded: bool,
 }
 
-/// What is recorded of a member.
+/// The recorded state of the member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct EtcdMemberStatus {
-    /// Whether etcd was ever started on its volume: then an empty volume is lost data, and none is made anew.
+    /// True if etcd has ever been started on the member's volume. From then on, an empty volume means that
+    /// the data is lost, and a missing PVC is not recreated.
     pub started: bool,
 }

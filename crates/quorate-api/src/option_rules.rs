@@ -1,4 +1,4 @@
-//! The rules of `spec.etcd` as CEL. Most follow from the table in [`quorate_plan::options`].
+//! The CEL validation rules of `spec.etcd`. Most are generated from the table in [`quorate_plan::options`].
 
 use kube::core::Rule;
 use quorate_plan::{
@@ -11,7 +11,7 @@ use quorate_plan::{
 
 use super::rules::{list, rule};
 
-/// The rule of an option by itself; `None` when its type says all.
+/// Returns the rule for the value of one option, or `None` if the option's type is the only constraint.
 pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
     let expression = match option.takes {
         Takes::Numbers(from, to, others) => {
@@ -29,7 +29,7 @@ pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
     Some(rule(expression, format!("use {}", option.hint)))
 }
 
-/// No member gets an option that its version of etcd does not have.
+/// Rejects options that the etcd version in the spec does not support.
 pub(super) fn options_of_version() -> Rule {
     let (mut expression, mut needs) = (Vec::new(), Vec::new());
     for option in OPTIONS {
@@ -44,36 +44,38 @@ pub(super) fn options_of_version() -> Rule {
     rule(
         format!("!has(self.etcd) || !has(self.version) || ({})", expression.join(" && ")),
         format!(
-            "an option is newer than the version: {}; remove it, or use a later version",
+            "an option is not supported by this etcd version ({}); remove the option or use a later version",
             needs.join(", ")
         ),
     )
     .field_path(".etcd")
 }
 
-/// An option is set once: by its field, or by its flag.
+/// Rejects an option that is set both by its field and by its flag in `extraArgs`.
 pub(super) fn set_once(option: &EtcdOption) -> Option<Rule> {
     let field = option.field;
-    let there = option.extra_names()?.map(|name| format!("'{name}' in self.extraArgs")).join(" || ");
+    let present = option.extra_names()?.map(|name| format!("'{name}' in self.extraArgs")).join(" || ");
     Some(rule(
-        format!("!has(self.{field}) || !has(self.extraArgs) || !({there})"),
-        format!("{field} is also set by its flag in extraArgs: remove that"),
+        format!("!has(self.{field}) || !has(self.extraArgs) || !({present})"),
+        format!("{field} is also set by its flag in extraArgs: remove the flag"),
     ))
 }
 
 pub(super) fn compaction_complete() -> Rule {
     rule(
         "has(self.autoCompactionMode) == has(self.autoCompactionRetention)",
-        "autoCompactionMode and autoCompactionRetention go together: set both or neither",
+        "autoCompactionMode and autoCompactionRetention must be set together: set both or neither",
     )
 }
 
 pub(super) fn compaction_by_revision() -> Rule {
-    // etcd reads a duration here as that many nanoseconds, and takes the count for revisions (parseCompactionRetention).
+    // In this mode, etcd converts a duration to nanoseconds and uses the result as a number of revisions
+    // (parseCompactionRetention).
     rule(
         "!has(self.autoCompactionMode) || self.autoCompactionMode != 'revision' || !has(self.autoCompactionRetention) || \
          self.autoCompactionRetention.matches('^[0-9]+$')",
-        "with autoCompactionMode revision, autoCompactionRetention is a number of revisions such as 1000",
+        "with autoCompactionMode revision, autoCompactionRetention must be a number of revisions such as \
+         1000",
     )
     .field_path(".autoCompactionRetention")
 }
@@ -82,22 +84,23 @@ pub(super) fn compaction_by_time() -> Rule {
     rule(
         "!has(self.autoCompactionMode) || self.autoCompactionMode != 'periodic' || !has(self.autoCompactionRetention) || \
          self.autoCompactionRetention.matches('^([0-9]{1,6}|([0-9]{1,6}[hms])+)$')",
-        "with autoCompactionMode periodic, autoCompactionRetention is a duration of whole hours, minutes and seconds \
-         such as 1h or 5m30s, or a number of hours",
+        "with autoCompactionMode periodic, autoCompactionRetention must be a duration of whole hours, \
+         minutes and seconds such as 1h or 5m30s, or a number of hours",
     )
     .field_path(".autoCompactionRetention")
 }
 
 pub(super) fn election_covers_heartbeats() -> Rule {
-    // Divided rather than multiplied, since CEL ends with an error when a product overflows.
+    // Divide instead of multiplying, because CEL evaluation fails on integer overflow.
     rule(
         format!(
             "(has(self.heartbeatInterval) ? self.heartbeatInterval : {DEFAULT_HEARTBEAT}) <= \
              (has(self.electionTimeout) ? self.electionTimeout : {DEFAULT_ELECTION}) / 5"
         ),
         format!(
-            "electionTimeout ({DEFAULT_ELECTION} when absent) has to be at least five times heartbeatInterval \
-             ({DEFAULT_HEARTBEAT} when absent), or etcd does not start; raise the one or lower the other"
+            "electionTimeout (default {DEFAULT_ELECTION}) must be at least five times heartbeatInterval \
+             (default {DEFAULT_HEARTBEAT}), or etcd does not start; raise electionTimeout or lower \
+             heartbeatInterval"
         ),
     )
 }
@@ -105,7 +108,7 @@ pub(super) fn election_covers_heartbeats() -> Rule {
 pub(super) fn flag_names() -> Rule {
     rule(
         "self.all(flag, flag.matches('^[a-z0-9][a-z0-9-]*$'))",
-        "a key is not the name of a flag: write it in lower case without dashes in front, like max-txn-ops",
+        "a key is not a valid flag name: use lower case without leading dashes, such as max-txn-ops",
     )
 }
 
@@ -122,7 +125,10 @@ pub(super) fn flags_not_typed() -> Rule {
     let pairs: Vec<_> = typed.iter().map(|(flag, field)| format!("{flag}: {field}")).collect();
     rule(
         format!("self.all(flag, !(flag in {}))", list(&flags)),
-        format!("each of these flags has a field of its own in spec.etcd; use that: {}", pairs.join(", ")),
+        format!(
+            "each of these flags has a dedicated field in spec.etcd; use the field: {}",
+            pairs.join(", ")
+        ),
     )
 }
 
@@ -130,7 +136,7 @@ pub(super) fn features_not_typed() -> impl Iterator<Item = Rule> {
     typed_features().map(|(feature, field)| {
         rule(
             format!("!('{FEATURE_GATES}' in self) || !self['{FEATURE_GATES}'].contains('{feature}')"),
-            format!("the feature {feature} has a field of its own: use spec.etcd.{field}"),
+            format!("the feature gate {feature} has a dedicated field: use spec.etcd.{field}"),
         )
     })
 }
@@ -138,13 +144,13 @@ pub(super) fn features_not_typed() -> impl Iterator<Item = Rule> {
 pub(super) fn variable_names() -> Rule {
     rule(
         "self.all(name, name.matches('^[-._a-zA-Z][-._a-zA-Z0-9]*$'))",
-        "a key is not the name of an environment variable: use letters, digits, underscores, dots and dashes",
+        "a key is not a valid environment variable name: use letters, digits, underscores, dots and dashes",
     )
 }
 
 pub(super) fn variables_not_etcd() -> Rule {
     rule(
         "self.all(name, !name.startsWith('ETCD_'))",
-        "variables that begin with ETCD_ would shadow flags of etcd; put the flag into extraArgs",
+        "a variable that begins with ETCD_ would shadow an etcd flag; set the flag in extraArgs instead",
     )
 }

@@ -1,4 +1,4 @@
-//! `spec.etcd`: options of etcd. Which there are says the table in [`quorate_plan::options`].
+//! `spec.etcd`: the etcd configuration. The table in [`quorate_plan::options`] defines the options.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{option_rules, rules};
 
-/// `spec.etcd` as a person wrote it. What [`super::validate`] makes of it is fit for a member.
+/// `spec.etcd` as the user wrote it. [`super::validate`] converts it to the options for a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct EtcdSpec(#[serde(with = "EtcdOptions")] pub EtcdOptions);
@@ -22,21 +22,21 @@ impl JsonSchema for EtcdSpec {
         "EtcdSpec".into()
     }
 
-    /// The types and descriptions of the fields, with the rules of the API server.
+    /// Returns the schema of [`EtcdOptions`], extended with size limits and CEL validation rules.
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let mut schema = EtcdOptions::json_schema(generator);
-        let mut add = |place: &str, name: &str, value: Value| {
-            if let Some(Value::Object(place)) = schema.pointer_mut(place) {
-                place.insert(name.to_owned(), value);
+        let mut add = |pointer: &str, name: &str, value: Value| {
+            if let Some(Value::Object(object)) = schema.pointer_mut(pointer) {
+                object.insert(name.to_owned(), value);
             }
         };
         for option in OPTIONS {
-            let place = format!("/properties/{}", option.field);
+            let pointer = format!("/properties/{}", option.field);
             if matches!(option.takes, Takes::Words(_) | Takes::Durations(..) | Takes::Text) {
-                add(&place, "maxLength", json!(rules::WORD_LENGTH));
+                add(&pointer, "maxLength", json!(rules::WORD_LENGTH));
             }
             if let Some(rule) = option_rules::of_option(option) {
-                add(&place, RULES, json!([rule]));
+                add(&pointer, RULES, json!([rule]));
             }
         }
         let mut args = vec![option_rules::flag_names()];
@@ -44,11 +44,11 @@ impl JsonSchema for EtcdSpec {
         args.push(option_rules::flags_not_typed());
         args.extend(option_rules::features_not_typed());
         let env = vec![option_rules::variable_names(), option_rules::variables_not_etcd()];
-        for (place, rules) in [("/properties/extraArgs", args), ("/properties/extraEnv", env)] {
-            add(place, "nullable", json!(true));
-            add(place, "maxProperties", json!(rules::MAP_SIZE));
-            add(place, "additionalProperties", rules::map_value());
-            add(place, RULES, json!(rules));
+        for (pointer, rules) in [("/properties/extraArgs", args), ("/properties/extraEnv", env)] {
+            add(pointer, "nullable", json!(true));
+            add(pointer, "maxProperties", json!(rules::MAP_SIZE));
+            add(pointer, "additionalProperties", rules::map_value());
+            add(pointer, RULES, json!(rules));
         }
         let mut together = vec![
             option_rules::compaction_complete(),
@@ -62,5 +62,5 @@ impl JsonSchema for EtcdSpec {
     }
 }
 
-/// Where a schema has its rules.
+/// The schema key that holds the CEL validation rules.
 const RULES: &str = "x-kubernetes-validations";

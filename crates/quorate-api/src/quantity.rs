@@ -1,12 +1,13 @@
-//! Quantities as Kubernetes writes them: `10Gi`, `1.5G`, `500M`, `1e9`.
+//! Kubernetes resource quantities, such as `10Gi`, `1.5G`, `500M` and `1e9`.
 
 use std::{borrow::Cow, cmp::Ordering, fmt, ops::Add};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-/// An amount as it was written, a text or a number. Whether it is well-formed is for [`Quantity::parse`] to say. `1Gi` and
-/// `1024Mi` are equal.
+/// A quantity as it was written, as a string or a number. It may be malformed: see [`Quantity::parse`].
+///
+/// Quantities compare by value, so `1Gi` equals `1024Mi`.
 #[derive(Debug, Clone, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Quantity(pub String);
@@ -17,15 +18,15 @@ impl PartialEq for Quantity {
     }
 }
 
-/// An amount that can be compared.
+/// The numeric value of a [`Quantity`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Amount {
-    /// In billionths, which is as fine as Kubernetes goes.
+    /// The value in billionths, the finest precision that Kubernetes supports.
     nanos: i128,
 }
 
 impl Amount {
-    /// Whether it is more than nothing.
+    /// Returns whether the amount is greater than zero.
     pub fn is_positive(self) -> bool {
         self.nanos > 0
     }
@@ -40,9 +41,9 @@ impl Add for Amount {
 }
 
 impl Quantity {
-    /// The amount; `None` when the text is not a quantity (`resource.ParseQuantity` of apimachinery).
+    /// Parses the quantity like `resource.ParseQuantity` in apimachinery. Returns `None` if it is malformed.
     ///
-    /// Amounts beyond 10²⁹ count as equal, which no volume will notice.
+    /// Values saturate at about 10²⁹, far beyond the size of any volume.
     pub fn parse(&self) -> Option<Amount> {
         let text = self.0.as_str();
         let (sign, rest) = match text.strip_prefix('-') {
@@ -68,18 +69,18 @@ impl Quantity {
         Some(Amount { nanos: nanos.saturating_mul(sign) })
     }
 
-    /// The lowest whole number above it.
+    /// Returns the smallest integer greater than this quantity, or `None` if the quantity is malformed.
     pub fn above(&self) -> Option<Self> {
         Some(Self((self.parse()?.nanos.div_euclid(1_000_000_000) + 1).to_string()))
     }
 
-    /// How it compares with another; `None` when one of them is not a quantity.
+    /// Compares two quantities by value. Returns `None` if either is malformed.
     pub fn compare(&self, other: &Self) -> Option<Ordering> {
         Some(self.parse()?.cmp(&other.parse()?))
     }
 }
 
-/// The powers of two and of ten that a suffix stands for.
+/// Returns the exponents of two and of ten that a suffix represents.
 fn scale(suffix: &str) -> Option<(u32, i32)> {
     Some(match suffix {
         "" => (0, 0),
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_quantity_is_none() {
+    fn malformed_quantities_do_not_parse() {
         assert_ne!(quantity("1Gi"), quantity("1G"));
         for text in ["", "-", ".", "ten", "10gi", "10 Gi", "1.2.3", "Gi", "1e", "10GiB", "0x10", "1K"] {
             assert_eq!(quantity(text).parse(), None, "{text:?}");

@@ -1,4 +1,4 @@
-//! `spec.storage`: where members keep their data. The fields are those of Kubernetes' claims and volumes.
+//! `spec.storage`: the members' data volumes. The fields mirror those of Kubernetes PVCs and volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,24 +7,26 @@ use serde::{Deserialize, Serialize};
 
 use super::{quantity::Quantity, rules, scalars};
 
-/// How a volume is mounted that the spec says nothing about.
+/// The access mode of a PVC when the spec sets none.
 pub const DEFAULT_MODE: &str = "ReadWriteOnce";
 
-/// Where the members keep their data: exactly one of volumeClaimTemplate and emptyDir.
+/// Storage for the members' data. Exactly one of volumeClaimTemplate and emptyDir must be set.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = rules::one_kind_of_storage(), validation = rules::storage_kind_stays())]
+#[x_kube(validation = rules::one_kind_of_storage(), validation = rules::storage_kind_immutable())]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// A claim of a persistent volume for each member, under the member's name.
+    /// Template for the PVC of each member. Each PVC has the name of its member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_claim_template: Option<ClaimTemplate>,
-    /// A volume that lives as long as the member's Pod. A member that is moved to another node loses its data and is
-    /// replaced.
+    /// Stores the data in an emptyDir volume, which is deleted with the Pod. A member whose Pod is deleted or
+    /// moved to another node loses its data and is replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub empty_dir: Option<EmptyDir>,
-    /// How members that exist get to storage that was changed: Expand (when absent) makes claims larger, if their storage
-    /// class can expand volumes. Replace does that too, and where it is not possible, or the class, the access modes or the
-    /// emptyDir are others, members with new volumes take the place of those that are there, one after the other.
+    /// Controls how storage changes are applied to existing members. Expand (the default) expands the PVCs if
+    /// their StorageClass allows volume expansion, and applies other changes only to new members. Replace
+    /// also expands PVCs where possible. If expansion is not possible, or if the StorageClass, the access
+    /// modes or the emptyDir settings changed, Replace replaces the members one at a time with members on new
+    /// volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::RESIZE_POLICIES))]
@@ -32,53 +34,57 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Whether members are replaced where nothing else brings them to the storage of the spec.
+    /// Returns whether members are replaced when a storage change cannot be applied in place.
     pub fn replaces(&self) -> bool {
         self.resize_policy.as_deref() == Some("Replace")
     }
 }
 
-/// What the claim of each member is made from.
+/// Template for the PVC of each member.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimTemplate {
-    /// Labels and annotations of the claims, also of those that are there. One that is removed here stays on them.
+    /// Labels and annotations for the PVCs. Changes also apply to existing PVCs, but removing an entry here
+    /// does not remove it from them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<ClaimMetadata>,
-    /// The spec of the claim.
+    /// Spec of the PVCs. Supports a subset of the fields of a PersistentVolumeClaim.
     pub spec: ClaimSpec,
 }
 
-/// What claims have beside the operator's own, which stay as they are.
+/// Additional metadata for the PVCs. It cannot override the labels and annotations that the operator sets.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimMetadata {
-    /// Labels.
+    /// Labels to add to each PVC.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Annotations.
+    /// Annotations to add to each PVC.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
-/// The spec of a claim: the part of Kubernetes' own that concerns a member.
+/// The subset of a PersistentVolumeClaim spec that applies to a member.
 #[derive(KubeSchema, Debug, Clone, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimSpec {
-    /// The storage class; the default class of the Kubernetes cluster when absent, and none when empty.
+    /// Name of the StorageClass. If unset, the default StorageClass is used. An empty string requests a
+    /// volume without a class. A change affects existing members only if resizePolicy is Replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::storage_class())]
     pub storage_class_name: Option<String>,
-    /// How the volume may be mounted: ReadWriteOnce, ReadWriteOncePod or ReadWriteMany. ReadWriteOnce when absent.
+    /// Access modes of the volume: ReadWriteOnce, ReadWriteOncePod or ReadWriteMany. Defaults to
+    /// ReadWriteOnce. A change affects existing members only if resizePolicy is Replace.
     #[serde(default, deserialize_with = "scalars::null_is_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 3), inner(length(max = rules::WORD_LENGTH)), extend("nullable" = true))]
     #[x_kube(validation = rules::access_modes())]
     pub access_modes: Vec<String>,
-    /// What the volume has to offer.
+    /// Resource requirements of the volume.
     pub resources: ClaimResources,
 }
 
-/// Specs from which the same claim is made are equal, however they are written: a difference may cost members.
+/// Specs that produce the same PVC are equal however they are written, because a difference can cause members
+/// to be replaced.
 impl PartialEq for ClaimSpec {
     fn eq(&self, other: &Self) -> bool {
         let modes = |spec: &Self| match spec.access_modes.is_empty() {
@@ -91,39 +97,42 @@ impl PartialEq for ClaimSpec {
     }
 }
 
-/// What a volume has to offer.
+/// The resource requirements of a volume.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimResources {
-    /// The least it has to offer.
+    /// Minimum resources that the volume must provide.
     pub requests: ClaimRequests,
 }
 
-/// The least that a volume has to offer.
+/// The minimum resources that a volume must provide.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimRequests {
-    /// Its size, such as 10Gi. It may grow and never shrinks, unless the larger one could not be applied. See resizePolicy.
+    /// Size of each volume, such as 10Gi. Increasing the size expands the PVCs as described in resizePolicy.
+    /// The size cannot be decreased, except to revert an increase that could not be applied.
     #[x_kube(validation = rules::quantity_positive())]
     pub storage: Quantity,
 }
 
-/// A volume that lives as long as its Pod.
+/// A volume that is deleted with its Pod.
 #[derive(KubeSchema, Debug, Clone, Default, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EmptyDir {
-    /// Memory keeps the data in memory, which counts against the memory limit; the node's disk when absent or empty.
+    /// Storage medium. Memory uses a tmpfs, which counts against the memory limit. If unset or empty, the
+    /// node's disk is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::medium())]
     pub medium: Option<String>,
-    /// The size at which Kubernetes evicts the Pod, such as 2Gi; no limit when absent.
+    /// Maximum size of the volume, such as 2Gi. Kubernetes evicts a Pod that exceeds the limit, so set it at
+    /// least 400Mi above spec.etcd.quotaBackendBytes. Defaults to no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = rules::quantity_positive())]
     pub size_limit: Option<Quantity>,
 }
 
-/// As with [`ClaimSpec`].
+/// Settings that produce the same volume are equal, as for [`ClaimSpec`].
 impl PartialEq for EmptyDir {
     fn eq(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|dir| dir.medium.as_deref().unwrap_or_default());
@@ -138,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn storage_that_is_made_the_same_is_equal() {
+    fn specs_that_produce_the_same_volume_are_equal() {
         let storage = |text: &str| yaml::from_str::<Storage>(text).unwrap();
         let claim = |fields: &str, size: &str| {
             storage(&format!(

@@ -1,33 +1,34 @@
-//! Templates that are merged into objects of the operator's: metadata and spec, as Kubernetes has them.
+//! Schemas of the templates that users merge into the objects that the operator generates.
 //!
-//! Only the outer shape is told here; what may stand in a spec is Kubernetes' own business, and changes with its version.
+//! Only the outer structure is described. Kubernetes defines the fields of a spec, and they vary by version.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 
-/// An object whose fields the API server keeps as they are.
+/// An object whose fields the API server preserves without validation.
 #[derive(JsonSchema)]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(super) struct Open {}
 
-/// What an object has beside the operator's own.
+/// Metadata and spec to merge into a generated object.
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(super) struct Template {
-    /// Labels and annotations of the object.
+    /// Labels and annotations to add to the object.
     metadata: Option<TemplateMetadata>,
-    /// The spec of the object, merged by the rules of kubectl patch: lists item by item where items have a name. null
-    /// deletes what the operator has there, and so does {$patch: delete}, which kubectl apply and kubectl edit keep.
+    /// Spec to apply to the generated object as a strategic merge patch, as with kubectl patch. List items
+    /// that have a name are merged by name. To remove a generated field, set it to null or to {$patch:
+    /// delete}. Use the second form with kubectl apply and kubectl edit, which drop null values.
     spec: Option<Open>,
 }
 
-/// The part of the metadata that people may add to.
+/// The metadata fields that a template can set.
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct TemplateMetadata {
-    /// Labels beside the operator's own.
+    /// Labels to add to those that the operator sets.
     labels: Option<BTreeMap<String, Option<String>>>,
-    /// Annotations beside the operator's own.
+    /// Annotations to add to those that the operator sets.
     annotations: Option<BTreeMap<String, Option<String>>>,
 }

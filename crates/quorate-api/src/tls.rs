@@ -1,4 +1,4 @@
-//! `spec.tls`: whether members and clients talk under TLS, and who their certificates are from.
+//! `spec.tls`: peer TLS and client TLS, and the source of their certificates.
 
 use std::net::IpAddr;
 
@@ -8,123 +8,134 @@ use serde::{Deserialize, Serialize};
 
 use super::{rules, scalars};
 
-/// TLS of the two sides of every member. A side whose mode is absent is under TLS in a new cluster, and stays as it is in
-/// one that is there.
+/// TLS configuration for peer and client connections. If a mode is unset, a new cluster uses Managed and an
+/// existing cluster keeps its current setting.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// Among members.
+    /// TLS for connections between members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerTls>,
-    /// Between clients and members.
+    /// TLS for connections from clients to members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<ClientTls>,
 }
 
-/// TLS among members.
+/// TLS for connections between members.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = rules::secret_of_a_side(), validation = rules::issuer_of_a_side())]
+#[x_kube(validation = rules::secret_name_matches_mode(), validation = rules::issuer_ref_matches_mode())]
 #[serde(rename_all = "camelCase")]
 pub struct PeerTls {
-    /// Managed (the operator makes the certificates and renews them), Secret (they are in a Secret that you keep),
-    /// CertManager (an issuer of cert-manager makes them) or Disabled (plain text). When absent, a new cluster gets Managed,
-    /// and one that is there stays as it is. A change reaches the members one by one, while the cluster serves.
+    /// Source of the peer certificates. Managed: the operator issues and renews them. Secret: you provide
+    /// them in a Secret. CertManager: a cert-manager issuer issues them. Disabled: peers use plaintext. If
+    /// unset, a new cluster uses Managed and an existing cluster keeps its current setting. Changing the mode
+    /// starts a rolling update. To switch between two TLS modes, go through Disabled. Secret and CertManager
+    /// are Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::TLS_MODES))]
     pub mode: Option<String>,
-    /// With the mode Secret: the Secret with ca.crt (whom members trust), tls.crt and tls.key. Those two are a certificate
-    /// that all members show each other, as servers and as clients; or an authority that the operator signs theirs with.
+    /// Name of a Secret with ca.crt (the CAs that members trust), tls.crt and tls.key. tls.crt is either a
+    /// certificate that all members present to each other, valid for server and client authentication, or a
+    /// CA with which the operator signs a certificate for each member. Required when mode is Secret, and not
+    /// allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub secret_name: Option<String>,
-    /// With the mode CertManager: the issuer.
+    /// cert-manager issuer of the peer certificates. Required when mode is CertManager, and not allowed
+    /// otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
 }
 
-/// TLS between clients and members.
+/// TLS for connections from clients to members.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(
-    validation = rules::plaintext_beside_tls(),
-    validation = rules::secret_of_a_side(),
-    validation = rules::secret_of_clients(),
-    validation = rules::issuer_of_a_side()
+    validation = rules::plaintext_needs_tls(),
+    validation = rules::secret_name_matches_mode(),
+    validation = rules::client_secret_name_matches_mode(),
+    validation = rules::issuer_ref_matches_mode()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ClientTls {
-    /// Managed (the operator makes the certificates and renews them), Secret (they are in Secrets that you keep),
-    /// CertManager (an issuer of cert-manager makes them) or Disabled (plain text). When absent, a new cluster gets Managed,
-    /// and one that is there stays as it is. Under TLS a member takes clients with a certificate of the right authority
-    /// only; one for them is in the Secret <cluster>-client.
+    /// Source of the certificates for client connections. Managed: the operator issues and renews them.
+    /// Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients
+    /// use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting.
+    /// With TLS, clients must present a certificate from a trusted CA, such as the one in the Secret
+    /// <cluster>-client. Changing the mode starts a rolling update. To switch between two TLS modes, go
+    /// through Disabled. Secret and CertManager are Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::TLS_MODES))]
     pub mode: Option<String>,
-    /// With the mode Secret: the Secret with ca.crt (whom members and clients trust), tls.crt and tls.key. Those two are a
-    /// certificate that all members show clients; or an authority that the operator signs theirs with.
+    /// Name of a Secret with ca.crt (the CAs that members and clients trust), tls.crt and tls.key. tls.crt is
+    /// either the server certificate that all members present to clients, or a CA with which the operator
+    /// signs a certificate for each member. Required when mode is Secret, and not allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub secret_name: Option<String>,
-    /// With the mode Secret: the Secret with tls.crt and tls.key that the operator shows members as a client. When absent,
-    /// those of secretName.
+    /// Name of a Secret with the client certificate (tls.crt and tls.key) that the operator presents to
+    /// members. Defaults to secretName. Only allowed when mode is Secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub client_secret_name: Option<String>,
-    /// With the mode CertManager: the issuer.
+    /// cert-manager issuer of the server and client certificates. Required when mode is CertManager, and not
+    /// allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// Whether members that listen for clients under TLS do so in plain text too, so that clients can be moved to TLS one
-    /// after the other.
+    /// Serves clients in plaintext in addition to TLS, so that you can move clients to TLS gradually. Not
+    /// allowed when mode is Disabled. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub plaintext: bool,
-    /// More DNS names and IP addresses by which clients reach the members, for the certificates that the operator or cert-manager
-    /// makes. A change restarts nobody.
+    /// Additional DNS names and IP addresses (subject alternative names) for the server certificates that the
+    /// operator or cert-manager issues. At most 64 entries, in lowercase. Changing this field does not
+    /// restart members.
     #[serde(default, deserialize_with = "scalars::null_is_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = rules::MAP_SIZE), inner(length(max = rules::NAME_LENGTH)), extend("nullable" = true))]
     #[x_kube(validation = rules::extra_names())]
     pub extra_names: Vec<String>,
 }
 
-/// An issuer of cert-manager.
+/// A reference to a cert-manager issuer.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
-    /// Its name.
+    /// Name of the issuer.
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub name: String,
-    /// Its kind; Issuer when absent, which is one of the cluster's own namespace.
+    /// Kind of the issuer, such as ClusterIssuer. Defaults to Issuer, which must be in the cluster's
+    /// namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub kind: Option<String>,
-    /// The group of its kind; cert-manager.io when absent.
+    /// API group of the issuer. Defaults to cert-manager.io.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub group: Option<String>,
 }
 
-/// Certificates of a side that others make.
+/// The source of peer or client certificates that Quorate does not manage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExternalCertificates {
-    /// They are in Secrets.
+    /// The user provides the certificates in Secrets.
     Secrets {
-        /// That with `ca.crt`, `tls.crt` and `tls.key` for members.
+        /// The name of the Secret with `ca.crt`, `tls.crt` and `tls.key` for the members.
         members: String,
-        /// That for clients.
+        /// The name of the Secret with the client certificate.
         clients: String,
     },
-    /// An issuer of cert-manager signs them.
+    /// A cert-manager issuer issues the certificates.
     Issuer(IssuerRef),
 }
 
-/// What the spec says of a side, under the same names for both.
+/// The fields that peer TLS and client TLS have in common.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct SideTls<'a> {
     pub(super) mode: Option<&'a str>,
@@ -134,9 +145,9 @@ pub(super) struct SideTls<'a> {
 }
 
 impl Tls {
-    /// What the spec says of a side.
+    /// Returns the peer or client settings of `spec`.
     pub(super) fn side(spec: Option<&Self>, side: Side) -> SideTls<'_> {
-        let said = match side {
+        let settings = match side {
             Side::Peer => spec.and_then(|tls| tls.peer.as_ref()).map(|peer| SideTls {
                 mode: peer.mode.as_deref(),
                 secret_name: peer.secret_name.as_deref(),
@@ -150,10 +161,11 @@ impl Tls {
                 issuer: client.issuer_ref.as_ref(),
             }),
         };
-        said.unwrap_or_default()
+        settings.unwrap_or_default()
     }
 
-    /// Who the certificates of a side shall be from; `None` for a mode that is absent, see [`Source::of`].
+    /// Returns the certificate source that the spec requests, or `None` if the mode is unset. See
+    /// [`Source::of`] for the default.
     pub fn asked(spec: Option<&Self>, side: Side) -> Option<Source> {
         Some(match Self::side(spec, side).mode? {
             "Managed" => Source::Managed,
@@ -162,23 +174,25 @@ impl Tls {
         })
     }
 
-    /// Where the certificates of a side come from that others make; `None` for any other side.
+    /// Returns the external certificate source if the mode is `Secret` or `CertManager`, and `None`
+    /// otherwise.
     pub fn given(spec: Option<&Self>, side: Side) -> Option<ExternalCertificates> {
-        let said = Self::side(spec, side);
-        match said.mode? {
+        let settings = Self::side(spec, side);
+        match settings.mode? {
             "Secret" => {
-                let members = said.secret_name?;
+                let members = settings.secret_name?;
                 Some(ExternalCertificates::Secrets {
                     members: members.to_owned(),
-                    clients: said.client_secret_name.unwrap_or(members).to_owned(),
+                    clients: settings.client_secret_name.unwrap_or(members).to_owned(),
                 })
             }
-            "CertManager" => Some(ExternalCertificates::Issuer(said.issuer?.clone())),
+            "CertManager" => Some(ExternalCertificates::Issuer(settings.issuer?.clone())),
             _ => None,
         }
     }
 
-    /// More names for the members' certificates, addresses written as they are read from one.
+    /// Returns `extraNames`, with IP addresses in the canonical form in which they are read from a
+    /// certificate.
     pub fn extra_names(spec: Option<&Self>) -> Vec<String> {
         let names =
             spec.and_then(|tls| tls.client.as_ref()).into_iter().flat_map(|client| &client.extra_names);
@@ -187,7 +201,7 @@ impl Tls {
             .collect()
     }
 
-    /// Whether clients are served in plain text beside TLS.
+    /// Returns whether clients are served in plaintext in addition to TLS.
     pub fn client_plaintext(spec: Option<&Self>) -> bool {
         spec.and_then(|tls| tls.client.as_ref()).is_some_and(|client| client.plaintext)
     }

@@ -1,4 +1,4 @@
-//! `EtcdUser` and `spec.auth`: who may do what with which keys.
+//! The `EtcdUser` resource and `spec.auth`: authentication and key permissions.
 
 use kube::{CustomResource, KubeSchema};
 use quorate_plan::{
@@ -9,23 +9,26 @@ use serde::{Deserialize, Serialize};
 
 use super::{rules, scalars, user_rules};
 
-/// etcd's authentication.
+/// Configuration of etcd authentication.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
-    /// Enabled: a client may do what its user may, known by a certificate or, in plain text, a password. Disabled: every client
-    /// may do everything. When absent it stays as it is, and is off in a new cluster.
+    /// Turns etcd authentication on or off. Enabled: a client authenticates with a certificate, or with a
+    /// password on plaintext connections, and has the permissions of its user. Disabled: every client has
+    /// full access. If unset, a new cluster has authentication off and an existing cluster keeps its current
+    /// setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&user_rules::MODES))]
     pub mode: Option<String>,
-    /// Other namespaces whose EtcdUsers this cluster takes. Whoever may make one there can get at all keys.
+    /// Other namespaces whose EtcdUsers may refer to this cluster. Anyone who can create an EtcdUser in one
+    /// of these namespaces can gain access to all keys.
     #[serde(default, deserialize_with = "scalars::null_is_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("nullable" = true))]
     pub allowed_namespaces: Vec<String>,
 }
 
-/// What the user shall be.
+/// The desired state of the user.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
     group = "quorate.dev",
@@ -36,68 +39,73 @@ pub struct Auth {
     namespaced,
     status = "EtcdUserStatus",
     derive = "PartialEq",
-    doc = "A user of an etcd cluster. All that its clients need is in the Secret <name>-etcd.",
+    doc = "EtcdUser describes a user of an etcd cluster and its permissions. The Secret <name>-etcd holds \
+           the user's credentials and the cluster's endpoints.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Ready", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].status"#),
     printcolumn(name = "Status", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].reason"#),
     printcolumn(name = "Expires", type_ = "string", json_path = ".status.expires", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    validation = user_rules::name_shape(),
-    validation = user_rules::name_is_free()
+    validation = user_rules::name_format(),
+    validation = user_rules::name_not_reserved()
 )]
-#[x_kube(validation = user_rules::cluster_stays())]
+#[x_kube(validation = user_rules::cluster_immutable())]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdUserSpec {
-    /// The EtcdCluster.
+    /// Name of the EtcdCluster to create the user in. Immutable.
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]
     pub cluster: String,
-    /// Its namespace, where that is another one. Its spec.auth.allowedNamespaces has to name this one then, and etcd knows the user
-    /// as <namespace>/<name>.
+    /// Namespace of the EtcdCluster. Defaults to the namespace of the EtcdUser. A cluster in another
+    /// namespace must list the user's namespace in spec.auth.allowedNamespaces, and the user's name in etcd
+    /// is then <namespace>/<name>. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     pub cluster_namespace: Option<String>,
-    /// The keys that the user may use: 1 to 32 prefixes or ranges.
+    /// Permissions of the user: 1 to 32 key prefixes or key ranges. No prefix may begin with another prefix
+    /// in the list.
     #[schemars(length(min = 1, max = user_rules::ENTRIES))]
     #[x_kube(validation = user_rules::no_overlap())]
     pub access: Vec<Access>,
 }
 
-/// Keys, and what may be done with them.
+/// A permission on a key prefix or a key range. Set either prefix, or both from and to.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = user_rules::prefix_or_range(), validation = user_rules::range_ascends())]
 pub struct Access {
-    /// All keys that begin with this; all keys if it is empty.
+    /// Grants access to all keys that begin with this prefix. An empty string matches every key. At most 256
+    /// characters. Cannot be combined with from and to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = user_rules::KEY_LENGTH))]
     pub prefix: Option<String>,
-    /// The first key of a range.
+    /// Start of a key range (inclusive). At most 256 characters. Requires to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = user_rules::KEY_LENGTH))]
     pub from: Option<String>,
-    /// The first key after it.
+    /// End of the key range (exclusive). At most 256 characters. Must sort after from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = user_rules::KEY_LENGTH))]
     pub to: Option<String>,
-    /// Read, Write or ReadWrite.
+    /// Type of access: Read, Write or ReadWrite.
     pub may: May,
 }
 
-/// What became of a user.
+/// The observed state of the user.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EtcdUserStatus {
-    /// When its certificate ends. It is renewed after two thirds of its time.
+    /// Expiry time of the user's certificate. The certificate is renewed after two thirds of its lifetime.
     #[serde(default)]
     pub expires: Option<String>,
-    /// Ready.
+    /// Conditions of the user. The only type is Ready.
     #[serde(default)]
     pub conditions: Vec<Condition>,
 }
 
 impl Access {
-    /// The same as etcd has it.
+    /// Converts the entry to an etcd permission.
     fn permission(&self) -> Permission {
-        // For etcd the least key is a single zero, and as an end that means none.
+        // In etcd, a single zero byte is the smallest key. As a range end, it means that the range is
+        // unbounded.
         let key = |text: Option<&String>| {
             text.filter(|text| !text.is_empty()).map_or(vec![0], |text| text.clone().into())
         };
@@ -106,19 +114,20 @@ impl Access {
         if let Some(last) =
             to.last_mut().filter(|_| self.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()))
         {
-            // UTF-8 has no byte 255.
+            // This cannot overflow, because UTF-8 never contains the byte 255.
             *last += 1;
         }
         Permission { from, to, may: self.may }
     }
 }
 
-/// The same for all entries of a user. etcd keeps one permission for a range, so a prefix and a range that mean the same are joined.
+/// Converts a user's access entries to etcd permissions. etcd stores one permission per range, so entries
+/// that cover the same range are merged.
 pub fn permissions(access: &[Access]) -> Vec<Permission> {
     let mut all = Vec::<Permission>::with_capacity(access.len());
     for new in access.iter().map(Access::permission) {
-        match all.iter_mut().find(|one| one.has_range_of(&new)) {
-            Some(one) if one.may != new.may => one.may = May::ReadWrite,
+        match all.iter_mut().find(|existing| existing.has_range_of(&new)) {
+            Some(existing) if existing.may != new.may => existing.may = May::ReadWrite,
             Some(_) => {}
             None => all.push(new),
         }

@@ -1,4 +1,4 @@
-//! The rules of an EtcdUser and of `spec.auth` as CEL, with the messages that they have also without a server.
+//! The CEL validation rules of EtcdUser and `spec.auth`. The manifest reader uses the same messages.
 
 use kube::core::Rule;
 use quorate_plan::{
@@ -9,34 +9,36 @@ use quorate_plan::{
 use super::rules::{list, rule};
 
 pub(super) const MODES: [&str; 2] = ["Enabled", "Disabled"];
-/// How many prefixes and ranges a user may have.
+/// The maximum number of entries in `spec.access`.
 pub(super) const ENTRIES: usize = 32;
-/// The longest key in them, in characters.
+/// The maximum length of a key or prefix in `spec.access`, in characters.
 pub(super) const KEY_LENGTH: usize = 256;
 pub(super) const RESERVED: [&str; 4] = [ROOT, CLIENT, OPERATOR, ADMIN];
 
-pub(super) const NAME_SHAPE: &str = "the name of a user has 1 to 63 lower-case letters, digits, dots and dashes, and begins with a letter or digit";
-pub(super) const NAME_RESERVED: &str = "root, client, quorate-operator, quorate-admin and names that a member may get are reserved, since Quorate uses them itself; use another name";
-pub(super) const PREFIX_OR_RANGE: &str = "write either prefix, or from and to";
-pub(super) const DESCENDS: &str = "the range ends before it begins: to has to sort after from";
+pub(super) const NAME_FORMAT: &str = "a user name must be 1 to 63 lowercase letters, digits, dots or dashes, \
+    and begin with a letter or digit";
+pub(super) const NAME_RESERVED: &str = "root, client, quorate-operator, quorate-admin and names in the format \
+    of a member name are reserved for Quorate; use another name";
+pub(super) const PREFIX_OR_RANGE: &str = "set either prefix, or both from and to";
+pub(super) const EMPTY_RANGE: &str = "the key range is empty: \"to\" must sort after \"from\"";
 pub(super) const OVERLAP: &str =
-    "one prefix begins with another, and etcd adds permissions up; keep one of them";
+    "one prefix begins with another, and etcd would combine their permissions; keep only one of them";
 
-pub(super) fn name_shape() -> Rule {
-    rule("self.metadata.name.size() <= 63", NAME_SHAPE)
+pub(super) fn name_format() -> Rule {
+    rule("self.metadata.name.size() <= 63", NAME_FORMAT)
 }
 
-pub(super) fn name_is_free() -> Rule {
+pub(super) fn name_not_reserved() -> Rule {
     let member = "self.metadata.name.size() == self.spec.cluster.size() + 6 && self.metadata.name.startsWith(self.spec.cluster) && \
                   self.metadata.name.matches('-[bcdfghjklmnpqrstvwxz2456789]{5}$')";
     rule(format!("!(self.metadata.name in {}) && !({member})", list(&RESERVED)), NAME_RESERVED)
 }
 
-pub(super) fn cluster_stays() -> Rule {
+pub(super) fn cluster_immutable() -> Rule {
     let namespace = |of| format!("(has({of}.clusterNamespace) ? {of}.clusterNamespace : '')");
     rule(
         format!("self.cluster == oldSelf.cluster && {} == {}", namespace("self"), namespace("oldSelf")),
-        "a user cannot move to another cluster; make a new one",
+        "cluster and clusterNamespace cannot be changed; create a new EtcdUser",
     )
 }
 
@@ -45,7 +47,7 @@ pub(super) fn prefix_or_range() -> Rule {
 }
 
 pub(super) fn range_ascends() -> Rule {
-    rule("!has(self.from) || !has(self.to) || self.from < self.to", DESCENDS)
+    rule("!has(self.from) || !has(self.to) || self.from < self.to", EMPTY_RANGE)
 }
 
 pub(super) fn no_overlap() -> Rule {

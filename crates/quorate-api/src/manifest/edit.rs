@@ -1,35 +1,37 @@
-//! Changing the size in the text of a manifest, and nothing else of it.
+//! Edits `spec.size` in the text of a manifest without changing anything else.
 
 use quorate_util::yaml::{self, Shape};
 
 use super::{ManifestError, read_document};
 
-/// The text with another size: comments, layout and further documents stay as they are.
+/// Returns `text` with `spec.size` set to `size`. Comments, formatting and other documents are preserved.
 ///
 /// # Errors
-/// When the text is not a manifest, or its size is not a plain number of its own, but an alias or merged from elsewhere.
+/// Returns an error if the text is not a manifest, or if the size is not a plain number that can change on
+/// its own, for example because it is an alias, comes from a merge key or is referenced by another field.
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     let (_, document) = read_document(text)?;
     let refuse = |why: &str| ManifestError::SizeNotEditable { why: why.to_owned() };
-    let nodes = yaml::outline(&document).map_err(|error| super::error::of_yaml(error, &document))?;
+    let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error, &document))?;
     let node = nodes
         .iter()
         .find(|node| node.path == ["spec", "size"])
-        .ok_or_else(|| refuse("it is merged from elsewhere"))?;
-    let Shape::Plain(_) = node.shape else { return Err(refuse("it is not a plain number there")) };
-    let bytes = node.bytes.clone().ok_or_else(|| refuse("its place is not known"))?;
+        .ok_or_else(|| refuse("the value comes from a YAML merge key"))?;
+    let Shape::Plain(_) = node.shape else { return Err(refuse("the value is not a plain number")) };
+    let bytes = node.bytes.clone().ok_or_else(|| refuse("the position of the value is unknown"))?;
     let (Some(before), Some(after)) = (text.get(..bytes.start), text.get(bytes.end..)) else {
-        return Err(refuse("its place is not known"));
+        return Err(refuse("the position of the value is unknown"));
     };
     let edited = format!("{before}{size}{after}");
     if differs_only_in_size(&document, &edited, size) {
         Ok(edited)
     } else {
-        Err(refuse("other values depend on it"))
+        Err(refuse("other fields refer to the value"))
     }
 }
 
-/// Whether the edit did what it should: the one check that counts, whatever the YAML looks like.
+/// Returns whether the edit changed the size and nothing else. Comparing the parsed documents makes the check
+/// independent of the YAML syntax used.
 fn differs_only_in_size(document: &str, edited: &str, size: i64) -> bool {
     let Ok(mut expected) = yaml::from_str::<serde_json::Value>(document) else { return false };
     let Some(old) = expected.pointer_mut("/spec/size") else { return false };

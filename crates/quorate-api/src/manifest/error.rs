@@ -1,4 +1,4 @@
-//! What can be wrong with a manifest, in words that name the field, the place and the way out.
+//! Manifest errors. Each message names the field, its position and the fix.
 
 use std::fmt;
 
@@ -6,76 +6,78 @@ use quorate_util::yaml::{self, Position, Shape};
 
 use super::{API_VERSION, KIND, node_at};
 
-/// Why a text is not a manifest of a cluster.
+/// The reason why a text is not a valid cluster manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// Nothing is in it.
+    /// The text contains no YAML document.
     #[error(
-        "there is no document: write one with apiVersion: {API_VERSION}, kind: {KIND}, metadata and spec"
+        "the manifest is empty: add a document with apiVersion: {API_VERSION}, kind: {KIND}, metadata and \
+         spec"
     )]
     Empty,
-    /// Its one document is something else.
+    /// The only document is not an EtcdCluster.
     #[error(
-        "{} is not an EtcdCluster: it needs apiVersion: {API_VERSION} and kind: {KIND}",
+        "{} is not an EtcdCluster: expected apiVersion: {API_VERSION} and kind: {KIND}",
         named(api_version, kind)
     )]
     WrongKind {
-        /// The `apiVersion` it has, or nothing.
+        /// The document's `apiVersion`, or an empty string.
         api_version: String,
-        /// The `kind` it has, or nothing.
+        /// The document's `kind`, or an empty string.
         kind: String,
     },
-    /// None of its documents is a cluster.
+    /// There are several documents, and none is an EtcdCluster.
     #[error(
-        "none of the {} documents is an EtcdCluster ({}): one needs apiVersion: {API_VERSION} and kind: {KIND}",
+        "none of the {} documents is an EtcdCluster ({}): expected apiVersion: {API_VERSION} and kind: \
+         {KIND}",
         found.len(),
         found.join(", ")
     )]
     NoCluster {
-        /// The `apiVersion` and `kind` of each.
+        /// The `apiVersion` and `kind` of each document.
         found: Vec<String>,
     },
-    /// More than one of its documents is a cluster.
-    #[error("{count} documents are an EtcdCluster, and one is expected: keep one of them in this file")]
+    /// More than one document is an EtcdCluster.
+    #[error("the manifest has {count} EtcdCluster documents: keep only one in this file")]
     SeveralClusters {
-        /// How many.
+        /// The number of EtcdCluster documents.
         count: usize,
     },
     /// The cluster has no name.
     #[error("metadata.name is missing: give the cluster a name")]
     NoName,
-    /// There is no spec.
-    #[error("spec is missing: the smallest one is spec: {{size: 3}}")]
+    /// The cluster has no spec.
+    #[error("spec is missing: add at least spec: {{size: 3}}")]
     NoSpec,
-    /// It is not YAML, or a value does not fit its field.
+    /// The text is not valid YAML, or a field has an invalid value.
     #[error("{}", invalid(*at, field, message))]
     Invalid {
-        /// Where, if it is known.
+        /// The position of the error, if known.
         at: Option<Position>,
-        /// The field, such as `spec.size`; empty when it is about the document as a whole.
+        /// The field, such as `spec.size`. Empty if the error concerns the whole document.
         field: String,
-        /// What is wrong, and the way out.
+        /// What is wrong and how to fix it.
         message: String,
     },
-    /// It has fields that an EtcdCluster does not have.
+    /// The document has fields that are not in the EtcdCluster schema.
     #[error("{}", all(.0))]
     UnknownFields(Vec<UnknownField>),
-    /// The size can't be changed in the text as it is written.
-    #[error("spec.size cannot be changed in this text, since {why}: edit the file by hand")]
+    /// `spec.size` is written in a way that cannot be edited automatically.
+    #[error("cannot update spec.size because {why}: edit the file manually")]
     SizeNotEditable {
-        /// What stands in the way.
+        /// The reason, as a clause that follows "because".
         why: String,
     },
 }
 
-/// A field that an EtcdCluster does not have.
+/// A field that is not in the EtcdCluster schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnknownField {
-    /// Its path, such as `spec.sise`.
+    /// The path of the field, such as `spec.sise`.
     pub path: String,
-    /// Where it is, if that is known.
+    /// The position of the key, if known.
     pub at: Option<Position>,
-    /// The fields that could stand there.
+    /// The valid fields of the parent object.
     pub known: Vec<String>,
 }
 
@@ -86,38 +88,38 @@ impl fmt::Display for UnknownField {
         }
         write!(f, "{} is not a field of an EtcdCluster: correct or remove it", self.path)?;
         if !self.known.is_empty() {
-            write!(f, "; there are {}", self.known.join(", "))?;
+            write!(f, "; valid fields are {}", self.known.join(", "))?;
         }
         Ok(())
     }
 }
 
-/// An error of the reader, with the field it is about.
-pub(super) fn of_yaml(error: yaml::Error, document: &str) -> ManifestError {
+/// Converts a YAML error to a manifest error that names the affected field.
+pub(super) fn from_yaml(error: yaml::Error, document: &str) -> ManifestError {
     let nodes = yaml::outline(document).unwrap_or_default();
     let node = error.at.and_then(|at| node_at(&nodes, at));
     let mut field = node.map(yaml::Node::dotted).unwrap_or_default();
     let mut at = error.at;
     let mut message = error.message;
-    let size = |field: &str| if field == "spec.size" { "; use 3, 5, 7 or 9" } else { "" };
+    let hint = |field: &str| if field == "spec.size" { "; use 3, 5, 7 or 9" } else { "" };
     if let Some(missing) = error.missing {
         let object = error.at.map(|at| object_at(&nodes, at)).unwrap_or_default();
         field = if object.is_empty() { missing.to_owned() } else { format!("{object}.{missing}") };
-        message = format!("it is missing{}", size(&field));
+        message = format!("required field is missing{}", hint(&field));
     } else if let Some(node) = node
         && let Some(rest) = message.strip_prefix("this is")
         && let Shape::Plain(text) | Shape::Text(text) = &node.shape
     {
-        let nothing = node.bytes.as_ref().is_some_and(std::ops::Range::is_empty);
-        let text = if nothing { "an empty value".to_owned() } else { format!("{text:?}") };
-        message = format!("{text} is{rest}{}", size(&field));
-        // The reader may point at the key.
+        let is_empty = node.bytes.as_ref().is_some_and(std::ops::Range::is_empty);
+        let text = if is_empty { "an empty value".to_owned() } else { format!("{text:?}") };
+        message = format!("{text} is{rest}{}", hint(&field));
+        // The parser may have reported the position of the key. Use the position of the value.
         at = Some(node.at);
     }
     ManifestError::Invalid { at, field, message }
 }
 
-/// The path of the object that begins at a place, or of the one around the key that stands there.
+/// Returns the path of the object that starts at `at`, or of the object that contains the key at `at`.
 fn object_at(nodes: &[yaml::Node], at: Position) -> String {
     if let Some(object) = nodes.iter().find(|node| node.at == at && node.shape == Shape::Object) {
         return object.dotted();
@@ -127,9 +129,9 @@ fn object_at(nodes: &[yaml::Node], at: Position) -> String {
 }
 
 fn invalid(at: Option<Position>, field: &str, message: &str) -> String {
-    let place = at.map(|at| format!("{at}: ")).unwrap_or_default();
+    let position = at.map(|at| format!("{at}: ")).unwrap_or_default();
     let field = if field.is_empty() { String::new() } else { format!("{field}: ") };
-    format!("{place}{field}{message}")
+    format!("{position}{field}{message}")
 }
 
 fn named(api_version: &str, kind: &str) -> String {

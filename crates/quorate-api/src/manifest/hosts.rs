@@ -1,4 +1,4 @@
-//! `kind: EtcdHosts`: the document beside an EtcdCluster that says on which hosts it runs.
+//! `kind: EtcdHosts`: the document next to an EtcdCluster that lists the hosts to run the cluster on.
 
 use std::{net::IpAddr, str::FromStr};
 
@@ -9,28 +9,29 @@ use super::{API_VERSION, ManifestError, error, kind_of};
 
 const KIND: &str = "EtcdHosts";
 
-/// One host, as a person names it.
+/// One host in an EtcdHosts document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostSpec {
-    /// What commands and the status call it.
+    /// The name that commands and the status use for the host.
     pub name: String,
-    /// Where clients and the other hosts reach it.
+    /// The IP address at which clients and the other hosts reach the host.
     pub address: IpAddr,
-    /// What `ssh` takes as its destination, such as `admin@10.9.17.201`; the address when absent.
+    /// The `ssh` destination, such as `admin@10.9.17.201`. Defaults to the address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ssh: Option<String>,
-    /// What fails together with it, such as a rack.
+    /// The failure domain of the host, such as a rack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
 }
 
-/// `NAME=ADDRESS`.
+/// Parses `NAME=ADDRESS`.
 impl FromStr for HostSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (name, address) = text.split_once('=').ok_or("write NAME=ADDRESS, such as host4=10.9.17.204")?;
-        let address = address.parse().map_err(|_| format!("{address:?} is no IP address"))?;
+        let (name, address) =
+            text.split_once('=').ok_or("expected NAME=ADDRESS, such as host4=10.9.17.204")?;
+        let address = address.parse().map_err(|_| format!("{address:?} is not an IP address"))?;
         Ok(Self { name: name.to_owned(), address, ssh: None, zone: None })
     }
 }
@@ -45,7 +46,7 @@ struct Document {
     _metadata: Option<std::collections::BTreeMap<String, IgnoredAny>>,
     #[serde(default)]
     hosts: Vec<HostSpec>,
-    /// Where people who know Kubernetes write them.
+    /// `spec.hosts` is accepted too, because Kubernetes users expect the list there.
     spec: Option<Spec>,
 }
 
@@ -54,10 +55,10 @@ struct Spec {
     hosts: Vec<HostSpec>,
 }
 
-/// The hosts of a manifest; `None` when it has no such document.
+/// Returns the hosts of a manifest, or `None` if it has no EtcdHosts document.
 ///
 /// # Errors
-/// When they are not written as they have to be.
+/// Returns an error if an EtcdHosts document is malformed or fails [`check`].
 pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
     let invalid =
         |field: &str, message| ManifestError::Invalid { at: None, field: field.to_owned(), message };
@@ -65,23 +66,23 @@ pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
     for document in yaml::split(text) {
         let kind = kind_of(document);
         if kind != KIND {
-            // Passed over like other kinds, it would make a cluster on this machine.
+            // Ignoring a misspelled kind like any other kind would create the cluster in local mode.
             if kind.trim_end_matches('s').eq_ignore_ascii_case("EtcdHost") {
-                return Err(invalid("kind", format!("{kind} is written {KIND}")));
+                return Err(invalid("kind", format!("unknown kind {kind}: use {KIND}")));
             }
             continue;
         }
         let document = document.in_place();
         let (read, ignored) = yaml::from_str_with_ignored::<Document>(&document)
-            .map_err(|why| error::of_yaml(why, &document))?;
+            .map_err(|why| error::from_yaml(why, &document))?;
         if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
             return Err(invalid(
                 field,
-                format!("it is no field of {KIND}, whose hosts have name, address, ssh and zone"),
+                format!("unknown field in {KIND}: a host has the fields name, address, ssh and zone"),
             ));
         }
         if read.api_version.is_some_and(|version| version != API_VERSION) {
-            return Err(invalid("apiVersion", format!("that of {KIND} is {API_VERSION}")));
+            return Err(invalid("apiVersion", format!("must be {API_VERSION} for {KIND}")));
         }
         all.get_or_insert_default()
             .extend(read.hosts.into_iter().chain(read.spec.into_iter().flat_map(|spec| spec.hosts)));
@@ -90,51 +91,56 @@ pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
     Ok(all)
 }
 
-/// Checks hosts that are to be those of one cluster.
+/// Validates the hosts of one cluster.
 ///
 /// # Errors
-/// What is wrong with the first one that can't be used.
+/// Returns the problem with the first invalid host.
 pub fn check(hosts: &[HostSpec]) -> Result<(), String> {
-    let is_word = |text: &str, signs: &str| {
+    let is_word = |text: &str, punctuation: &str| {
         text.len() <= 253
             && text.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && text.chars().all(|one| one.is_ascii_alphanumeric() || signs.contains(one))
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
     };
     for (index, HostSpec { name, address, ssh, zone }) in hosts.iter().enumerate() {
         if let Some(word) = [name].into_iter().chain(zone).find(|word| !is_word(word, "-._")) {
-            return Err(format!("{word:?} is no name: use letters and digits, and - . _ after the first"));
+            return Err(format!(
+                "{word:?} is not a valid host or zone name: use letters, digits, dashes, dots and \
+                 underscores, and begin with a letter or digit"
+            ));
         }
         if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
             return Err(format!(
-                "other hosts can't reach {name} at {address}: name the address of its network"
+                "other hosts cannot reach {name} at {address}: use the host's address on the shared network"
             ));
         }
         if let Some(ssh) = ssh.as_ref().filter(|ssh| !is_word(ssh, "-._@:/[]")) {
             return Err(format!(
-                "{ssh:?} is no destination of ssh: write USER@HOST or ssh://USER@HOST:PORT, and options into ~/.ssh/config"
+                "{ssh:?} is not a valid SSH destination: use USER@HOST or ssh://USER@HOST:PORT, and put \
+                 options in ~/.ssh/config"
             ));
         }
-        if let Some(twin) = hosts.iter().take(index).find(|one| one.name == *name || one.address == *address)
+        if let Some(duplicate) =
+            hosts.iter().take(index).find(|other| other.name == *name || other.address == *address)
         {
             return Err(format!(
-                "{}={} and {name}={address}: no two hosts have one name or address",
-                twin.name, twin.address
+                "{}={} conflicts with {name}={address}: each host needs a unique name and address",
+                duplicate.name, duplicate.address
             ));
         }
     }
     Ok(())
 }
 
-/// Checks that so many hosts are enough for a size.
+/// Checks that there are enough hosts for a cluster of `size` members.
 ///
 /// # Errors
-/// When they are not.
+/// Returns an error if there are fewer hosts than members.
 pub fn check_size(size: i64, hosts: usize) -> Result<(), String> {
     match usize::try_from(size).is_ok_and(|size| size <= hosts) {
         true => Ok(()),
-        false => {
-            Err(format!("{size} members need {size} hosts, and there would be {hosts}: add a host first"))
-        }
+        false => Err(format!(
+            "{size} members need {size} hosts, but the cluster would have {hosts}: add a host first"
+        )),
     }
 }
 
@@ -150,19 +156,20 @@ mod tests {
             assert_eq!(hosts, Some(vec!["a=10.0.0.1".parse().unwrap()]));
         }
         assert_eq!(read("kind: EtcdCluster"), Ok(None));
-        assert!(read("kind: etcdHost").unwrap_err().to_string().contains("is written EtcdHosts"));
+        assert!(read("kind: etcdHost").unwrap_err().to_string().contains("etcdHost: use EtcdHosts"));
         for (host, cause) in [
-            ("name: b, address: 10.0.0.1", "no two hosts"),
-            ("name: a, address: 10.0.0.2", "no two hosts"),
+            ("name: b, address: 10.0.0.1", "unique name and address"),
+            ("name: a, address: 10.0.0.2", "unique name and address"),
             ("name: b, address: b.example", "IP address"),
-            ("name: b, address: 127.0.0.1", "can't reach b"),
+            ("name: b, address: 127.0.0.1", "cannot reach b"),
             ("name: b", "missing"),
-            ("name: 'b c', address: 10.0.0.2", "is no name"),
-            ("name: b, address: 10.0.0.2, zon: x", "no field"),
-            ("name: b, address: 10.0.0.2, ssh: -v", "no destination"),
+            ("name: 'b c', address: 10.0.0.2", "is not a valid host or zone name"),
+            ("name: b, address: 10.0.0.2, zon: x", "unknown field"),
+            ("name: b, address: 10.0.0.2, ssh: -v", "not a valid SSH destination"),
         ] {
-            let said = read(&format!("kind: EtcdHosts\nhosts: [{one}, {{{host}}}]")).unwrap_err().to_string();
-            assert!(said.contains(cause), "{host}: {said}");
+            let message =
+                read(&format!("kind: EtcdHosts\nhosts: [{one}, {{{host}}}]")).unwrap_err().to_string();
+            assert!(message.contains(cause), "{host}: {message}");
         }
     }
 }

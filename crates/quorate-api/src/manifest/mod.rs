@@ -1,4 +1,4 @@
-//! The document that people write: YAML or JSON, the same that `kubectl apply` takes.
+//! Reads manifests: the same YAML or JSON that `kubectl apply` accepts.
 
 mod edit;
 mod error;
@@ -15,33 +15,34 @@ use quorate_util::yaml::{self, Node};
 
 use super::{API_VERSION, EtcdClusterSpec, KIND, crds};
 
-/// What a manifest says.
+/// The parsed content of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
     /// The name of the cluster.
     pub name: String,
-    /// Its namespace, which means nothing on one machine.
+    /// The namespace of the cluster. Ignored in local mode.
     pub namespace: Option<String>,
-    /// What the cluster shall be; whether the values make sense is for [`super::validate::check`] to say.
+    /// The spec, not yet validated: see [`super::validate::check`].
     pub spec: EtcdClusterSpec,
-    /// The EtcdUsers beside it.
+    /// The EtcdUsers in the same manifest.
     pub users: UserSpecs,
 }
 
-/// Reads the one EtcdCluster of a text. Documents of other kinds may stand beside it.
+/// Reads the EtcdCluster and the EtcdUsers of a manifest. Documents of other kinds are ignored.
 ///
 /// # Errors
-/// When there is none or more than one, when the text is not YAML, when a value is of the wrong type, and when a field
-/// is unknown or there twice. Places are those in the text.
+/// Returns an error if the text is not YAML, does not have exactly one EtcdCluster, has a value of the wrong
+/// type, has an unknown or duplicate field, or has an invalid EtcdUser. Positions are relative to `text`.
 pub fn read(text: &str) -> Result<Manifest, ManifestError> {
     let (manifest, _) = read_document(text)?;
     Ok(manifest)
 }
 
-/// Where a field such as `spec.size` is written, or the closest field around it that is; `None` when the text is not a
-/// manifest. It gives a place to what [`super::validate`] finds.
+/// Returns the position of a field such as `spec.size`, or of its closest ancestor if the field is not in the
+/// text. Returns `None` if the text is not a manifest. Used to locate the problems that [`super::validate`]
+/// reports.
 pub fn position(text: &str, field: &str) -> Option<yaml::Position> {
-    let nodes = yaml::outline(&the_cluster(text).ok()?).ok()?;
+    let nodes = yaml::outline(&cluster_document(text).ok()?).ok()?;
     let around = |node: &&Node| {
         let path = node.dotted();
         path == field
@@ -51,14 +52,14 @@ pub fn position(text: &str, field: &str) -> Option<yaml::Position> {
     nodes.iter().filter(around).max_by_key(|node| node.path.len()).map(|node| node.at)
 }
 
-/// As [`read`], with the document that it was read from.
+/// Like [`read`], but also returns the EtcdCluster document.
 fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
-    let document = the_cluster(text)?;
+    let document = cluster_document(text)?;
     let (whole, ignored) = match yaml::from_str_with_ignored::<Document>(&document) {
         Ok(read) => read,
-        Err(error) => return Err(error::of_yaml(error, &document)),
+        Err(error) => return Err(error::from_yaml(error, &document)),
     };
-    // Metadata and status are the server's to check: they may hold whatever Kubernetes allows there.
+    // Metadata and status may contain anything that Kubernetes allows, so only the API server checks them.
     let unknown: Vec<_> = ignored
         .iter()
         .filter(|path| !path.starts_with("metadata."))
@@ -74,7 +75,7 @@ fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
     Ok((Manifest { name, namespace: metadata.namespace, spec, users }, document))
 }
 
-/// A document of the right kind, strictly.
+/// The top-level fields of an EtcdCluster document.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
@@ -94,7 +95,7 @@ struct Metadata {
     namespace: Option<String>,
 }
 
-/// What tells the kind of a document, whatever else is in it.
+/// The fields that identify the kind of any document.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Header {
@@ -102,19 +103,19 @@ struct Header {
     kind: Option<String>,
 }
 
-/// Empty if it has none, or can't be read.
+/// Returns the kind of a document, or an empty string if the kind is missing or cannot be parsed.
 fn kind_of(document: yaml::Document<'_>) -> String {
     yaml::from_str::<Header>(document.alone()).ok().and_then(|header| header.kind).unwrap_or_default()
 }
 
-/// The document of a text that is an EtcdCluster, in its place.
-fn the_cluster(text: &str) -> Result<String, ManifestError> {
+/// Returns the only EtcdCluster document of `text`, padded so that positions match those in `text`.
+fn cluster_document(text: &str) -> Result<String, ManifestError> {
     let mut clusters = Vec::new();
     let mut others = Vec::new();
     for document in yaml::split(text) {
         let header = yaml::from_str::<Option<Header>>(document.alone())
             .or_else(|_| yaml::from_str(&document.in_place()));
-        let Some(header) = header.map_err(|error| error::of_yaml(error, &document.in_place()))? else {
+        let Some(header) = header.map_err(|error| error::from_yaml(error, &document.in_place()))? else {
             continue;
         };
         let kind = header.kind.unwrap_or_default();
@@ -151,7 +152,7 @@ fn unknown_field(path: &str, document: &str) -> UnknownField {
     }
 }
 
-/// The innermost value that begins at a place, or whose key does.
+/// Returns the innermost value that starts at `at`, or whose key starts there.
 fn node_at(nodes: &[Node], at: yaml::Position) -> Option<&Node> {
     nodes.iter().rev().find(|node| node.at == at || node.key == at)
 }

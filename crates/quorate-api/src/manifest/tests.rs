@@ -49,17 +49,17 @@ fn absent_and_empty_values_are_defaults() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_place() {
+fn errors_name_the_field_and_its_position() {
     let other = |text: &str| text.to_owned();
     let spec = |spec: &str| format!("{SMALLEST}spec: {spec}\n");
     let table = [
-        (other(""), "there is no document"),
-        (other("# nothing\n---\n"), "there is no document"),
-        (other("hello"), "line 1, column 1: an object with fields is expected"),
-        (other("- a"), "line 1, column 1: an object with fields is expected"),
+        (other(""), "the manifest is empty"),
+        (other("# nothing\n---\n"), "the manifest is empty"),
+        (other("hello"), "line 1, column 1: expected an object"),
+        (other("- a"), "line 1, column 1: expected an object"),
         (
             other("kind: Pod\napiVersion: v1\n"),
-            "Pod of v1 is not an EtcdCluster: it needs apiVersion: quorate.dev/v1alpha1 and kind: EtcdCluster",
+            "Pod of v1 is not an EtcdCluster: expected apiVersion: quorate.dev/v1alpha1 and kind: EtcdCluster",
         ),
         (other("spec: {size: 3}"), "a document without apiVersion and kind is not an EtcdCluster"),
         (
@@ -72,52 +72,49 @@ fn what_is_wrong_is_named_with_its_place() {
         ),
         (
             format!("{SMALLEST}spec: {{size: 3}}\n---\n{SMALLEST}spec: {{size: 3}}\n"),
-            "2 documents are an EtcdCluster",
+            "the manifest has 2 EtcdCluster documents",
         ),
         (format!("{SMALLEST}spec: {{size: 3\n"), "line "),
-        (SMALLEST.to_owned(), "spec is missing: the smallest one is spec: {size: 3}"),
+        (SMALLEST.to_owned(), "spec is missing: add at least spec: {size: 3}"),
         (
             other("apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nspec: {size: 3}\n"),
             "metadata.name is missing",
         ),
-        (spec("{}"), "spec.size: it is missing; use 3, 5, 7 or 9"),
+        (spec("{}"), "spec.size: required field is missing; use 3, 5, 7 or 9"),
         (
             spec("{size: three}"),
-            "line 4, column 14: spec.size: \"three\" is not a whole number; use 3, 5, 7 or 9",
+            "line 4, column 14: spec.size: \"three\" is not an integer; use 3, 5, 7 or 9",
         ),
-        (
-            spec("{size: \"3\"}"),
-            "line 4, column 14: spec.size: \"3\" is not a whole number; use 3, 5, 7 or 9",
-        ),
-        (spec("{size: 3.5}"), "spec.size: \"3.5\" is not a whole number; use 3, 5, 7 or 9"),
-        (spec("{size: }"), "spec.size: an empty value is not a whole number; use 3, 5, 7 or 9"),
+        (spec("{size: \"3\"}"), "line 4, column 14: spec.size: \"3\" is not an integer; use 3, 5, 7 or 9"),
+        (spec("{size: 3.5}"), "spec.size: \"3.5\" is not an integer; use 3, 5, 7 or 9"),
+        (spec("{size: }"), "spec.size: an empty value is not an integer; use 3, 5, 7 or 9"),
         (spec("{size: [3]}"), "spec.size"),
-        (spec("{size: 3, size: 5}"), "line 4, column 17: spec.size: size is there twice; remove one of them"),
-        (spec("{size: 3, version: 3.6}"), "spec.version: a text is expected: write it in quotes, \"3.6\""),
+        (spec("{size: 3, size: 5}"), "line 4, column 17: spec.size: duplicate key size; remove one of them"),
+        (spec("{size: 3, version: 3.6}"), "spec.version: expected a string: write it in quotes, \"3.6\""),
         (spec("{size: 3, paused: maybe}"), "spec.paused: \"maybe\" is not true or false"),
         (
             spec("{size: 3, etcd: {extraArgs: {max-txn-ops: 5}}}"),
-            "spec.etcd.extraArgs.max-txn-ops: a text is expected: write it in quotes, \"5\"",
+            "spec.etcd.extraArgs.max-txn-ops: expected a string: write it in quotes, \"5\"",
         ),
-        (spec("{size: 3, etcd: {extraArgs: [a]}}"), "spec.etcd.extraArgs: an object with fields is expected"),
+        (spec("{size: 3, etcd: {extraArgs: [a]}}"), "spec.etcd.extraArgs: expected an object"),
         (
             spec("{size: 3, etcd: {heartbeatInterval: 100ms}}"),
-            "spec.etcd.heartbeatInterval: \"100ms\" is not a whole number",
+            "spec.etcd.heartbeatInterval: \"100ms\" is not an integer",
         ),
         (
             spec("{size: 3, storage: {volumeClaimTemplate: {spec: {}}}}"),
-            "spec.storage.volumeClaimTemplate.spec.resources: it is missing",
+            "spec.storage.volumeClaimTemplate.spec.resources: required field is missing",
         ),
         (
             spec("{size: 3, sise: 3}"),
-            "line 4, column 17: spec.sise is not a field of an EtcdCluster: correct or remove it; there are asleep, auth, backup, bootstrap, deletionPolicy, etcd, image, imagePullPolicy, maintenance, paused, podTemplate, services, size, storage, tls, version",
+            "line 4, column 17: spec.sise is not a field of an EtcdCluster: correct or remove it; valid fields are asleep, auth, backup, bootstrap, deletionPolicy, etcd, image, imagePullPolicy, maintenance, paused, podTemplate, services, size, storage, tls, version",
         ),
         (spec("{size: 3, etcd: {snapshots: 3}}"), "spec.etcd.snapshots is not a field"),
         (
             format!("{SMALLEST}spec: {{size: 3}}\nsize: 3\n"),
-            "line 5, column 1: size is not a field of an EtcdCluster: correct or remove it; there are apiVersion, kind, metadata, spec",
+            "line 5, column 1: size is not a field of an EtcdCluster: correct or remove it; valid fields are apiVersion, kind, metadata, spec",
         ),
-        (other("a: 1\na: 2\n"), "a is there twice"),
+        (other("a: 1\na: 2\n"), "duplicate key a"),
     ];
     let wrong: Vec<_> = table
         .iter()
@@ -129,13 +126,13 @@ fn what_is_wrong_is_named_with_its_place() {
 }
 
 #[test]
-fn places_are_those_of_the_whole_file() {
+fn positions_are_relative_to_the_whole_file() {
     let text = format!("kind: A\napiVersion: v1\n---\n{SMALLEST}spec:\n  size: three\n");
     assert!(refused(&text).starts_with("line 8, column 9: spec.size"), "{}", refused(&text));
 }
 
 #[test]
-fn a_field_has_a_place_even_when_only_those_around_it_are_written() {
+fn an_absent_field_has_the_position_of_its_closest_ancestor() {
     let text = format!("{SMALLEST}spec:\n  size: 4\n  etcd: {{snapshotCount: 0}}\n");
     let place = |field: &str| position(&text, field).map(|at| (at.line, at.column));
     assert_eq!(place("spec.size"), Some((5, 9)));
@@ -149,10 +146,10 @@ fn a_field_has_a_place_even_when_only_those_around_it_are_written() {
 #[test]
 fn a_refused_value_is_named_as_it_was_written() {
     for (spec, expected) in [
-        ("size: -3", "spec.size: -3 is not a cluster size"),
+        ("size: -3", "spec.size: -3 is not a valid cluster size"),
         (
             "size: 3, etcd: {snapshotCount: 0}",
-            "spec.etcd.snapshotCount: 0 is not allowed: use a number of raft entries",
+            "spec.etcd.snapshotCount: 0 is not allowed: use at least 1 raft entry",
         ),
         (
             "size: 3, etcd: {logLevel: loud}",
@@ -189,7 +186,7 @@ fn the_size_changes_and_nothing_else() {
 }
 
 #[test]
-fn a_size_that_is_not_its_own_is_left_alone() {
+fn a_size_shared_by_an_anchor_is_not_edited() {
     let head = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\n";
     let table = [
         "metadata: {name: demo, generation: &n 3}\nspec: {size: *n}\n",
@@ -200,6 +197,6 @@ fn a_size_that_is_not_its_own_is_left_alone() {
         let text = format!("{head}{rest}");
         assert!(read(&text).is_ok(), "{text}");
         let error = with_size(&text, 5).unwrap_err().to_string();
-        assert!(error.contains("edit the file by hand"), "{error}");
+        assert!(error.contains("edit the file manually"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! `kind: EtcdUser` beside an EtcdCluster, where there is no API server to check it.
+//! Reads and validates the EtcdUser documents of a manifest, on platforms without an API server.
 
 use std::collections::BTreeMap;
 
@@ -35,20 +35,21 @@ pub(super) fn read(text: &str, cluster: &str) -> Result<UserSpecs, ManifestError
         }
         let (read, ignored) = yaml::from_str_with_ignored::<Document>(document.alone())
             .or_else(|_| yaml::from_str_with_ignored(&document.in_place()))
-            .map_err(|why| error::of_yaml(why, &document.in_place()))?;
+            .map_err(|why| error::from_yaml(why, &document.in_place()))?;
         let name = read.metadata.name.unwrap_or_default();
         let unknown =
             ignored.iter().find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
         let problem = match unknown {
-            Some(field) => Some(format!("there is no field {field}")),
-            // Passed over like other kinds, it would be deleted.
+            Some(field) => Some(format!("unknown field {field}")),
+            // Ignoring a misspelled kind or version like any other kind would delete the user.
             None if kind != KIND || read.api_version.is_some_and(|version| version != API_VERSION) => {
-                Some(format!("write apiVersion: {API_VERSION} and kind: {KIND}"))
+                Some(format!("expected apiVersion: {API_VERSION} and kind: {KIND}"))
             }
-            None if read.spec.cluster != cluster => {
-                Some(format!("there is no cluster {:?} here, only {cluster}", read.spec.cluster))
-            }
-            None if users.contains_key(&name) => Some("it is there twice".into()),
+            None if read.spec.cluster != cluster => Some(format!(
+                "spec.cluster is {:?}, but the cluster in this manifest is {cluster}",
+                read.spec.cluster
+            )),
+            None if users.contains_key(&name) => Some("the user is defined twice".into()),
             None => problem(&name, &read.spec),
         };
         if let Some(message) = problem {
@@ -59,30 +60,31 @@ pub(super) fn read(text: &str, cluster: &str) -> Result<UserSpecs, ManifestError
     Ok(users)
 }
 
-/// The first rule of the definition that a user breaks.
+/// Returns the message of the first CRD validation rule that the user violates.
 fn problem(name: &str, EtcdUserSpec { cluster, access, .. }: &EtcdUserSpec) -> Option<String> {
     let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let shaped =
         name.len() <= 63 && name.starts_with(letter) && name.chars().all(|c| letter(c) || ".-".contains(c));
-    let mut keys = access.iter().flat_map(|one| [&one.prefix, &one.from, &one.to]).flatten();
+    let mut keys = access.iter().flat_map(|entry| [&entry.prefix, &entry.from, &entry.to]).flatten();
     let bounded = (1..=rules::ENTRIES).contains(&access.len())
         && keys.all(|key| key.chars().count() <= rules::KEY_LENGTH);
     let bounds = format!(
-        "access has 1 to {} entries, with keys of at most {} characters",
+        "access must have 1 to {} entries, with keys of at most {} characters",
         rules::ENTRIES,
         rules::KEY_LENGTH
     );
-    let either =
-        |one: &Access| one.from.is_some() == one.to.is_some() && one.prefix.is_some() != one.from.is_some();
-    let prefixes = || access.iter().filter_map(|one| one.prefix.as_deref());
+    let either = |entry: &Access| {
+        entry.from.is_some() == entry.to.is_some() && entry.prefix.is_some() != entry.from.is_some()
+    };
+    let prefixes = || access.iter().filter_map(|entry| entry.prefix.as_deref());
     let checks = [
-        (shaped, rules::NAME_SHAPE),
+        (shaped, rules::NAME_FORMAT),
         (!rules::RESERVED.contains(&name) && !MemberName::is_of(cluster, name), rules::NAME_RESERVED),
         (bounded, &bounds),
         (access.iter().all(either), rules::PREFIX_OR_RANGE),
-        (access.iter().all(|one| one.from.is_none() || one.from < one.to), rules::DESCENDS),
+        (access.iter().all(|entry| entry.from.is_none() || entry.from < entry.to), rules::EMPTY_RANGE),
         (
-            prefixes().all(|one| prefixes().filter(|other| one.starts_with(other)).count() == 1),
+            prefixes().all(|prefix| prefixes().filter(|other| prefix.starts_with(other)).count() == 1),
             rules::OVERLAP,
         ),
     ];

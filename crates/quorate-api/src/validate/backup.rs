@@ -1,4 +1,4 @@
-//! `spec.backup` and `spec.bootstrap.from`: the backups of a cluster, and the one that it begins with.
+//! Validation of `spec.backup` and `spec.bootstrap.from`.
 
 use jiff::Timestamp;
 
@@ -9,62 +9,64 @@ const ROOT: &str = "spec.bootstrap.from";
 
 pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
     check_store("spec.backup", &policy.store, problems);
-    let sign = |c: char| c.is_ascii_alphanumeric() || "*,/?#-".contains(c);
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "*,/?#-".contains(c);
     let schedule = &policy.schedule;
     let fields: Vec<_> = schedule.split(' ').filter(|field| !field.is_empty()).collect();
     let trimmed = !schedule.starts_with(' ') && !schedule.ends_with(' ');
     if schedule.len() > rules::SCHEDULE_LENGTH
         || fields.len() != 5
         || !trimmed
-        || !fields.iter().all(|field| field.chars().all(sign))
+        || !fields.iter().all(|field| field.chars().all(allowed))
     {
         problems.add(
             "spec.backup.schedule",
             format!(
-                "{schedule:?} is no schedule: it has five fields, minute, hour, day of the month, month and day of the week, such as \
-                 0 3 * * *"
+                "{schedule:?} is not a cron schedule: use five fields (minute, hour, day of month, month and \
+                 day of week), such as 0 3 * * *"
             ),
         );
     }
-    if let Some(keep) = policy.keep.as_deref().filter(|keep| !is_keep(keep)) {
+    if let Some(keep) = policy.keep.as_deref().filter(|keep| !is_retention(keep)) {
         problems.add(
             "spec.backup.keep",
-            format!("{keep:?} is no time: write a number of hours or days, such as 36h or 14d"),
+            format!("{keep:?} is not a retention period: use a number of hours or days, such as 36h or 14d"),
         );
     }
 }
 
-fn is_keep(text: &str) -> bool {
+fn is_retention(text: &str) -> bool {
     let number = text.strip_suffix(['h', 'd']).unwrap_or_default();
     (1..=5).contains(&number.len()) && !number.starts_with('0') && number.chars().all(|c| c.is_ascii_digit())
 }
 
 pub(super) fn check(source: &BackupSource, problems: &mut Problems) {
     check_store(ROOT, &source.store, problems);
-    if let Some(name) = source.cluster.as_deref().filter(|name| !is_owner(name)) {
+    if let Some(name) = source.cluster.as_deref().filter(|name| !is_cluster_reference(name)) {
         problems.add(
             format!("{ROOT}.cluster"),
             format!(
-                "{name:?} names no cluster: write NAMESPACE/NAME, with _ for the namespace of one machine"
+                "{name:?} is not a cluster reference: use NAMESPACE/NAME, with _ as the namespace in local \
+                 mode"
             ),
         );
     }
-    if let Some(at) = source.at.as_deref().filter(|at| !is_moment(at)) {
+    if let Some(at) = source.at.as_deref().filter(|at| !is_restore_point(at)) {
         problems.add(
             format!("{ROOT}.at"),
             format!(
-                "{at:?} is no moment: write a time with its zone, such as 2026-12-19T10:04:59Z, or a revision"
+                "{at:?} is not a point in time: use a revision, or a time with a time zone such as \
+                 2026-12-19T10:04:59Z"
             ),
         );
     }
 }
 
-fn is_moment(at: &str) -> bool {
+fn is_restore_point(at: &str) -> bool {
     let revision = at.chars().all(|c| c.is_ascii_digit()) && at.parse::<i64>().is_ok();
     at.len() <= rules::TIME_LENGTH && (revision || at.parse::<Timestamp>().is_ok())
 }
 
-/// What is wrong with a source of data that is no part of a spec.
+/// Validates a backup source that is not part of a spec. Problems are reported under `spec.bootstrap.from`.
 pub fn check_source(source: &BackupSource) -> Vec<Problem> {
     let mut problems = Problems::default();
     check(source, &mut problems);
@@ -73,16 +75,15 @@ pub fn check_source(source: &BackupSource) -> Vec<Problem> {
 
 fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
     if store.url.is_some() == store.claim_name.is_some() {
-        problems.add(
-            format!("{root}.store"),
-            "exactly one of url, for an object store, and claimName, for a volume, has to be there",
-        );
+        problems
+            .add(format!("{root}.store"), "set exactly one of url (an object store) and claimName (a PVC)");
     }
     if let Some(url) = store.url.as_deref().filter(|url| !is_store(url)) {
         problems.add(
             format!("{root}.store.url"),
             format!(
-                "{url:?} names no object store: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER"
+                "{url:?} is not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
+                 az://CONTAINER/PREFIX or file:///DIRECTORY"
             ),
         );
     }
@@ -90,7 +91,7 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
         if name.as_ref().is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH) {
             problems.add(
                 format!("{root}.store.{field}"),
-                format!("a name has 1 to {} characters; write that of an object", rules::NAME_LENGTH),
+                format!("a name must be 1 to {} characters", rules::NAME_LENGTH),
             );
         }
     }
@@ -103,7 +104,7 @@ fn is_store(url: &str) -> bool {
         && rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
 }
 
-fn is_owner(name: &str) -> bool {
+fn is_cluster_reference(name: &str) -> bool {
     let mut parts = name.split('/');
     name.len() <= rules::NAME_LENGTH
         && !name.contains(' ')

@@ -1,4 +1,4 @@
-//! The rules of `spec.etcd`.
+//! Validation of `spec.etcd`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use quorate_plan::{
 use super::{Problems, rules};
 use crate::EtcdSpec;
 
-/// The options for the members; they are only of use when no problem was added.
+/// Validates the options and returns them in normalized form. The result is valid only if no problem was
+/// added.
 pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdOptions {
     for option in OPTIONS {
         if let Some(value) = (option.value)(etcd).filter(|value| !option.takes.allows(*value)) {
@@ -29,7 +30,7 @@ pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdO
         if names.is_some_and(|names| names.iter().any(|name| etcd.extra_args.contains_key(name))) {
             problems.add(
                 "spec.etcd.extraArgs",
-                format!("{} is also set by its flag in extraArgs: remove that", option.field),
+                format!("{} is also set by its flag in extraArgs: remove the flag", option.field),
             );
         }
     }
@@ -39,39 +40,42 @@ pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdO
         |flag: &str, value: &str| refused_flag(flag).or_else(|| refused_value(flag, value));
     check_map("spec.etcd.extraArgs", &etcd.extra_args, refused_argument, problems);
     check_map("spec.etcd.extraEnv", &etcd.extra_env, |name, _| refused_variable(name), problems);
-    // True is what an absent field means: saying so restarts nobody.
+    // Normalize true to unset, which means the same, so that setting it explicitly does not restart members.
     EtcdOptions {
         initial_corruption_check: etcd.initial_corruption_check.filter(|check| !check),
         ..etcd.clone()
     }
 }
 
-/// No member gets an option that its version of etcd does not have.
+/// Rejects options that the given etcd version does not support.
 pub(super) fn check_version(EtcdSpec(etcd): &EtcdSpec, version: EtcdVersion, problems: &mut Problems) {
     for option in OPTIONS.iter().filter(|option| (option.value)(etcd).is_some()) {
         if let (None, Some(since)) = (option.flag_of(version.minor()), option.since()) {
             let field = option.field;
             problems.add(
                 format!("spec.etcd.{field}"),
-                format!("{field} needs etcd {since}, and the version is {version}; remove it, or use a later version"),
+                format!(
+                    "{field} needs etcd {since}, but the version is {version}; remove the option or use a \
+                     later version"
+                ),
             );
         }
     }
 }
 
-/// What `embed.Config.Validate` of etcd demands of the two times together.
+/// Checks the ratio of election timeout to heartbeat interval that etcd's `embed.Config.Validate` requires.
 fn check_timing(etcd: &EtcdOptions, problems: &mut Problems) {
     let heartbeat = etcd.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT);
     let election = etcd.election_timeout.unwrap_or(DEFAULT_ELECTION);
     if heartbeat > election / 5 {
-        let said = |given: Option<i64>| if given.is_some() { "" } else { ", etcd's default" };
+        let default_note = |given: Option<i64>| if given.is_some() { "" } else { ", etcd's default" };
         problems.add(
             "spec.etcd.electionTimeout",
             format!(
-                "electionTimeout ({election}{}) has to be at least five times heartbeatInterval ({heartbeat}{}), or etcd \
-                 does not start; raise the one or lower the other",
-                said(etcd.election_timeout),
-                said(etcd.heartbeat_interval),
+                "electionTimeout ({election}{}) must be at least five times heartbeatInterval \
+                 ({heartbeat}{}), or etcd does not start; raise electionTimeout or lower heartbeatInterval",
+                default_note(etcd.election_timeout),
+                default_note(etcd.heartbeat_interval),
             ),
         );
     }
@@ -82,18 +86,19 @@ fn check_compaction(etcd: &EtcdOptions, problems: &mut Problems) {
         (None, None) => return,
         (Some(mode), Some(retention)) => (mode, retention),
         (mode, _) => {
-            let (there, absent) = if mode.is_some() { ("Mode", "Retention") } else { ("Retention", "Mode") };
+            let (present, absent) =
+                if mode.is_some() { ("Mode", "Retention") } else { ("Retention", "Mode") };
             problems.add(
                 "spec.etcd",
                 format!(
-                    "autoCompactionMode and autoCompactionRetention go together: add autoCompaction{absent} or remove \
-                     autoCompaction{there}"
+                    "autoCompactionMode and autoCompactionRetention must be set together: add \
+                     autoCompaction{absent} or remove autoCompaction{present}"
                 ),
             );
             return;
         }
     };
-    let (fits, wanted) = match mode.as_str() {
+    let (valid, expected) = match mode.as_str() {
         "revision" => (is_count(retention), "a number of revisions such as 1000"),
         "periodic" => (
             is_duration(retention),
@@ -101,11 +106,12 @@ fn check_compaction(etcd: &EtcdOptions, problems: &mut Problems) {
         ),
         _ => return,
     };
-    if !fits || retention.len() > rules::WORD_LENGTH {
+    if !valid || retention.len() > rules::WORD_LENGTH {
         problems.add(
             "spec.etcd.autoCompactionRetention",
             format!(
-                "{retention:?} does not fit: with autoCompactionMode {mode}, autoCompactionRetention is {wanted}"
+                "{retention:?} is not valid: with autoCompactionMode {mode}, autoCompactionRetention must be \
+                 {expected}"
             ),
         );
     }
@@ -115,7 +121,8 @@ fn is_count(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Hours as a number, or parts of at most six digits with h, m or s, so that etcd can't overflow on it.
+/// Returns whether `text` is a number of hours, or a sequence of numbers with the units h, m or s. Each
+/// number is limited to six digits so that it cannot overflow in etcd.
 fn is_duration(text: &str) -> bool {
     let short = |digits: &str| digits.len() <= 6 && is_count(digits);
     match text.strip_suffix(['h', 'm', 's']) {

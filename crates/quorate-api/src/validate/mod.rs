@@ -1,4 +1,4 @@
-//! The rules of the resource without an API server: the same verdicts as the CEL of its definition.
+//! Validates an EtcdCluster without an API server. Accepts and rejects the same specs as the CRD's CEL rules.
 
 mod backup;
 mod etcd;
@@ -18,12 +18,12 @@ use quorate_plan::{
 
 use super::{EtcdClusterSpec, MaintenanceSpec, Storage, Tls, join, rules, user_rules};
 
-/// One thing that is wrong with a spec.
+/// A validation error in a spec.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// The field, such as `spec.size`.
     pub field: String,
-    /// What is wrong with it, and the way out.
+    /// What is wrong and how to fix it.
     pub message: String,
 }
 
@@ -42,26 +42,27 @@ impl Problems {
         self.0.push(Problem { field: field.into(), message: message.to_string() });
     }
 
-    /// The value of a result, or nothing and its error as a problem.
+    /// Returns the value of `result`, or records its error as a problem and returns `None`.
     fn take<T, E: fmt::Display>(&mut self, field: &str, result: Result<T, E>) -> Option<T> {
         result.map_err(|error| self.add(field, error)).ok()
     }
 
-    /// A value that may be absent, and else is one of several words; `what` is what it says.
+    /// Checks that an optional value is one of `words`. `what` names the setting in the message.
     fn one_of(&mut self, field: impl Into<String>, value: Option<&str>, words: &[&str], what: &str) {
         if let Some(value) = value.filter(|value| !words.contains(value)) {
-            self.add(field, format!("{value:?} does not say {what}: use {}", rules::or(words)));
+            self.add(field, format!("{value:?} is not a valid {what}: use {}", rules::or(words)));
         }
     }
 }
 
-/// Checks a cluster as it would be created, and says it in the words of [`quorate_plan`].
+/// Validates the name and spec of a cluster, and converts the spec to the planner's desired state.
 ///
-/// `not_applied` and `warnings` of the answer are empty: what can't be applied depends on the platform. Its `tls` is that of a new cluster:
-/// what a cluster that is there has where the spec says nothing, its platform knows.
+/// In the result, `not_applied` and `warnings` are empty because they depend on the platform. `tls` has the
+/// values for a new cluster: for an existing cluster, the platform resolves the modes that the spec leaves
+/// unset.
 ///
 /// # Errors
-/// All problems there are, not only the first.
+/// Returns all problems, not only the first.
 pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>> {
     let mut problems = Problems::default();
     check_name(name, &mut problems);
@@ -117,10 +118,12 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     }
 }
 
-/// Checks a change of a cluster that exists: what may not change, or not in this direction, and what it may keep and nobody may
-/// choose. For a new cluster, which has no old spec, only the last. Empty when all is well.
+/// Validates an update, and returns an empty list if the update is allowed.
 ///
-/// It does not repeat [`check`], which the new spec has to pass as well.
+/// Checks immutable fields, restricted transitions, and values that an existing cluster may keep but that
+/// cannot be newly set. For a new cluster, `old` is `None` and only the last of these checks applies.
+///
+/// The new spec must also pass [`check`], which this function does not call.
 pub fn check_update(
     old_name: &str,
     old: Option<&EtcdClusterSpec>,
@@ -132,7 +135,8 @@ pub fn check_update(
         problems.add(
             "metadata.name",
             format!(
-                "{old_name} cannot be renamed to {new_name}: members carry the name of their cluster; make a new cluster"
+                "{old_name} cannot be renamed to {new_name} because member names contain the cluster name; \
+                 create a new cluster"
             ),
         );
     }
@@ -148,12 +152,11 @@ pub fn check_update(
     storage::check_update(old.storage.as_ref(), new.storage.as_ref(), &mut problems);
     tls::check_update(old.tls.as_ref(), new.tls.as_ref(), &mut problems);
     if old.token() != new.token() {
-        let was = old.token().map_or_else(|| "there was none".into(), |token| format!("it was {token:?}"));
+        let fix = old.token().map_or_else(|| "remove it".into(), |token| format!("restore {token:?}"));
         problems.add(
             "spec.bootstrap.token",
             format!(
-                "a token cannot be changed, added or removed after creation, since the members carry it; {was}: put that \
-                 back, or make a new cluster"
+                "the token cannot be changed, added or removed after creation; {fix} or create a new cluster"
             ),
         );
     }
@@ -161,18 +164,21 @@ pub fn check_update(
 }
 
 fn check_join(spec: &EtcdClusterSpec, problems: &mut Problems) {
-    let Some((bootstrap, wanted)) = spec.bootstrap.as_ref().zip(spec.join()) else { return };
+    let Some((bootstrap, source)) = spec.bootstrap.as_ref().zip(spec.join()) else { return };
     if bootstrap.adopt || bootstrap.from.is_some() {
-        problems.add("spec.bootstrap", join::ONE_WAY);
+        problems.add("spec.bootstrap", join::EXCLUSIVE_BOOTSTRAP);
     }
-    if !(1..=9).contains(&wanted.endpoints.len())
-        || !wanted.endpoints.iter().all(|url| join::is_client_url(url))
+    if !(1..=9).contains(&source.endpoints.len())
+        || !source.endpoints.iter().all(|url| join::is_client_url(url))
     {
-        problems.add("spec.bootstrap.join.endpoints", join::ENDPOINTS);
+        problems.add("spec.bootstrap.join.endpoints", join::INVALID_ENDPOINTS);
     }
-    for (field, place) in [("tls", &wanted.tls), ("login", &wanted.login)] {
-        if place.as_ref().is_some_and(|place| place.secret_name.is_some() == place.folder.is_some()) {
-            problems.add(format!("spec.bootstrap.join.{field}"), join::ONE_PLACE);
+    for (field, location) in [("tls", &source.tls), ("login", &source.login)] {
+        if location
+            .as_ref()
+            .is_some_and(|location| location.secret_name.is_some() == location.folder.is_some())
+        {
+            problems.add(format!("spec.bootstrap.join.{field}"), join::SECRET_OR_FOLDER);
         }
     }
 }
@@ -187,7 +193,7 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
             format!("spec.maintenance.{field}"),
             mode.as_deref(),
             &rules::MAINTENANCE_MODES,
-            "when it is done",
+            "maintenance mode",
         );
     }
     if spec.asleep && spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()) {
@@ -197,7 +203,7 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
 
 fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
     let mode = spec.auth.as_ref()?.mode.as_deref()?;
-    problems.one_of("spec.auth.mode", Some(mode), &user_rules::MODES, "whether authentication is on");
+    problems.one_of("spec.auth.mode", Some(mode), &user_rules::MODES, "authentication mode");
     Some(mode == "Enabled")
 }
 
@@ -208,8 +214,8 @@ fn check_name(name: &str, problems: &mut Problems) {
         problems.add(
             "metadata.name",
             format!(
-                "{name:?} cannot name a cluster: it is part of host names; use lower-case letters, digits and dashes, \
-                 begin with a letter and end with a letter or digit"
+                "{name:?} is not a valid cluster name, which is used in host names: use lowercase letters, \
+                 digits and dashes, begin with a letter and end with a letter or digit"
             ),
         );
     }
@@ -217,8 +223,8 @@ fn check_name(name: &str, problems: &mut Problems) {
         problems.add(
             "metadata.name",
             format!(
-                "{name:?} has {} characters, and the name of a cluster has at most {CLUSTER_NAME_LIMIT}, since the names \
-                 of its members are longer; use a shorter one",
+                "{name:?} has {} characters; a cluster name must be at most {CLUSTER_NAME_LIMIT} characters, \
+                 because member names add a suffix",
                 name.len()
             ),
         );
@@ -229,7 +235,7 @@ fn check_version(version: &str, problems: &mut Problems) -> Option<EtcdVersion> 
     if version.len() > rules::VERSION_LENGTH {
         problems.add(
             "spec.version",
-            format!("a version has at most {} characters: write it like 3.6.16", rules::VERSION_LENGTH),
+            format!("a version must be at most {} characters, like 3.6.16", rules::VERSION_LENGTH),
         );
         return None;
     }
@@ -242,8 +248,8 @@ fn check_token(token: &str, problems: &mut Problems) {
         problems.add(
             "spec.bootstrap.token",
             format!(
-                "{token:?} is not a token: a token has 1 to {} letters, digits, dots, underscores and dashes; write one \
-                 like prod-1, or remove it",
+                "{token:?} is not valid: a token must be 1 to {} letters, digits, dots, underscores or \
+                 dashes, such as prod-1",
                 rules::TOKEN_LENGTH
             ),
         );

@@ -1,4 +1,4 @@
-//! The rules of the fields that only mean something on Kubernetes.
+//! Validation of the fields that apply only on Kubernetes.
 
 use serde_json::Value;
 
@@ -12,8 +12,8 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
             problems.add(
                 "spec.image",
                 format!(
-                    "{image:?} is not an image: write one without spaces, of at most {} characters, such as \
-                     quay.io/coreos/etcd:v3.6.16, or remove it",
+                    "{image:?} is not valid: must be an image reference of at most {} characters without \
+                     spaces, such as quay.io/coreos/etcd:v3.6.16",
                     rules::IMAGE_LENGTH
                 ),
             );
@@ -23,13 +23,13 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
         "spec.imagePullPolicy",
         spec.image_pull_policy.as_deref(),
         &rules::PULL_POLICIES,
-        "when an image is pulled",
+        "image pull policy",
     );
     problems.one_of(
         "spec.deletionPolicy",
         spec.deletion_policy.as_deref(),
         &rules::DELETION_POLICIES,
-        "what becomes of the volumes",
+        "deletion policy",
     );
     if let Some(template) = &spec.pod_template {
         check_template("spec.podTemplate", template, problems);
@@ -39,7 +39,8 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
     }
 }
 
-/// The outer shape of a template. Whether its spec fits is for Kubernetes to say, whose fields differ between versions.
+/// Checks the outer structure of a template. The spec is left to Kubernetes, because its fields vary by
+/// version.
 fn check_template(field: &str, template: &Value, problems: &mut Problems) {
     let Some(parts) = fields(field, template, &["metadata", "spec"], problems) else { return };
     if let Some(metadata) = parts.get("metadata") {
@@ -54,7 +55,7 @@ fn check_template(field: &str, template: &Value, problems: &mut Problems) {
             for (key, value) in entries.iter().filter(|(_, value)| !value.is_string() && !value.is_null()) {
                 problems.add(
                     format!("{field}.{key}"),
-                    format!("a text is expected: write it in quotes, \"{value}\""),
+                    format!("expected a string: write it in quotes, \"{value}\""),
                 );
             }
         }
@@ -64,7 +65,7 @@ fn check_template(field: &str, template: &Value, problems: &mut Problems) {
     }
 }
 
-/// The fields of an object that has no others than the known ones.
+/// Returns the fields of an object, and records a problem for each field that is not in `known`.
 fn fields<'a>(
     field: &str,
     value: &'a Value,
@@ -73,20 +74,22 @@ fn fields<'a>(
 ) -> Option<&'a serde_json::Map<String, Value>> {
     let fields = object(field, value, problems)?;
     for name in fields.keys().filter(|name| !known.contains(&name.as_str())) {
-        problems
-            .add(format!("{field}.{name}"), format!("it is not a field here: use {}", known.join(" and ")));
+        problems.add(
+            format!("{field}.{name}"),
+            format!("unknown field: valid fields are {}", known.join(" and ")),
+        );
     }
     Some(fields)
 }
 
-/// The object in a field; null is an absent one.
+/// Returns `value` as an object. Null counts as unset, and any other type is recorded as a problem.
 fn object<'a>(
     field: &str,
     value: &'a Value,
     problems: &mut Problems,
 ) -> Option<&'a serde_json::Map<String, Value>> {
     if !value.is_object() && !value.is_null() {
-        problems.add(field, "an object with fields is expected");
+        problems.add(field, "expected an object");
     }
     value.as_object()
 }

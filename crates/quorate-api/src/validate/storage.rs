@@ -1,4 +1,4 @@
-//! The rules of `spec.storage`.
+//! Validation of `spec.storage`.
 
 use std::cmp::Ordering;
 
@@ -10,13 +10,13 @@ const CLAIM: &str = "spec.storage.volumeClaimTemplate.spec";
 
 pub(super) fn check(storage: &Storage, problems: &mut Problems) {
     if storage.volume_claim_template.is_some() == storage.empty_dir.is_some() {
-        problems.add(FIELD, "exactly one of volumeClaimTemplate and emptyDir has to be there");
+        problems.add(FIELD, "set exactly one of volumeClaimTemplate and emptyDir");
     }
     problems.one_of(
         format!("{FIELD}.resizePolicy"),
         storage.resize_policy.as_deref(),
         &rules::RESIZE_POLICIES,
-        "how members get to storage that was changed",
+        "resize policy",
     );
     if let Some(template) = &storage.volume_claim_template {
         let claim = &template.spec;
@@ -26,22 +26,23 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
             problems.add(
                 format!("{CLAIM}.storageClassName"),
                 format!(
-                    "{class:?} is not the name of a storage class: use lower-case letters, digits, dashes and dots"
+                    "{class:?} is not a valid StorageClass name: use lowercase letters, digits, dashes and \
+                     dots"
                 ),
             );
         }
         if claim.access_modes.len() > rules::ACCESS_MODES.len() {
             problems.add(
                 format!("{CLAIM}.accessModes"),
-                format!("at most {} access modes; remove the others", rules::ACCESS_MODES.len()),
+                format!("at most {} access modes are allowed", rules::ACCESS_MODES.len()),
             );
         }
         for mode in claim.access_modes.iter().filter(|mode| !rules::ACCESS_MODES.contains(&mode.as_str())) {
             problems.add(
                 format!("{CLAIM}.accessModes"),
                 format!(
-                    "{mode:?} does not do: a member has to write to its volume: use {}",
-                    rules::ACCESS_MODES.join(", ")
+                    "{mode:?} is not allowed because the volume must be writable: use {}",
+                    rules::or(&rules::ACCESS_MODES)
                 ),
             );
         }
@@ -57,7 +58,9 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
         {
             problems.add(
                 format!("{FIELD}.emptyDir.medium"),
-                format!("{medium:?} is not a medium: use Memory, or leave it out for the node's disk"),
+                format!(
+                    "{medium:?} is not a valid medium: use Memory, or omit medium to use the node's disk"
+                ),
             );
         }
         if let Some(limit) = &dir.size_limit {
@@ -71,13 +74,16 @@ pub(super) fn check_update(old: Option<&Storage>, new: Option<&Storage>, problem
         (None, None) => return,
         (Some(old), Some(new)) => (old, new),
         (_, new) => {
-            let (done, undo) =
-                if new.is_some() { ("added", "remove it") } else { ("removed", "put it back") };
+            let (done, undo) = if new.is_some() {
+                ("added", "remove it")
+            } else {
+                ("removed", "restore the previous value")
+            };
             problems.add(
                 FIELD,
                 format!(
-                    "storage cannot be {done} after creation, since members have their data there; {undo}, or make a new \
-                     cluster"
+                    "storage cannot be {done} after creation, because it holds the members' data; {undo} or \
+                     create a new cluster"
                 ),
             );
             return;
@@ -86,8 +92,8 @@ pub(super) fn check_update(old: Option<&Storage>, new: Option<&Storage>, problem
     if old.empty_dir.is_some() != new.empty_dir.is_some() {
         problems.add(
             FIELD,
-            "volumeClaimTemplate and emptyDir cannot be exchanged after creation, since members have their data there; put \
-             the former one back, or make a new cluster",
+            "cannot switch between volumeClaimTemplate and emptyDir after creation; restore the previous \
+             value or create a new cluster",
         );
     }
     if let (Some(old), Some(new)) = (&old.volume_claim_template, &new.volume_claim_template) {
@@ -95,7 +101,7 @@ pub(super) fn check_update(old: Option<&Storage>, new: Option<&Storage>, problem
         if new.compare(old) == Some(Ordering::Less) {
             problems.add(
                 format!("{CLAIM}.resources.requests.storage"),
-                format!("a volume can grow and never shrinks, and {new} is less than {old}; keep {old} or use more"),
+                format!("a volume cannot shrink from {old} to {new}; keep {old} or use a larger size"),
             );
         }
     }
@@ -103,11 +109,12 @@ pub(super) fn check_update(old: Option<&Storage>, new: Option<&Storage>, problem
 
 fn check_size(field: &str, size: &Quantity, problems: &mut Problems) {
     if !size.parse().is_some_and(|amount| amount.is_positive()) {
-        problems.add(field, format!("{:?} is not a size: write a positive quantity such as 10Gi", size.0));
+        problems
+            .add(field, format!("{:?} is not a valid size: use a positive quantity such as 10Gi", size.0));
     }
 }
 
-/// Whether a text is empty or a DNS subdomain, as Kubernetes wants it of a storage class.
+/// Returns whether `name` is empty or a DNS subdomain, as Kubernetes requires of a StorageClass name.
 fn is_class(name: &str) -> bool {
     let ends_well = |part: &str| !part.is_empty() && !part.starts_with('-') && !part.ends_with('-');
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';

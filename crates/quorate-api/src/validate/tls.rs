@@ -1,4 +1,4 @@
-//! The rules of `spec.tls`.
+//! Validation of `spec.tls`.
 
 use quorate_plan::Side;
 
@@ -9,21 +9,20 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
     for side in Side::ALL {
         let fields = Tls::side(Some(tls), side);
         let field = |name: &str| format!("spec.tls.{side}.{name}");
-        problems.one_of(field("mode"), fields.mode, &rules::TLS_MODES, "who the certificates are from");
+        problems.one_of(field("mode"), fields.mode, &rules::TLS_MODES, "TLS mode");
         if fields.secret_name.is_some() != (fields.mode == Some("Secret")) {
             problems.add(
                 field("secretName"),
-                "it names the Secret with ca.crt, tls.crt and tls.key: the mode Secret needs it, and no other mode has a use \
-                 for it",
+                "secretName is required when mode is Secret, and not allowed otherwise",
             );
         }
         if fields.client_secret_name.is_some() && fields.mode != Some("Secret") {
-            problems.add(field("clientSecretName"), "it belongs to the mode Secret; remove it");
+            problems.add(field("clientSecretName"), "clientSecretName is only allowed when mode is Secret");
         }
         if fields.issuer.is_some() != (fields.mode == Some("CertManager")) {
             problems.add(
                 field("issuerRef"),
-                "it names the issuer of cert-manager: the mode CertManager needs it, and no other mode has a use for it",
+                "issuerRef is required when mode is CertManager, and not allowed otherwise",
             );
         }
         let issuer = fields.issuer.map(|issuer| {
@@ -38,10 +37,7 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
             names.chain([("secretName", fields.secret_name), ("clientSecretName", fields.client_secret_name)])
         {
             if text.is_some_and(|text| text.is_empty() || text.chars().count() > rules::NAME_LENGTH) {
-                problems.add(
-                    field(name),
-                    format!("a name has 1 to {} characters; write that of an object", rules::NAME_LENGTH),
-                );
+                problems.add(field(name), format!("a name must be 1 to {} characters", rules::NAME_LENGTH));
             }
         }
     }
@@ -55,7 +51,7 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
     {
         problems.add(
             "spec.tls.client.plaintext",
-            "plaintext asks for plain text beside TLS, and there is none with the mode Disabled; remove it",
+            "plaintext adds a listener next to TLS and cannot be set when mode is Disabled; remove plaintext",
         );
     }
 }
@@ -68,7 +64,8 @@ fn is_name(name: &str) -> bool {
     name.len() <= rules::NAME_LENGTH && (host || address)
 }
 
-/// Members that trust one authority and members that trust another one do not talk to each other.
+/// Requires a change between TLS modes to go through `Disabled`, because members that trust different CAs
+/// cannot connect to each other.
 pub(super) fn check_update(old: Option<&Tls>, new: Option<&Tls>, problems: &mut Problems) {
     for side in Side::ALL {
         let [from, to] = [old, new].map(|tls| Tls::side(tls, side).mode.unwrap_or("Managed"));
@@ -76,9 +73,9 @@ pub(super) fn check_update(old: Option<&Tls>, new: Option<&Tls>, problems: &mut 
             problems.add(
                 format!("spec.tls.{side}.mode"),
                 format!(
-                    "the certificates cannot go from {from} to {to} at once, since members that trust different \
-                     authorities do not talk to each other; set it to Disabled, wait until the members have that, and then \
-                     to {to}"
+                    "cannot switch from {from} to {to} directly, because members that trust different CAs \
+                     cannot connect; set the mode to Disabled, wait for the rolling update, then set it to \
+                     {to}"
                 ),
             );
         }
