@@ -1,4 +1,4 @@
-//! What people give of an old cluster: certificates, and a password.
+//! The certificates and credentials that the user provides for the source cluster.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -13,14 +13,14 @@ use rustls::ClientConfig;
 use super::JoinError;
 
 const TLS: [&str; 6] = ["ca.crt", "ca.key", "peer-ca.crt", "peer-ca.key", "tls.crt", "tls.key"];
-/// The last is how Bitnami's chart calls it.
+/// Bitnami's chart stores the password under the last of these keys.
 const LOGIN: [&str; 3] = ["username", "password", "etcd-root-password"];
 
-/// The entries of `spec.bootstrap.join.tls` and `login`.
+/// The files from `spec.bootstrap.join.tls` and `spec.bootstrap.join.login`, by name.
 #[derive(Default)]
 pub struct Access(pub BTreeMap<String, String>);
 
-/// The entries with the certificates and the key of the authority of a side.
+/// Returns the file names of the certificate bundle and the key of the peer CA or the client CA.
 pub fn authority_files(side: Side) -> [&'static str; 2] {
     match side {
         Side::Client => ["ca.crt", "ca.key"],
@@ -29,56 +29,59 @@ pub fn authority_files(side: Side) -> [&'static str; 2] {
 }
 
 impl Access {
-    /// The places that a spec names, each with the entries that are taken from it.
+    /// Returns the Secrets or directories that the spec names, each with the file names to read from it.
     pub fn places(spec: &JoinSpec) -> Vec<(&JoinSecret, &'static [&'static str])> {
         [(&spec.tls, &TLS[..]), (&spec.login, &LOGIN[..])]
             .into_iter()
-            .filter_map(|(place, names)| Some((place.as_ref()?, names)))
+            .filter_map(|(location, names)| Some((location.as_ref()?, names)))
             .collect()
     }
 
-    /// Reads the folders that a spec names.
+    /// Reads the files from the directories that the spec names. Missing files are skipped.
     ///
     /// # Errors
-    /// When one is not there, or it names a Secret.
+    /// Returns an error if a directory does not exist, a file cannot be read, or the spec names a Secret.
     pub fn from_folders(spec: &JoinSpec) -> Result<Self, JoinError> {
         let mut access = Self::default();
-        for (place, names) in Self::places(spec) {
-            let folder = place
-                .folder
-                .as_ref()
-                .ok_or_else(|| JoinError("there are no Secrets here: name a folder".into()))?;
-            if !Path::new(folder).is_dir() {
-                return Err(JoinError(format!("there is no folder {folder}")));
+        for (location, names) in Self::places(spec) {
+            let dir = location.folder.as_ref().ok_or_else(|| {
+                JoinError(
+                    "spec.bootstrap.join: secretName is only supported on Kubernetes; set folder".into(),
+                )
+            })?;
+            if !Path::new(dir).is_dir() {
+                return Err(JoinError(format!("spec.bootstrap.join: directory {dir} does not exist")));
             }
             for name in names {
-                let text = files::read(&Path::new(folder).join(name))
-                    .map_err(|error| JoinError(error.to_string()))?;
+                let text =
+                    files::read(&Path::new(dir).join(name)).map_err(|error| JoinError(error.to_string()))?;
                 access.0.extend(text.map(|text| ((*name).to_owned(), text)));
             }
         }
         Ok(access)
     }
 
-    /// Peers have the authority of clients, unless another one is given.
+    /// Returns the CA file names for `side`. Peers use the client CA unless `peer-ca.crt` is provided.
     fn files(&self, side: Side) -> [&'static str; 2] {
         authority_files(if self.0.contains_key("peer-ca.crt") { side } else { Side::Client })
     }
 
-    /// The authorities of a side, as a cluster keeps its own.
+    /// Returns the peer or client CAs in the format in which a cluster stores its own CAs.
     pub(super) fn authorities(&self, side: Side) -> Result<BTreeMap<String, String>, JoinError> {
         let [certificate, key] = self.files(side);
         let (Some(pem), Some(secret)) = (self.0.get(certificate), self.0.get(key)) else {
             return Err(JoinError(format!(
-                "the {side} authority has to be shared, to sign for the new members: give {certificate} and {key}. Where its key can't be \
-                 had, let the old members trust a second authority, and give both certificates with the key of that"
+                "the {side} CA is needed to issue certificates for the new members: provide {certificate} \
+                 and {key}. If its key is unavailable, make the source members trust a second CA, and \
+                 provide both CA certificates with the key of the second"
             )));
         };
         Authorities::taken_over(pem, &SecretKey::new(secret))
             .map_err(|error| JoinError(format!("{certificate}, {key}: {error}")))
     }
 
-    /// With certificates as the new members and the operator will have them, where those can be signed.
+    /// Returns credentials with short-lived certificates like those that the new members and the operator
+    /// will get. A certificate is omitted if its CA cannot sign.
     pub(super) fn signed(&self) -> Credentials {
         let config = |side| {
             let authorities = Authorities::of(&self.authorities(side).ok()?);
@@ -90,12 +93,13 @@ impl Access {
         Credentials { client: config(Side::Client), peer: config(Side::Peer), ..Credentials::default() }
     }
 
-    /// That of a client without a certificate.
+    /// Returns the TLS configuration of a client that presents no certificate.
     pub(super) fn anonymous(&self) -> Option<Arc<ClientConfig>> {
         tls_config(self.0.get("ca.crt")?, None).ok().map(Arc::new)
     }
 
-    /// As the user that is given.
+    /// Returns the credentials of the provided user. Without `tls.crt`, issues a client certificate if
+    /// possible.
     pub(super) fn credentials(&self) -> Result<Credentials, JoinError> {
         let client = match ["ca.crt", "tls.crt", "tls.key"].map(|name| self.0.get(name)) {
             [Some(trust), Some(certificate), Some(key)] => {
@@ -106,9 +110,9 @@ impl Access {
             }
             _ => self.signed().client.or_else(|| self.anonymous()),
         };
-        let [user, password, of_bitnami] = LOGIN.map(|name| self.0.get(name));
+        let [user, password, bitnami_password] = LOGIN.map(|name| self.0.get(name));
         let login = password
-            .or(of_bitnami)
+            .or(bitnami_password)
             .map(|text| Login::new(user.map_or(ROOT, |user| user.trim()), Password::new(text)));
         Ok(Credentials { client, login, ..Credentials::default() })
     }

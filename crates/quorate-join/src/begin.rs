@@ -1,6 +1,8 @@
-//! The first writes to an old cluster, once nothing stands in the way: a claim, and a user for the operator.
+//! Runs the preflight checks and makes the first writes to the source cluster: the claim key, which keeps
+//! other Quorate clusters from migrating it, and an admin user for the operator.
 //!
-//! Both go by the cluster's password, which is kept before. So whoever ends in between finds them to be its own.
+//! Both writes derive from the cluster's admin password, which is stored beforehand. After a crash between
+//! the writes, the next attempt therefore recognizes them as its own.
 
 use std::collections::BTreeMap;
 
@@ -18,40 +20,44 @@ use quorate_plan::{
 
 use super::{Access, Inspection, JoinError};
 
-/// Who is about to join.
+/// The Quorate cluster whose members are about to join the source cluster.
 pub struct Joiner<'a> {
-    /// The name of its cluster.
+    /// The cluster name.
     pub name: &'a str,
-    /// Its spec, with all left open that a person left so.
+    /// The spec as the user wrote it, without defaults filled in.
     pub spec: &'a EtcdClusterSpec,
-    /// The password of its administrator.
+    /// The cluster's admin password.
     pub password: Password,
-    /// Whether its members listen on the loopback address alone.
+    /// Whether the members listen only on the loopback address.
     pub local: bool,
 }
 
-/// What a platform has to keep, the authorities first.
+/// The state that the platform must store when a migration begins. Store the CAs first.
 pub struct Begun {
-    /// Those of each side that is under TLS.
+    /// The CAs taken over from the source cluster, for peer TLS and client TLS where enabled.
     pub authorities: Vec<(Side, Entries)>,
-    /// The record.
+    /// The migration record.
     pub join: Join,
 }
 
 impl Joiner<'_> {
-    /// What would be kept. It touches nothing.
+    /// Runs the preflight checks and returns the state to store. Makes no changes.
     ///
     /// # Errors
-    /// All that stands in the way.
+    /// Returns an error that lists everything that blocks the migration.
     pub fn check(&self, old: &Inspection, access: &Access) -> Result<Begun, JoinError> {
-        let runs: Option<EtcdVersion> = old.reports().filter_map(|report| report.version.parse().ok()).max();
-        let version = self.spec.version.as_ref().and_then(|version| version.parse().ok()).or(runs);
-        let mut obstacles = [old.obstacles.clone(), self.misfits(old)].concat();
-        if let Some((version, runs)) = version
-            .zip(runs)
-            .filter(|(version, runs)| version.minor() != runs.minor() || version.never_ready().is_some())
-        {
-            obstacles.push(format!("the old members are etcd {runs}, and {version} can't join them: set spec.version to a recent {}", runs.minor()));
+        let running: Option<EtcdVersion> =
+            old.reports().filter_map(|report| report.version.parse().ok()).max();
+        let version = self.spec.version.as_ref().and_then(|version| version.parse().ok()).or(running);
+        let mut obstacles = [old.obstacles.clone(), self.incompatibilities(old)].concat();
+        if let Some((version, running)) = version.zip(running).filter(|(version, running)| {
+            version.minor() != running.minor() || version.never_ready().is_some()
+        }) {
+            obstacles.push(format!(
+                "etcd {version} cannot join source members that run {running}: set spec.version to a recent \
+                 {} release",
+                running.minor()
+            ));
         }
         let Some(version) = version.filter(|_| obstacles.is_empty()) else {
             return Err(JoinError(obstacles.join("; ")));
@@ -66,7 +72,7 @@ impl Joiner<'_> {
             endpoints: old
                 .members
                 .iter()
-                .filter_map(|one| Some(one.answer.as_ref()?.0.endpoint().client_url.clone()))
+                .filter_map(|member| Some(member.answer.as_ref()?.0.endpoint().client_url.clone()))
                 .collect(),
             version,
             tls: old.tls,
@@ -84,8 +90,8 @@ impl Joiner<'_> {
         })
     }
 
-    /// What keeps this one from joining, and another one might not.
-    fn misfits(&self, old: &Inspection) -> Vec<String> {
+    /// Returns the obstacles that depend on this cluster's name, spec or platform.
+    fn incompatibilities(&self, old: &Inspection) -> Vec<String> {
         let size = old.reports().map(|report| report.db_size).max().unwrap_or_default();
         let quota = quota(&self.spec.etcd.clone().unwrap_or_default().0);
         let count = i64::try_from(old.members.len()).unwrap_or(i64::MAX);
@@ -94,37 +100,47 @@ impl Joiner<'_> {
         let checks = [
             (
                 self.spec.size < count - 1,
-                format!("{count} members outlive more failures than {}: raise spec.size", self.spec.size),
+                format!(
+                    "a cluster of {} tolerates fewer failures than the {count} source members: raise \
+                     spec.size",
+                    self.spec.size
+                ),
             ),
             (
                 quota.is_some_and(|quota| size > quota / 10 * 9),
-                format!("the database has {}: raise spec.etcd.quotaBackendBytes", amount(size)),
+                format!(
+                    "the source database ({}) exceeds 90% of the quota: raise spec.etcd.quotaBackendBytes",
+                    amount(size)
+                ),
             ),
             (
                 self.local && !old.is_local(),
-                "the old members can't reach ports of 127.0.0.1 here: name hosts, by EtcdHosts".into(),
-            ),
-            (
-                !self.local && old.is_local(),
-                "the old peer URLs are of 127.0.0.1: change them with `etcdctl member update`".into(),
-            ),
-            (
-                given.peer || given.client,
-                "the old authorities are taken over as the cluster's own: leave the modes of spec.tls out"
+                "the source members cannot reach local mode members on 127.0.0.1: list hosts in an EtcdHosts \
+                 document"
                     .into(),
             ),
             (
-                old.members.iter().any(|one| one.listed.is_named_for(self.name)),
+                !self.local && old.is_local(),
+                "the source peer URLs use a loopback address: change them with `etcdctl member update`".into(),
+            ),
+            (
+                given.peer || given.client,
+                "a migration takes over the CAs of the source cluster: remove the modes from spec.tls"
+                    .into(),
+            ),
+            (
+                old.members.iter().any(|member| member.listed.is_named_for(self.name)),
                 format!(
-                    "old members have names like those of cluster {}: give this one another name",
+                    "source members have names in the format of the members of cluster {}: choose another \
+                     cluster name",
                     self.name
                 ),
             ),
         ];
-        let claimed = old.claim.as_deref().filter(|claim| *claim != self.claim()).map(claimed);
+        let claimed = old.claim.as_deref().filter(|claim| *claim != self.claim()).map(already_claimed);
         claimed
             .into_iter()
-            .chain(checks.into_iter().filter(|(stands, _)| *stands).map(|(_, why)| why))
+            .chain(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, why)| why))
             .collect()
     }
 
@@ -132,10 +148,12 @@ impl Joiner<'_> {
         format!("cluster {}, {}", self.name, self.password.fingerprint())
     }
 
-    /// Checks, and writes.
+    /// Runs the preflight checks, writes the claim key, and creates the admin user if authentication is
+    /// enabled.
     ///
     /// # Errors
-    /// What stands in the way. What was written is taken back then, if the cluster answers.
+    /// Returns an error if a check or a write fails. If creating the admin user fails, the writes are rolled
+    /// back, provided that the source cluster is reachable.
     pub async fn begin(&self, old: &Inspection, access: &Access) -> Result<Begun, JoinError> {
         let begun = self.check(old, access)?;
         if let Some(signed) = old.client.signs_tokens().await {
@@ -143,10 +161,10 @@ impl Joiner<'_> {
         }
         let claim = old.client.claim(&self.claim()).await?;
         if claim != self.claim() {
-            return Err(JoinError(claimed(&claim)));
+            return Err(JoinError(already_claimed(&claim)));
         }
         if old.auth.enabled
-            && let Err(error) = self.make_admin(old, access).await
+            && let Err(error) = self.create_admin(old, access).await
         {
             if !old.auth.users.contains_key(ADMIN) {
                 let _ = old.client.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await;
@@ -157,7 +175,7 @@ impl Joiner<'_> {
         Ok(begun)
     }
 
-    async fn make_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
+    async fn create_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
         let password = Some(self.password.clone());
         if !old.auth.users.contains_key(ADMIN) {
             old.client.change_auth(AuthChange::UserAddWithPassword(ADMIN.into()), password.clone()).await?;
@@ -169,31 +187,37 @@ impl Joiner<'_> {
         );
         let refused = || match old.auth.users.contains_key(ADMIN) {
             true => JoinError(format!(
-                "the operator can't log in as {ADMIN}. If that user is from before, make another one with a password and the role \
-                 root, name that in `login`, and only then delete {ADMIN}"
+                "cannot log in to the source cluster as {ADMIN}. If that user is left over from an earlier \
+                 cluster, create another user with a password and the root role, put its credentials in \
+                 spec.bootstrap.join.login, and only then delete {ADMIN}"
             )),
-            false => {
-                JoinError(format!("the cluster did not answer the login of {ADMIN} in time: try it again"))
-            }
+            false => JoinError(format!("timed out logging in to the source cluster as {ADMIN}: try again")),
         };
         self.check_tokens(admin.signs_tokens().await.ok_or_else(refused)?)?;
         Ok(old.client.change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None).await?)
     }
 
-    /// The random part of a simple token is chosen by the member that is logged in to, and one that signs tokens chooses none.
+    /// Checks that the source members and the new members use the same type of auth token.
+    ///
+    /// The member that handles a login chooses the random part of a simple token. A member that issues JWTs
+    /// chooses none, so simple tokens can be guessed in a cluster that mixes both types.
     fn check_tokens(&self, signed: bool) -> Result<(), JoinError> {
         let own = self.spec.etcd.as_ref().and_then(|etcd| etcd.0.extra_args.get("auth-token"));
         let (who, remedy) = match (signed, own.is_some_and(|kind| kind.starts_with("jwt"))) {
-            (true, false) => ("old", "give the new ones the same auth-token and key in"),
-            (false, true) => ("new", "until the join is finished, leave auth-token out of"),
+            (true, false) => ("source", "set the same auth-token and key for the new members in"),
+            (false, true) => ("new", "until the migration is finished, remove auth-token from"),
             (true, true) | (false, false) => return Ok(()),
         };
         Err(JoinError(format!(
-            "the {who} members give JSON Web Tokens, and beside them the tokens of others can be guessed: {remedy} spec.etcd.extraArgs"
+            "only the {who} members issue JSON Web Tokens, which makes the tokens of the other members \
+             guessable: {remedy} spec.etcd.extraArgs"
         )))
     }
 }
 
-fn claimed(claim: &str) -> String {
-    format!("another Quorate is joining it ({claim:?}); if that is gone for good, run `etcdctl del {CLAIM}`")
+fn already_claimed(claim: &str) -> String {
+    format!(
+        "another Quorate cluster is migrating the source cluster ({claim:?}); if that Quorate cluster no \
+         longer exists, run `etcdctl del {CLAIM}`"
+    )
 }

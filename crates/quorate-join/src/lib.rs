@@ -1,7 +1,7 @@
 //! Begins the migration of an existing etcd cluster to Quorate.
 //!
-//! [`Inspection`] reads the state of the existing cluster, and [`Joiner`] checks that new members can join it. The planner
-//! runs the rest of the migration: see [`quorate_plan::join`].
+//! [`Inspection`] reads the state of the source cluster, and [`Joiner`] checks that new members can join it.
+//! The planner runs the rest of the migration: see [`quorate_plan::join`].
 //!
 //! ```
 //! use quorate_join::authority_files;
@@ -19,7 +19,7 @@ pub use access::{Access, authority_files};
 pub use begin::{Begun, Joiner};
 pub use inspect::{Inspected, Inspection};
 
-/// Why a cluster can't be looked at, or joined.
+/// The reason why a source cluster cannot be inspected or migrated.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct JoinError(pub String);
@@ -28,7 +28,8 @@ impl From<quorate_etcd::Failure> for JoinError {
     fn from(failure: quorate_etcd::Failure) -> Self {
         Self(match failure.is_forbidden() {
             true => format!(
-                "authentication is on, so a join takes the password or the certificate of a user with the role root ({})",
+                "the source cluster has authentication enabled: provide the password or the certificate of a \
+                 user with the root role ({})",
                 failure.message
             ),
             false => failure.to_string(),
