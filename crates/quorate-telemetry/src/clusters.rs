@@ -1,7 +1,8 @@
-//! Metrics of each cluster and of each member, beside the sums over all of them.
+//! Per-cluster and per-member metrics, which complement the totals in [`metrics`](crate::metrics).
 //!
-//! They are written from the facts of the last pass when somebody asks, so that a cluster or a member that is gone leaves
-//! no series behind. The labels begin with `etcd_`: `namespace` and `cluster` are taken in most Prometheus set-ups.
+//! They are computed from the last reconcile pass at scrape time, so a deleted cluster or member leaves no
+//! stale series. The labels start with `etcd_` because most Prometheus setups already use `namespace` and
+//! `cluster`.
 
 use std::{
     collections::BTreeMap,
@@ -22,25 +23,25 @@ use quorate_plan::{
     status::{ASLEEP, CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
 };
 
-/// All clusters that are looked after.
+/// All managed clusters.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Clusters(Arc<Mutex<Vec<Weak<Cluster>>>>);
 
-/// The name of a cluster; its namespace is empty on one machine.
+/// The name of a cluster. The namespace is empty outside Kubernetes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct ClusterName {
     namespace: String,
     name: String,
 }
 
-/// One of them. Its series end when the value is dropped.
+/// A managed cluster. Its series disappear when it is dropped.
 #[derive(Debug)]
 pub(super) struct Cluster {
     name: ClusterName,
     facts: Mutex<Option<Facts>>,
 }
 
-/// What the last pass that ended well saw.
+/// The results of the last successful reconcile pass.
 #[derive(Debug)]
 struct Facts {
     at: i64,
@@ -51,14 +52,14 @@ struct Facts {
 }
 
 impl Facts {
-    /// The status, unless the cluster sleeps: alerts would take that for an outage.
+    /// Returns the status unless the cluster is asleep, which alerts would mistake for an outage.
     fn awake(&self) -> Option<&ClusterStatus> {
         Some(&self.status).filter(|status| !status.is(ASLEEP))
     }
 }
 
 impl Clusters {
-    /// One more cluster.
+    /// Registers a cluster.
     pub(super) fn add(&self, namespace: &str, name: &str) -> Arc<Cluster> {
         let name = ClusterName { namespace: namespace.to_owned(), name: name.to_owned() };
         let cluster = Arc::new(Cluster { name, facts: Mutex::default() });
@@ -66,18 +67,18 @@ impl Clusters {
         cluster
     }
 
-    /// Those that are still there. The task of a cluster that was made anew may meet the end of its predecessor's: the
-    /// later one counts, since no series may come twice.
+    /// Returns the clusters that have not been dropped. A recreated cluster may briefly overlap with its
+    /// predecessor. The newer cluster wins, because a series must not appear twice.
     fn all(&self) -> BTreeMap<ClusterName, Arc<Cluster>> {
         let mut known = self.0.lock();
-        known.retain(|one| one.strong_count() > 0);
+        known.retain(|cluster| cluster.strong_count() > 0);
         let living = known.iter().filter_map(Weak::upgrade);
-        living.map(|one| (one.name.clone(), one)).collect()
+        living.map(|cluster| (cluster.name.clone(), cluster)).collect()
     }
 }
 
 impl Cluster {
-    /// Takes notice of a pass that ended well.
+    /// Records a successful reconcile pass.
     pub(super) fn pass(&self, desired: &Desired, status: &ClusterStatus, leader_changed: bool) {
         let mut facts = self.facts.lock();
         let before = facts.as_ref().map_or(0, |facts| facts.leader_changes);
@@ -94,65 +95,72 @@ impl Cluster {
 impl Collector for Clusters {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let clusters = self.all();
-        let facts: Vec<_> = clusters.iter().map(|(name, one)| (name, one.facts.lock())).collect();
+        let facts: Vec<_> = clusters.iter().map(|(name, cluster)| (name, cluster.facts.lock())).collect();
         let known = facts.iter().filter_map(|(name, facts)| Some((*name, facts.as_ref()?))).collect();
         let mut page = Page { encoder: &mut encoder, known };
-        page.cluster("cluster_size_wanted", "Members that the spec asks for", |one| {
-            one.awake().and(Some(one.wanted))
+        page.cluster("cluster_size_wanted", "Desired number of members", |facts| {
+            facts.awake().and(Some(facts.wanted))
         })?;
-        let quota = "The size of the database at which etcd stops writes";
-        page.cluster("cluster_quota_bytes", quota, |one| one.quota)?;
-        page.cluster("cluster_daily_growth_bytes", "By how much the data grows in a day", |one| {
-            one.status.daily_growth
+        let quota = "Database size at which etcd rejects writes";
+        page.cluster("cluster_quota_bytes", quota, |facts| facts.quota)?;
+        page.cluster("cluster_daily_growth_bytes", "Growth of the data per day", |facts| {
+            facts.status.daily_growth
         })?;
         page.cluster(
             "cluster_until_full_seconds",
-            "How long the data takes to the quota, as it grows",
-            |one| {
-                let in_use = one.status.members.iter().filter_map(|one| one.db_size_in_use).max()?;
-                (one.quota? - in_use).max(0).saturating_mul(24 * 3600).checked_div(one.status.daily_growth?)
+            "Estimated time until the data reaches the quota at the current growth rate",
+            |facts| {
+                let in_use = facts.status.members.iter().filter_map(|member| member.db_size_in_use).max()?;
+                (facts.quota? - in_use)
+                    .max(0)
+                    .saturating_mul(24 * 3600)
+                    .checked_div(facts.status.daily_growth?)
             },
         )?;
-        let has_leader = |one: &Facts| one.awake().map(|status| i64::from(status.leader.is_some()));
-        page.cluster("cluster_has_leader", "1 while a member says who leads", has_leader)?;
-        let last_pass = "When a pass ended well last";
-        page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |one| Some(one.at))?;
+        let has_leader = |facts: &Facts| facts.awake().map(|status| i64::from(status.leader.is_some()));
+        page.cluster("cluster_has_leader", "1 if a member reports a leader, otherwise 0", has_leader)?;
+        let last_pass = "Time of the last successful reconcile pass";
+        page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |facts| Some(facts.at))?;
         page.leader_changes()?;
-        page.gauge("cluster_condition", "1 while the condition is True", |one| {
-            let of = |one: &Condition| {
-                (Some(("condition", one.kind.clone())), Some(i64::from(one.status == "True")))
+        page.gauge("cluster_condition", "1 if the cluster's condition is True, otherwise 0", |facts| {
+            let of = |condition: &Condition| {
+                (Some(("condition", condition.kind.clone())), Some(i64::from(condition.status == "True")))
             };
-            one.status
+            facts
+                .status
                 .conditions
                 .iter()
-                .filter(|condition| one.awake().is_some() || condition.kind == ASLEEP)
+                .filter(|condition| facts.awake().is_some() || condition.kind == ASLEEP)
                 .map(of)
                 .collect()
         })?;
-        let leaf = "When the first of the certificates in use ends";
-        page.certificate("certificate_expiry_timestamp_seconds", leaf, |one| &one.expires)?;
-        let authority = "When the authority that signs certificates ends";
-        page.certificate("certificate_authority_expiry_timestamp_seconds", authority, |one| {
-            &one.authority_expires
+        let leaf = "Earliest expiry time of the certificates in use";
+        page.certificate("certificate_expiry_timestamp_seconds", leaf, |side| &side.expires)?;
+        let authority = "Expiry time of the CA that issues certificates";
+        page.certificate("certificate_authority_expiry_timestamp_seconds", authority, |side| {
+            &side.authority_expires
         })?;
         page.cluster(
             "backup_last_success_timestamp_seconds",
-            "The time of the newest verified backup",
-            |one| one.awake()?.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second),
+            "Time of the newest verified backup",
+            |facts| facts.awake()?.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second),
         )?;
-        page.cluster("backup_last_success_size_bytes", "The size of the newest verified backup", |one| {
-            Some(one.status.backup.as_ref()?.bytes)
+        page.cluster("backup_last_success_size_bytes", "Size of the newest verified backup", |facts| {
+            Some(facts.status.backup.as_ref()?.bytes)
         })?;
-        page.member("member_ready", "1 while the member serves", |one| Some(i64::from(one.ready)))?;
-        page.member("member_db_size_bytes", "The size of the member's database", |one| one.db_size)?;
-        page.member("member_db_size_in_use_bytes", "The part of it in use", |one| one.db_size_in_use)
+        page.member("member_ready", "1 if the member is ready, otherwise 0", |member| {
+            Some(i64::from(member.ready))
+        })?;
+        page.member("member_db_size_bytes", "Size of the member's database file", |member| member.db_size)?;
+        let in_use = "Size of the member's database that is in use, excluding free pages";
+        page.member("member_db_size_in_use_bytes", in_use, |member| member.db_size_in_use)
     }
 }
 
-/// A label beside those of the cluster, if there is one, and a value, if it is known.
+/// An optional label in addition to the cluster's labels, and the value if it is known.
 type Sample = (Option<(&'static str, String)>, Option<i64>);
 
-/// One page of metrics that is being written.
+/// The response to one scrape while it is being encoded.
 struct Page<'a, 'b> {
     encoder: &'a mut DescriptorEncoder<'b>,
     known: Vec<(&'a ClusterName, &'a Facts)>,
@@ -193,14 +201,14 @@ impl Page<'_, '_> {
     }
 
     fn member(&mut self, name: &str, help: &str, value: fn(&MemberStatus) -> Option<i64>) -> fmt::Result {
-        let of = |one: &MemberStatus| (Some(("etcd_member", one.name.clone())), value(one));
+        let of = |member: &MemberStatus| (Some(("etcd_member", member.name.clone())), value(member));
         self.gauge(name, help, |facts| {
             facts.awake().iter().flat_map(|status| &status.members).map(of).collect()
         })
     }
 
     fn leader_changes(&mut self) -> fmt::Result {
-        let (name, help) = ("cluster_leader_changes", "Changes of leader that were seen");
+        let (name, help) = ("cluster_leader_changes", "Number of observed leader changes in the cluster");
         let mut family = self.encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (cluster, facts) in &self.known {
             let labels = labels(cluster);

@@ -1,20 +1,21 @@
-//! What goes wrong again and again is said once.
+//! Suppresses repeated log lines for a recurring error.
 
-/// What was complained about last. It is worth saying again only when it changes, or after it went well in between.
+/// The last reported error. An error is reported again only if its message changes or it recurs after a
+/// success.
 #[derive(Debug, Default)]
 pub struct Complaint(Option<String>);
 
 impl Complaint {
-    /// Takes in what is wrong now. Whether that is news.
-    pub fn is_new(&mut self, words: &str) -> bool {
-        let is_new = self.0.as_deref() != Some(words);
+    /// Records the current error, and returns whether it differs from the previous one.
+    pub fn is_new(&mut self, message: &str) -> bool {
+        let is_new = self.0.as_deref() != Some(message);
         if is_new {
-            self.0 = Some(words.to_owned());
+            self.0 = Some(message.to_owned());
         }
         is_new
     }
 
-    /// Takes in that all is well, and answers what was wrong before that.
+    /// Records a success, and returns the previous error if there was one.
     pub fn settle(&mut self) -> Option<String> {
         self.0.take()
     }
@@ -25,9 +26,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_complaint_is_news_until_it_is_settled() {
+    fn an_error_is_reported_again_only_after_a_change_or_a_success() {
         let mut complaint = Complaint::default();
-        assert_eq!(["a", "a", "b", "a"].map(|words| complaint.is_new(words)), [true, false, true, true]);
+        assert_eq!(["a", "a", "b", "a"].map(|message| complaint.is_new(message)), [true, false, true, true]);
         assert_eq!((complaint.settle().as_deref(), complaint.settle()), (Some("a"), None));
         assert!(complaint.is_new("a"));
     }

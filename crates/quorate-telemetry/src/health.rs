@@ -1,14 +1,14 @@
-//! Whether the operator or `quorate up` works: what `/healthz` and `/readyz` say of it.
+//! The liveness and readiness of the operator or `quorate up`, as reported by `/healthz` and `/readyz`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// A pass takes seconds at the most, even when every member hangs; one that takes this long is stuck.
+/// A reconcile pass that takes this long is stuck. Even if every member hangs, a pass takes only seconds.
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is known of the tasks and passes of a program.
+/// Tracks the tasks and reconcile passes of a process.
 #[derive(Debug, Default)]
 pub struct Health {
     state: Mutex<State>,
@@ -22,21 +22,21 @@ struct State {
     begun: u64,
 }
 
-/// How far a program is.
+/// The startup stage of a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Stage {
-    /// It starts.
+    /// The process is starting.
     #[default]
     Starting,
-    /// Another replica leads; this one takes over when that one ends.
+    /// Another replica is the leader, and this replica is waiting to take over.
     Standby,
-    /// It leads and reads what there is.
+    /// This replica is the leader and is loading the current state.
     Reading,
-    /// It sees what there is. On Kubernetes its watches are in step with the API server: of several namespaces, those of one.
+    /// The current state is loaded. On Kubernetes, the watches of at least one watched namespace have synced.
     Synced,
 }
 
-/// A task that must not end. When this value is dropped, the task has ended.
+/// Held by a task that must keep running. Dropping the guard makes the process unhealthy.
 #[derive(Debug)]
 pub struct TaskGuard {
     health: Arc<Health>,
@@ -49,7 +49,7 @@ impl Drop for TaskGuard {
     }
 }
 
-/// A pass that has begun. When this value is dropped, the pass has ended.
+/// Held during a reconcile pass. Dropping the guard marks the pass as finished.
 #[derive(Debug)]
 pub struct PassGuard {
     health: Arc<Health>,
@@ -63,17 +63,17 @@ impl Drop for PassGuard {
 }
 
 impl Health {
-    /// Tells how far the program is.
+    /// Sets the startup stage.
     pub fn stage(&self, stage: Stage) {
         self.state.lock().stage = stage;
     }
 
-    /// Watches over a task: it holds the value as long as it runs.
+    /// Starts monitoring a task. The task holds the guard for as long as it runs.
     pub fn task(self: &Arc<Self>, name: &'static str) -> TaskGuard {
         TaskGuard { health: Arc::clone(self), name }
     }
 
-    /// Watches over a pass on one object: it holds the value until it ends.
+    /// Starts monitoring a reconcile pass for `object`. The pass holds the guard until it finishes.
     pub fn pass(self: &Arc<Self>, object: impl Into<String>) -> PassGuard {
         let mut state = self.state.lock();
         state.begun += 1;
@@ -82,32 +82,32 @@ impl Health {
         PassGuard { health: Arc::clone(self), number }
     }
 
-    /// Whether every task runs and passes come to an end.
+    /// Checks that every task is running and no reconcile pass is stuck.
     ///
     /// # Errors
-    /// What does not, in words.
+    /// Returns a message that names the stopped task or the stuck pass.
     pub fn healthy(&self) -> Result<(), String> {
         let state = self.state.lock();
         if let Some(name) = state.ended.first() {
-            return Err(format!("the task {name} ended"));
+            return Err(format!("task {name} has stopped"));
         }
-        // The numbers go up with the time, so the first is the oldest.
+        // Pass numbers increase over time, so the first entry is the oldest.
         match state.passes.values().next() {
             Some((object, since)) if since.elapsed() > PASS_TIMEOUT => {
-                Err(format!("the pass on {object} began {} s ago and hangs", since.elapsed().as_secs()))
+                Err(format!("reconciliation of {object} has been stuck for {} s", since.elapsed().as_secs()))
             }
             _ => Ok(()),
         }
     }
 
-    /// Whether this replica does its part: it leads and sees the cluster as it is, or it stands by.
+    /// Checks that this replica is either on standby or is the leader and has loaded the current state.
     ///
     /// # Errors
-    /// What is missing, in words.
+    /// Returns a message that tells what the replica is waiting for.
     pub fn ready(&self) -> Result<(), String> {
         match self.state.lock().stage {
-            Stage::Starting => Err("nothing was looked at yet".into()),
-            Stage::Reading => Err("the watches are not in step with the API server yet".into()),
+            Stage::Starting => Err("startup has not finished yet".into()),
+            Stage::Reading => Err("the watches have not synced with the API server yet".into()),
             Stage::Standby | Stage::Synced => Ok(()),
         }
     }
@@ -118,32 +118,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_that_ends_is_no_health() {
+    fn a_stopped_task_is_unhealthy() {
         let health = Arc::new(Health::default());
         let clusters = health.task("clusters");
         let members = health.task("members");
         assert_eq!(health.healthy(), Ok(()));
         drop(members);
-        assert_eq!(health.healthy(), Err("the task members ended".into()));
+        assert_eq!(health.healthy(), Err("task members has stopped".into()));
         drop(clusters);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_pass_that_hangs_is_no_health_until_it_ends() {
+    async fn a_stuck_pass_is_unhealthy_until_it_finishes() {
         let health = Arc::new(Health::default());
         let hanging = health.pass("default/demo");
         tokio::time::advance(PASS_TIMEOUT).await;
         assert_eq!(health.healthy(), Ok(()));
         let fresh = health.pass("default/other");
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(health.healthy(), Err("the pass on default/demo began 61 s ago and hangs".into()));
+        assert_eq!(health.healthy(), Err("reconciliation of default/demo has been stuck for 61 s".into()));
         drop(hanging);
         assert_eq!(health.healthy(), Ok(()));
         drop(fresh);
     }
 
     #[test]
-    fn who_stands_by_is_ready_and_who_leads_once_it_has_read() {
+    fn a_standby_is_ready_and_a_leader_is_ready_once_synced() {
         let health = Health::default();
         let ready = |stage| {
             health.stage(stage);

@@ -1,4 +1,4 @@
-//! `/metrics`, `/healthz` and `/readyz` of a program, on an address of one's choice.
+//! The HTTP server for `/metrics`, `/healthz` and `/readyz`.
 
 use std::{
     fmt, io,
@@ -17,28 +17,28 @@ use tokio::net::TcpListener;
 
 use super::{health::Health, metrics::Metrics};
 
-/// What a program tells of itself.
+/// A source of metrics and health checks.
 pub trait Program: Send + Sync + 'static {
-    /// Its metrics, as text.
+    /// Returns the metrics in the OpenMetrics text format.
     ///
     /// # Errors
-    /// Never in practice: writing to a string does not fail.
+    /// Never fails in practice, because writing to a string cannot fail.
     fn metrics(&self) -> Result<String, fmt::Error>;
 
-    /// Whether it works.
+    /// Runs the liveness check for `/healthz`.
     ///
     /// # Errors
-    /// What does not, in words.
+    /// Returns a message that describes the failure.
     fn healthy(&self) -> Result<(), String>;
 
-    /// Whether it does its part.
+    /// Runs the readiness check for `/readyz`.
     ///
     /// # Errors
-    /// What is missing, in words.
+    /// Returns a message that tells why the process is not ready.
     fn ready(&self) -> Result<(), String>;
 }
 
-/// `quorate up` and the operator.
+/// The implementation for `quorate up` and the operator.
 impl Program for (Arc<Metrics>, Arc<Health>) {
     fn metrics(&self) -> Result<String, fmt::Error> {
         self.0.render()
@@ -53,26 +53,26 @@ impl Program for (Arc<Metrics>, Arc<Health>) {
     }
 }
 
-/// All addresses of this machine: a socket of IPv6 takes IPv4 as well, and where there is no IPv6, the other one is left.
-/// The first that can be had is to be bound.
+/// Returns the wildcard addresses for a port, to be tried in order. The IPv6 socket also accepts IPv4
+/// connections. The IPv4 address is the fallback for machines without IPv6.
 pub const fn everywhere(port: u16) -> [SocketAddr; 2] {
     let [v6, v4] = [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
     [SocketAddr::new(v6, port), SocketAddr::new(v4, port)]
 }
 
-type Asked = State<Arc<dyn Program>>;
+type ProgramState = State<Arc<dyn Program>>;
 
-/// Serves until the task is dropped. The port is bound before, so that a taken one is an error at the start and not a line
-/// in a log later.
+/// Serves requests until the future is dropped. The caller binds the listener, so that a port conflict is a
+/// startup error rather than a later log line.
 ///
 /// # Errors
-/// When the listener breaks.
+/// Returns an error if the listener fails.
 pub async fn serve(listener: TcpListener, program: impl Program) -> io::Result<()> {
     let program: Arc<dyn Program> = Arc::new(program);
     let app = Router::new()
-        .route("/metrics", get(async |State(program): Asked| page(program.metrics())))
-        .route("/healthz", get(async |State(program): Asked| verdict(program.healthy())))
-        .route("/readyz", get(async |State(program): Asked| verdict(program.ready())))
+        .route("/metrics", get(async |State(program): ProgramState| page(program.metrics())))
+        .route("/healthz", get(async |State(program): ProgramState| verdict(program.healthy())))
+        .route("/readyz", get(async |State(program): ProgramState| verdict(program.ready())))
         .with_state(program);
     axum::serve(listener, app).await
 }
@@ -85,8 +85,8 @@ fn page(metrics: Result<String, fmt::Error>) -> Response {
     }
 }
 
-fn verdict(said: Result<(), String>) -> (StatusCode, String) {
-    match said {
+fn verdict(result: Result<(), String>) -> (StatusCode, String) {
+    match result {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
@@ -103,7 +103,7 @@ mod tests {
         let listener = TcpListener::bind(&everywhere(0)[..]).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         for address in [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)] {
-            // Not every machine has both.
+            // Not every machine has both address families.
             if TcpListener::bind((address, 0)).await.is_ok() {
                 TcpStream::connect((address, port)).await.unwrap();
             }

@@ -1,4 +1,4 @@
-//! Log lines on stderr, as text or as JSON.
+//! Logging to stderr, as text or JSON.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -8,16 +8,16 @@ use tracing_subscriber::{
     fmt::{MakeWriter, format::Writer, time::FormatTime},
 };
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// Where log lines go: above the live view, if there is one, so that both stay readable.
+/// Writes log lines to stderr, above the live progress view if there is one, so that both stay readable.
 #[derive(Debug, Clone, Default)]
 pub struct Above(pub Option<indicatif::MultiProgress>);
 
@@ -29,7 +29,7 @@ impl<'a> MakeWriter<'a> for Above {
     }
 }
 
-/// One log line in the making; written when it is dropped.
+/// Buffers one log line and writes it on drop.
 #[derive(Debug)]
 pub struct Line {
     above: Option<indicatif::MultiProgress>,
@@ -50,7 +50,7 @@ impl Write for Line {
 impl Drop for Line {
     fn drop(&mut self) {
         let print = || io::stderr().write_all(&self.text);
-        // A closed stderr is no reason to stop looking after a cluster.
+        // A closed stderr must not stop the management of a cluster.
         let _ = match &self.above {
             Some(view) => view.suspend(print),
             None => print(),
@@ -58,7 +58,7 @@ impl Drop for Line {
     }
 }
 
-/// The time of day, for people who watch.
+/// Formats only the time of day, for output to a terminal.
 struct TimeOfDay;
 
 impl FormatTime for TimeOfDay {
@@ -67,31 +67,34 @@ impl FormatTime for TimeOfDay {
     }
 }
 
-/// What is logged when nothing else is asked for.
+/// The default log filter.
 const FILTER: &str = "info";
 
 /// Starts logging. `RUST_LOG` selects what is logged; the default is `info`.
 pub fn init(format: LogFormat, above: Above) {
-    let asked = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|text| EnvFilter::try_new(text).is_ok());
-    let filter = EnvFilter::new(directives(asked.as_deref().unwrap_or(FILTER)));
-    let watched = io::stderr().is_terminal();
-    let colours = watched && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(above).with_ansi(colours);
-    // A second call, as from several tests of one program, keeps the first subscriber.
+    let requested =
+        std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|text| EnvFilter::try_new(text).is_ok());
+    let filter = EnvFilter::new(directives(requested.as_deref().unwrap_or(FILTER)));
+    let is_terminal = io::stderr().is_terminal();
+    let colors = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(above).with_ansi(colors);
+    // A second call, such as from another test in the same binary, keeps the first subscriber.
     let _ = match format {
-        LogFormat::Text if watched => subscriber.with_target(false).with_timer(TimeOfDay).try_init(),
+        LogFormat::Text if is_terminal => subscriber.with_target(false).with_timer(TimeOfDay).try_init(),
         LogFormat::Text => subscriber.with_target(false).try_init(),
         LogFormat::Json => subscriber.json().flatten_event(true).try_init(),
     };
 }
 
-/// The effective directives for a `RUST_LOG` value. bollard is always silent, because it logs containers' variables.
+/// Returns the effective directives for a `RUST_LOG` value. bollard is always silenced, because it logs the
+/// environment variables of containers.
 fn directives(filter: &str) -> String {
-    let asked = filter.split(',').map(str::trim).filter(|directive| !directive.starts_with("bollard"));
-    asked.map(with_crate_name).chain(["bollard=off".to_owned()]).collect::<Vec<_>>().join(",")
+    let requested = filter.split(',').map(str::trim).filter(|directive| !directive.starts_with("bollard"));
+    requested.map(with_crate_name).chain(["bollard=off".to_owned()]).collect::<Vec<_>>().join(",")
 }
 
-/// Log targets carry the name of a crate, such as `quorate_engine`. Users may also write the public path, `quorate::engine`.
+/// Translates a public module path such as `quorate::engine` to its log target, which starts with the crate
+/// name (`quorate_engine`).
 fn with_crate_name(directive: &str) -> String {
     let Some(path) = directive.strip_prefix("quorate::") else { return directive.to_owned() };
     match path.split([':', '=', '[']).next() {
@@ -113,12 +116,12 @@ mod tests {
 
     #[test]
     fn public_module_paths_select_the_logs_of_their_crates() {
-        for (asked, effective) in [
+        for (requested, effective) in [
             ("info, quorate::engine::act=debug", "info,quorate_engine::act=debug"),
             ("quorate::process=trace", "quorate_hosts::process=trace"),
             ("quorate::cli=debug,quorate=info,kube=warn", "quorate::cli=debug,quorate=info,kube=warn"),
         ] {
-            assert!(directives(asked).starts_with(effective), "{}", directives(asked));
+            assert!(directives(requested).starts_with(effective), "{}", directives(requested));
         }
     }
 }

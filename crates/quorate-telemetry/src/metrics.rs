@@ -1,4 +1,4 @@
-//! The metrics, in the Prometheus text format.
+//! The Prometheus metrics of the reconciler.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
@@ -23,18 +23,18 @@ use super::{
     register::{Labels, Register},
 };
 
-/// All metrics of the program, as one cluster counts into them.
+/// A handle to the metrics of the process, optionally scoped to one cluster.
 pub struct Metrics {
     registry: Arc<Registry>,
     counted: Counted,
     operator: OperatorMetrics,
     clusters: Clusters,
-    /// What is told of this cluster alone; nothing before it has a name.
+    /// The per-cluster metrics. `None` unless the handle was created by [`Self::of_cluster`].
     cluster: Option<Arc<Cluster>>,
     seen: Mutex<Seen>,
 }
 
-/// What all clusters count into.
+/// The metrics that all clusters share.
 #[derive(Clone)]
 struct Counted {
     steps: Family<Labels<2>, Counter>,
@@ -47,11 +47,11 @@ struct Counted {
     errors: Family<Labels<2>, Counter>,
 }
 
-/// What the metrics compare the next pass with.
+/// The values from the previous reconcile pass.
 #[derive(Debug, Default)]
 struct Seen {
     leader: Option<String>,
-    /// This cluster's part of the gauges, which are sums over all clusters.
+    /// This cluster's contribution to the gauges, which are sums over all clusters.
     members: BTreeMap<&'static str, i64>,
     conditions: BTreeMap<String, i64>,
 }
@@ -63,41 +63,51 @@ impl fmt::Debug for Metrics {
 }
 
 impl Default for Metrics {
-    /// For a program that looks after one cluster.
+    /// Creates the metrics for a process that manages a single cluster.
     fn default() -> Self {
-        Self::new(("condition", "1 while the condition is True"), false)
+        Self::new(("condition", "1 if the condition is True, otherwise 0"), false)
     }
 }
 
 impl Counted {
-    /// Registers them. The one by condition has a name and a help of its own.
+    /// Registers the shared metrics. The caller supplies the name and help text of the condition gauge.
     fn registered(all: &mut Registry, (conditions, help): (&str, &str)) -> Self {
         let durations: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0005, 2.0, 14));
         let calls = Family::new_with_constructor(durations);
         Self {
-            steps: all.add("steps", "Steps by kind and result"),
-            passes: all.add_durations("pass_duration_seconds", "Duration of a pass", 14),
-            failed_passes: all
-                .add("failed_passes", "Passes that could not look at the cluster or show its status"),
-            members: all.add("members", "Members by state"),
-            leader_changes: all.add("leader_changes", "Changes of leader that were seen"),
-            calls: all.add_metric("etcd_request_duration_seconds", "Duration of calls to members", calls),
-            errors: all.add("etcd_request_errors", "Failed calls to members by class"),
+            steps: all.add("steps", "Number of reconcile steps, by step and result"),
+            passes: all.add_durations("pass_duration_seconds", "Duration of reconcile passes", 14),
+            failed_passes: all.add(
+                "failed_passes",
+                "Number of reconcile passes that failed to observe the cluster or publish its status",
+            ),
+            members: all.add("members", "Number of members, by state"),
+            leader_changes: all.add("leader_changes", "Number of observed leader changes in all clusters"),
+            calls: all.add_metric(
+                "etcd_request_duration_seconds",
+                "Duration of requests to etcd members",
+                calls,
+            ),
+            errors: all.add(
+                "etcd_request_errors",
+                "Number of failed requests to etcd members, by call and error class",
+            ),
             conditions: all.add(conditions, help),
         }
     }
 }
 
 impl Metrics {
-    /// For the operator on Kubernetes, which looks after many clusters and has metrics of its own.
+    /// Creates the metrics for the Kubernetes operator, which manages many clusters and has additional
+    /// metrics.
     pub fn of_operator() -> Self {
-        Self::new(("clusters", "Clusters whose condition is True"), true)
+        Self::new(("clusters", "Number of clusters for which the condition is True"), true)
     }
 
     fn new(conditions: (&str, &str), is_operator: bool) -> Self {
         let mut registry = Registry::with_prefix("quorate");
         let counted = Counted::registered(&mut registry, conditions);
-        registry.register("build", "What runs", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+        registry.register("build", "Version of Quorate", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         let mut hidden = Registry::default();
         let operator = OperatorMetrics::registered(if is_operator { &mut registry } else { &mut hidden });
         let clusters = Clusters::default();
@@ -112,8 +122,8 @@ impl Metrics {
         }
     }
 
-    /// The same metrics, for one more cluster. Its part of the gauges goes when the value is dropped. `namespace` is empty
-    /// on one machine.
+    /// Returns a handle scoped to one cluster. Dropping the handle removes the cluster's contribution to the
+    /// gauges. `namespace` is empty outside Kubernetes.
     pub fn of_cluster(&self, namespace: &str, name: &str) -> Arc<Self> {
         Arc::new(Self {
             registry: Arc::clone(&self.registry),
@@ -125,7 +135,7 @@ impl Metrics {
         })
     }
 
-    /// The metrics that only the operator has.
+    /// Returns the metrics that only the operator exports.
     pub fn operator(&self) -> &OperatorMetrics {
         &self.operator
     }
@@ -135,15 +145,15 @@ impl Metrics {
         self.counted.steps.get_or_create(&[("step", step), ("result", result)]).inc();
     }
 
-    /// Takes notice of a pass, of what it was to bring about, and of the status it led to.
+    /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
     pub fn pass(&self, took: Duration, desired: &Desired, status: &ClusterStatus) {
         self.counted.passes.observe(took.as_secs_f64());
         let mut seen = self.seen.lock();
         for state in ["leader", "voter", "learner", "unstarted"] {
-            let count = status.members.iter().filter(|one| one.role == state).count();
+            let count = status.members.iter().filter(|member| member.role == state).count();
             self.set_members(&mut seen, state, count);
         }
-        let ready = status.members.iter().filter(|one| one.ready).count();
+        let ready = status.members.iter().filter(|member| member.ready).count();
         self.set_members(&mut seen, "ready", ready);
         for condition in &status.conditions {
             let now = i64::from(condition.status == "True");
@@ -171,12 +181,12 @@ impl Metrics {
         self.counted.conditions.get_or_create(&[("condition", kind.to_owned())]).clone()
     }
 
-    /// Counts a pass that failed.
+    /// Counts a failed reconcile pass.
     pub fn failed_pass(&self) {
         self.counted.failed_passes.inc();
     }
 
-    /// What a client of etcd calls after each call.
+    /// Returns the callback that an etcd client invokes after each request.
     pub fn call_observer(self: Arc<Self>) -> Observer {
         Arc::new(move |call: Call, took, class| {
             let call = call.name();
@@ -187,10 +197,10 @@ impl Metrics {
         })
     }
 
-    /// All metrics as text.
+    /// Returns all metrics in the OpenMetrics text format.
     ///
     /// # Errors
-    /// Never in practice: writing to a string does not fail.
+    /// Never fails in practice, because writing to a string cannot fail.
     pub fn render(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
@@ -199,7 +209,7 @@ impl Metrics {
 }
 
 impl Drop for Metrics {
-    /// A cluster that is gone is counted no longer.
+    /// Subtracts this cluster's contribution from the gauges.
     fn drop(&mut self) {
         let seen = std::mem::take(self.seen.get_mut());
         for (state, count) in seen.members {
@@ -223,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn clusters_are_summed_and_go_with_their_part() {
+    fn gauges_sum_all_clusters_and_exclude_dropped_clusters() {
         let metrics = Metrics::of_operator();
         let status = |ready: bool| ClusterStatus {
             members: vec![MemberStatus { role: "voter".into(), ready, ..MemberStatus::default() }],
@@ -260,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cluster_and_member_is_told_of_by_name_until_it_is_gone() {
+    fn every_cluster_and_member_has_series_until_it_is_gone() {
         let metrics = Metrics::of_operator();
         let one = metrics.of_cluster("a", "demo");
         let member = |name: &str, db_size: Option<i64>| MemberStatus {
@@ -297,7 +307,7 @@ mod tests {
         }
         status.leader = Some("demo-3".into());
         status.members = vec![member("demo-3", None)];
-        // Made anew under its name, before what looked after the old one has ended.
+        // The cluster is recreated with the same name before the task of the old cluster has exited.
         let again = metrics.of_cluster("a", "demo");
         one.pass(Duration::ZERO, &desired(), &status);
         assert!(

@@ -1,4 +1,4 @@
-//! The metrics that only the operator on Kubernetes has.
+//! The metrics that only the Kubernetes operator exports.
 
 use std::time::{Duration, Instant};
 
@@ -14,12 +14,12 @@ use prometheus_client::{
 
 use super::register::{Labels, Register};
 
-/// From 1 ms to 16 s.
+/// Returns a histogram with buckets from 1 ms to 16 s.
 fn durations() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 2.0, 15))
 }
 
-/// Metrics of the operator. A copy counts into the same.
+/// The operator's metrics. Clones share the same values.
 #[derive(Debug, Clone)]
 pub struct OperatorMetrics {
     leader: Gauge,
@@ -33,53 +33,54 @@ pub struct OperatorMetrics {
 
 impl OperatorMetrics {
     pub(super) fn registered(all: &mut Registry) -> Self {
-        let waits = "How long objects waited for their pass after they were due";
-        let calls = "Calls to the API server by verb, resource and HTTP status";
-        let events = "Events for people: sent, failed, or dropped since too many waited";
+        let waits = "Time that objects waited in the work queue after they were due";
+        let calls = "Number of requests to the API server, by verb, resource and HTTP status";
+        let events =
+            "Number of Kubernetes Events, by result: sent, failed, or dropped because the queue was full";
         Self {
-            leader: all.add("leader", "1 while this replica leads"),
-            reconciles: all.add("reconciles", "Passes by controller and result"),
-            queued: all.add("queued", "Objects that wait for a pass"),
+            leader: all.add("leader", "1 if this replica is the leader, otherwise 0"),
+            reconciles: all.add("reconciles", "Number of reconcile passes, by controller and result"),
+            queued: all.add("queued", "Number of objects waiting to be reconciled"),
             waits: all.add_metric("queue_wait_seconds", waits, Family::new_with_constructor(durations)),
             calls: all.add("kubernetes_calls", calls),
             call_times: all.add_metric(
                 "kubernetes_call_duration_seconds",
-                "Time to the head of the API server's answer",
+                "Time until the API server's response headers arrive",
                 Family::new_with_constructor(durations),
             ),
             events: all.add("events", events),
         }
     }
 
-    /// Whether this replica leads.
+    /// Records whether this replica is the leader.
     pub fn leader(&self, leads: bool) {
         self.leader.set(i64::from(leads));
     }
 
-    /// Counts a pass of a controller: `done`, `failed` or another short, stable word.
+    /// Counts a reconcile pass of a controller. `result` is `done`, `failed` or another short, stable word.
     pub fn reconciled(&self, controller: &'static str, result: &'static str) {
         self.reconciles.get_or_create(&[("controller", controller), ("result", result)]).inc();
     }
 
-    /// Counts an object that waits for a pass of a controller, until the answer is dropped.
+    /// Counts an object as queued for a controller until the returned guard is dropped.
     pub fn waiting(&self, controller: &'static str) -> Waiting<'_> {
         self.queued.get_or_create(&[("controller", controller)]).inc();
         Waiting { metrics: self, controller, since: Instant::now() }
     }
 
-    /// Counts a call to the API server. `code` is the HTTP status, or a word when there was no answer.
+    /// Records a request to the API server. `code` is the HTTP status, or a word if there was no response.
     pub fn called(&self, verb: &'static str, kind: String, code: String, took: Duration) {
         self.calls.get_or_create(&[("verb", verb.to_owned()), ("kind", kind), ("code", code)]).inc();
         self.call_times.get_or_create(&[("verb", verb)]).observe(took.as_secs_f64());
     }
 
-    /// Counts an event for people: `sent`, `failed` or `dropped`.
+    /// Counts a Kubernetes Event. `result` is `sent`, `failed` or `dropped`.
     pub fn event(&self, result: &'static str) {
         self.events.get_or_create(&[("result", result)]).inc();
     }
 }
 
-/// An object that waits for its pass.
+/// A guard for an object that is waiting to be reconciled. Dropping it records the wait time.
 #[derive(Debug)]
 pub struct Waiting<'a> {
     metrics: &'a OperatorMetrics,
