@@ -1,6 +1,7 @@
 //! The two platforms that run etcd members as child processes.
 //!
-//! [`process`] is local mode, in which `quorate up` runs every member on one machine. [`hosts`] runs an agent on each of several
+//! [`process`] is local mode, in which `quorate up` runs every member on one machine. [`hosts`] runs an agent
+//! on each of several
 //! hosts, and each agent uses [`process`] for its own member.
 //!
 //! ```

@@ -1,7 +1,9 @@
-//! The agents' authority: one of its own, since etcd lets in whoever the authority of its peers signed.
+//! The agent CA. It is separate from etcd's CAs, because etcd accepts any peer with a certificate from the
+//! peer CA.
 //!
-//! Every host has its key, so that each can take the place of an admin's machine that is gone. Whoever has the key signs a
-//! certificate for itself, which is never stored. All have one name: an agent is told from another by its ID, not by its address.
+//! Every host has the CA key, so any host can replace a lost administrator's machine. Each process issues its
+//! own certificate and never stores it. All certificates have the same name: agents are identified by their
+//! ID, not by their address.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -23,11 +25,11 @@ use super::{
 
 /// The name in every certificate.
 pub(super) const NAME: &str = "quorate-agent";
-/// Another one comes only by ssh, with `quorate host rekey`, so it must not run out by itself.
+/// The lifetime of the CA. It must not expire, because only `quorate host rekey` can replace it, over SSH.
 const LIFE: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY";
 
-/// The authority, and the certificate of this process.
+/// The agent CA and the certificate of this process.
 #[derive(Debug)]
 pub(super) struct AgentAuthority {
     authority: Authority,
@@ -35,7 +37,7 @@ pub(super) struct AgentAuthority {
 }
 
 impl AgentAuthority {
-    /// The certificate and key of a new one, as one PEM.
+    /// Generates a CA and returns its certificate and key as one PEM document.
     pub fn generate() -> Result<SecretKey> {
         let made = Authority::generate("quorate agents", Timestamp::now(), LIFE)?;
         Ok(SecretKey::new([made.certificate(), made.key().reveal()].concat()))
@@ -43,10 +45,11 @@ impl AgentAuthority {
 
     pub fn load(pem: &SecretKey) -> Result<Self> {
         let (certificate, key) = pem.reveal().split_at(pem.reveal().find(KEY_BEGINS).unwrap_or_default());
-        let authority = Authority::load(certificate, SecretKey::new(key.trim()))
-            .map_err(|error| HostsError::Failed(format!("agents.pem: {error}; copy it from another host")))?;
+        let authority = Authority::load(certificate, SecretKey::new(key.trim())).map_err(|error| {
+            HostsError::Failed(format!("cannot load agents.pem: {error}; copy it from another host"))
+        })?;
         let request = Request { common_name: NAME.into(), names: vec![NAME.into()] };
-        // As old as the authority: the clock of a host that has just booted may be anything.
+        // Dated like the CA, because the clock of a host that has just booted may be wrong.
         let own = authority.issue(&request, made(authority.facts().since), LIFE)?;
         Ok(Self { authority, own })
     }
@@ -55,7 +58,7 @@ impl AgentAuthority {
         Ok(tls_config(self.authority.certificate(), Some((&self.own.certificate, &self.own.key)))?)
     }
 
-    /// Lets nobody in who has no certificate of this authority.
+    /// Returns a server configuration that requires a client certificate issued by this CA.
     pub fn server(&self) -> Result<ServerConfig> {
         let build = || -> std::result::Result<_, Box<dyn Error>> {
             let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -69,11 +72,12 @@ impl AgentAuthority {
                 .with_protocol_versions(&[&rustls::version::TLS13])?;
             Ok(builder.with_client_cert_verifier(clients).with_single_cert(vec![certificate], key)?)
         };
-        build().map_err(|error| HostsError::Failed(format!("agents.pem can't be used: {error}")))
+        build().map_err(|error| HostsError::Failed(format!("cannot use agents.pem: {error}")))
     }
 
-    /// The register as it stands in etcd: JSON, and its HMAC behind it. Every client can write that key, and the register says
-    /// what runs on the hosts.
+    /// Encodes the cluster state for storage in etcd: JSON, a newline, and the HMAC in hex. The signature is
+    /// needed because any etcd client can write the key, and the cluster state determines what runs on the
+    /// hosts.
     pub fn sign(&self, register: &Register) -> Result<Vec<u8>> {
         let json = serde_json::to_string(register)?;
         let tag: String = hmac::sign(&self.key(), json.as_bytes())
@@ -84,7 +88,7 @@ impl AgentAuthority {
         Ok(format!("{json}\n{tag}").into_bytes())
     }
 
-    /// The register in a value, if an agent wrote it.
+    /// Decodes a value written by [`Self::sign`]. Returns `None` unless an agent of this cluster signed it.
     pub fn verify(&self, value: &[u8]) -> Option<Register> {
         let (json, hex) = std::str::from_utf8(value).ok()?.split_once('\n')?;
         let tag: Option<Vec<_>> =

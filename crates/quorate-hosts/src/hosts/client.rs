@@ -1,4 +1,4 @@
-//! Asking agents: once, within a deadline, over connections that are kept.
+//! The client for the agent protocol. Requests have a deadline, are not retried, and reuse connections.
 
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -23,14 +23,14 @@ use super::{
     register::{HostEntry, Register, Replica},
 };
 
-/// How long a connection is kept that nothing is asked on: less than an agent keeps it.
+/// How long an idle connection is kept. Shorter than the agent's own idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a host said, and how far its clock is ahead of this one; or why it said nothing.
+/// A host's report and how far its clock is ahead of the local clock, or the reason why the request failed.
 pub type Heard = Result<(HostReport, SignedDuration)>;
 
-/// The way to the agents of one cluster.
+/// A client for the agents of one cluster.
 #[derive(Debug)]
 pub(super) struct Agents {
     pub authority: AgentAuthority,
@@ -52,7 +52,7 @@ impl Agents {
         )?
     }
 
-    /// Sends the part of a snapshot that begins at an offset.
+    /// Uploads the part of a snapshot that starts at `offset`.
     pub async fn send(&self, host: &HostSpec, offset: u64, part: Vec<u8>) -> Result<()> {
         serde_json::from_slice(&self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await?)?
     }
@@ -61,33 +61,34 @@ impl Agents {
         self.hear(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order)).await
     }
 
-    /// Gives all hosts the same order at once.
+    /// Sends the same order to all hosts concurrently.
     pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<Heard> {
         join_all(replica.register.hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
     }
 
-    /// Asks all hosts how they are, and tells them nothing.
+    /// Requests a report from all hosts without sending them the cluster state.
     pub async fn reports(&self, register: &Register) -> Vec<Heard> {
         join_all(register.hosts.iter().map(|host| self.hear(host, &Request::Report))).await
     }
 
-    /// The newest of a replica and those that its hosts have.
+    /// Returns the newest cluster state among `replica` and the copies on its hosts.
     pub async fn newest(&self, replica: Replica) -> Replica {
         let asked = replica.register.hosts.iter().map(|host| self.ask::<Known>(&host.spec, &Request::Known));
         let answers = join_all(asked).await;
         answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
     }
 
-    /// Asks for what is answered by a report.
+    /// Sends a request whose response is a [`HostReport`], and checks the agent ID in the report.
     pub async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
         let report: HostReport = self.ask(&host.spec, request).await?;
         if report.agent != host.agent {
             let HostSpec { name, address, .. } = &host.spec;
             return Err(HostsError::Failed(format!(
-                "another agent answers in the place of {name}; if that host was wiped: `quorate host add {name}={address}`"
+                "the agent on {name} has an unexpected ID: if the host was wiped, run \
+                 `quorate host add {name}={address}`"
             )));
         }
-        // Less than a second may be the time that the answer took.
+        // A difference of less than a second may be response latency.
         let ahead = report.now.duration_since(Timestamp::now());
         let ahead = if ahead.as_secs() == 0 { SignedDuration::ZERO } else { ahead };
         Ok((report, ahead))
@@ -105,8 +106,8 @@ impl Agents {
         let why = match tokio::time::timeout(deadline, Box::pin(asked)).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => chain(&*error),
-            Err(_) => format!("nothing came within {deadline:?}"),
+            Err(_) => format!("timed out after {deadline:?}"),
         };
-        Err(HostsError::Failed(format!("the agent of {} does not answer at {socket}: {why}", host.name)))
+        Err(HostsError::Failed(format!("cannot reach the agent on {} at {socket}: {why}", host.name)))
     }
 }

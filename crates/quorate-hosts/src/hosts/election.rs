@@ -1,10 +1,13 @@
-//! The two keys of the agents in the cluster's own etcd: who runs the engine, and the register.
+//! Leader election and storage of the cluster state, using two keys in the cluster's own etcd.
 //!
-//! The leader key is attached to a lease. Its holder acts for less than that lease lasts, counted from when it sent the last
-//! renewal, and writes the register only in a transaction that finds the key still its own. A renewal is no write.
+//! The leader key is attached to a lease. The leading agent acts for less than the lease's TTL, counted from
+//! when it sent the last renewal. It writes the cluster state only in a transaction that checks that it still
+//! holds the leader key. A renewal is not a write.
 //!
-//! A full etcd grants no lease, and only an engine makes space. So the agent beside etcd's own leader stands in: raft has one leader
-//! in a term, and that term fences the engines before it. Whatever a stand-in writes or removes, most hosts have to accept first.
+//! etcd grants no leases when it is out of space, and only a leading agent can reclaim space. In that case
+//! the agent on the host of etcd's Raft leader becomes a stand-in leader. Raft has at most one leader per
+//! term, and the term fences earlier leading agents. A majority of the hosts must accept every write or
+//! removal by a stand-in first.
 
 use std::{
     cell::{Cell, RefCell},
@@ -21,26 +24,27 @@ use super::{
 };
 
 const REGISTER: &str = "/quorate/register";
-/// How long the lease lasts, in seconds.
+/// The TTL of the lease, in seconds.
 const TTL: i64 = 6;
-/// How long its holder acts.
-const ACTS: Duration = Duration::from_secs(5);
+/// How long the lease holder may act after sending a successful renewal.
+const ACT_TIMEOUT: Duration = Duration::from_secs(5);
 const RENEW_INTERVAL: Duration = Duration::from_millis(1500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The time since the boot. `Instant` stands still while a machine sleeps, and its agent would wake up as the leader.
+/// Returns the time since boot. `Instant` does not advance while a machine is suspended, so its agent would
+/// resume and still consider itself the leader.
 fn boot_time() -> Duration {
     clock_gettime(ClockId::Boottime).try_into().unwrap_or(Duration::MAX)
 }
 
-/// The right to run the engine.
+/// The right to act as the leading agent.
 #[derive(Debug)]
 pub(super) struct Lease {
-    /// That of the leader key; 0 for a stand-in, as etcd has it for a key that is not there.
+    /// The ID of the leader key's lease. 0 for a stand-in, which matches what etcd reports for a missing key.
     id: i64,
-    /// The revision at which it was written.
+    /// The revision at which the leader key was written, or at which a stand-in took over.
     pub term: i64,
-    /// The raft term of a stand-in.
+    /// The Raft term for a stand-in, and 0 otherwise.
     pub raft_term: u64,
     renewed: Cell<Duration>,
 }
@@ -50,33 +54,33 @@ impl Lease {
         self.id == 0
     }
 
-    /// Whether its holder may still act.
+    /// Returns whether the holder may still act.
     pub fn holds(&self) -> bool {
-        boot_time().saturating_sub(self.renewed.get()) < ACTS
+        boot_time().saturating_sub(self.renewed.get()) < ACT_TIMEOUT
     }
 }
 
-/// The cluster, through whichever member answers.
+/// Accesses the election keys through any member that responds.
 #[derive(Debug)]
 pub(super) struct Election {
     cluster: ClusterId,
-    made_for: RefCell<(Vec<Endpoint>, Credentials)>,
-    /// One that failed is asked last.
+    client_config: RefCell<(Vec<Endpoint>, Credentials)>,
+    /// The clients in the order in which they are tried. A member that fails moves to the end.
     members: RefCell<Vec<MemberClient>>,
 }
 
 impl Election {
     pub fn new(cluster: ClusterId) -> Self {
-        Self { cluster, made_for: RefCell::default(), members: RefCell::default() }
+        Self { cluster, client_config: RefCell::default(), members: RefCell::default() }
     }
 
-    /// Asks the members of this register from now on, that of the agent's own host first.
+    /// Updates the endpoints from the cluster state. The member on the agent's own host is tried first.
     pub fn follow(&self, register: &Register, own: &AgentId, credentials: Credentials) {
-        let mut placed: Vec<_> = register.placed().filter(|(one, _)| one.started).collect();
-        placed.sort_by_key(|(one, _)| (one.draining.is_some(), one.agent != *own));
+        let mut placed: Vec<_> = register.placed().filter(|(member, _)| member.started).collect();
+        placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own));
         let endpoints = placed
             .iter()
-            .map(|(one, host)| register.ports(host.spec.address).endpoint(&one.recipe.transport));
+            .map(|(member, host)| register.ports(host.spec.address).endpoint(&member.recipe.transport));
         let old = register
             .cluster
             .record
@@ -85,16 +89,21 @@ impl Election {
             .flat_map(|join| &join.endpoints)
             .map(|url| Endpoint::at(url));
         let wanted = (endpoints.chain(old).collect::<Vec<_>>(), credentials);
-        if *self.made_for.borrow() != wanted {
+        if *self.client_config.borrow() != wanted {
             let http = Http::with(wanted.1.clone());
             self.members.replace(
-                wanted.0.iter().map(|one| MemberClient::new(one.clone(), http.clone(), None)).collect(),
+                wanted
+                    .0
+                    .iter()
+                    .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None))
+                    .collect(),
             );
-            self.made_for.replace(wanted);
+            self.client_config.replace(wanted);
         }
     }
 
-    /// Takes the leader key, unless somebody has it. One without a lease, as a copy of all keys brings it, is nobody's.
+    /// Acquires the leader key unless another agent holds it. A key without a lease, such as one copied from
+    /// another cluster, counts as free.
     pub async fn campaign(&self, host: &str) -> Result<Option<Lease>> {
         self.ask(async |member| {
             if member.key(self.cluster, LEADER).await?.is_some_and(|key| key.lease != 0) {
@@ -108,9 +117,10 @@ impl Election {
         .await
     }
 
-    /// Stands in, if etcd is full, nobody has the leader key, and the member at this endpoint leads.
+    /// Becomes a stand-in leader if etcd is out of space, no agent holds the leader key, and the member at
+    /// `own` is the Raft leader.
     pub async fn stand_in(&self, own: &Endpoint) -> Option<Lease> {
-        let member = self.members.borrow().iter().find(|one| one.endpoint() == own)?.clone();
+        let member = self.members.borrow().iter().find(|client| client.endpoint() == own)?.clone();
         let renewed = Cell::new(boot_time());
         let report = member.report_of_ready().await.ok().filter(|report| report.leader == Some(report.id))?;
         let lease = Lease { id: 0, term: report.revision, raft_term: report.term, renewed };
@@ -123,7 +133,7 @@ impl Election {
         } else if !self.is_full().await? {
             return Err(HostsError::NotLeading);
         }
-        // A leader of etcd that is cut off renews leases for a while yet, and a client may have deleted the key.
+        // A partitioned etcd leader keeps renewing leases for a while, and a client may have deleted the key.
         self.confirm(lease).await
     }
 
@@ -135,7 +145,7 @@ impl Election {
         .await
     }
 
-    /// Renews the lease, and is ready when the leader key is lost.
+    /// Keeps renewing the lease. Returns when leadership is lost.
     pub async fn hold(&self, lease: &Lease) {
         let mut pause = RENEW_INTERVAL;
         while lease.holds() {
@@ -152,23 +162,26 @@ impl Election {
         }
     }
 
-    /// Makes sure by a linearizable read that the leader key is held; for a stand-in, that nobody holds it.
+    /// Confirms with a linearizable read that `lease` holds the leader key or, for a stand-in, that no agent
+    /// holds it.
     pub async fn confirm(&self, lease: &Lease) -> Result<()> {
         let key = self.ask(async |member| member.key(self.cluster, LEADER).await).await?;
         (key.map_or(0, |key| key.lease) == lease.id).then_some(()).ok_or(HostsError::NotLeading)
     }
 
-    /// Lets the next one in at once. If etcd does not hear it, the lease runs out.
+    /// Revokes the lease so that another agent can take over immediately. If the call fails, the lease
+    /// expires instead.
     pub async fn resign(&self, lease: &Lease) {
         let _ = self.ask(async |member| member.revoke(lease.id).await).await;
     }
 
-    /// The value of the register's key.
+    /// Reads the signed cluster state from etcd.
     pub async fn read(&self) -> Result<Option<Vec<u8>>> {
         Ok(self.ask(async |member| member.key(self.cluster, REGISTER).await).await?.map(|key| key.value))
     }
 
-    /// Writes it, and answers whether etcd took it: under the alarms NOSPACE and CORRUPT it does not.
+    /// Writes the signed cluster state and returns whether etcd stored it. etcd rejects writes while a
+    /// NOSPACE or CORRUPT alarm is active.
     pub async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
         if lease.stands_in() {
             return Ok(false);
@@ -184,7 +197,7 @@ impl Election {
         written.await?.ok_or(HostsError::NotLeading)
     }
 
-    /// Asks one member after the other. None of the calls here does harm when it is made twice.
+    /// Tries `call` on each member in turn until it succeeds. Every call in this module is safe to repeat.
     async fn ask<T>(
         &self,
         call: impl AsyncFn(&MemberClient) -> std::result::Result<T, Failure>,
@@ -196,8 +209,8 @@ impl Election {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => _ = first.get_or_insert(failure),
             }
-            self.members.borrow_mut().sort_by_key(|one| one.endpoint() == member.endpoint());
+            self.members.borrow_mut().sort_by_key(|client| client.endpoint() == member.endpoint());
         }
-        Err(first.map_or_else(|| HostsError::Failed("no member was started yet".into()), Into::into))
+        Err(first.map_or_else(|| HostsError::Failed("no member has been started yet".into()), Into::into))
     }
 }

@@ -1,4 +1,5 @@
-//! What can go wrong among hosts. An agent sends it to whoever asked, so it is a kind and words.
+//! Errors of the multi-host platform. Agents send them to their callers, so each error is only a kind and a
+//! message.
 
 use quorate_backup::{RestoreError, SalvageError, SourceError, ToolError};
 use quorate_etcd::{CredentialsError, Failure, IdentityError};
@@ -10,19 +11,19 @@ use crate::process::{ProcessError, lock::LockError, tls::TlsError};
 
 pub(super) type Result<T> = std::result::Result<T, HostsError>;
 
-/// Why something was not done.
+/// An error from an operation on a multi-host cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum HostsError {
-    /// What a person asked for can't be.
+    /// The request is invalid or not allowed.
     #[error("{0}")]
     Refused(String),
-    /// There is no such cluster, host or member.
+    /// The cluster, host or member does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// The agent that acted, or was asked to, does not run the engine (any more).
-    #[error("another agent runs the engine now")]
+    /// The agent that acted, or was asked to act, is not the leading agent.
+    #[error("the leading agent has changed")]
     NotLeading,
-    /// It failed, and may work later.
+    /// The operation failed and may succeed if retried.
     #[error("{0}")]
     Failed(String),
 }

@@ -1,16 +1,16 @@
-//! The folder of an agent, and that of an admin. Both have what a command needs to reach the agents.
+//! The directory of an agent or an administrator. Both contain what a command needs to reach the agents.
 //!
 //! ```text
-//! agents.pem               the agents' authority with its key: who has it may do everything
-//! register.json            the newest register that was seen; on a host with the keys of etcd's authorities
-//! tls/                     as on one machine: ca.crt, client.crt and client.key are for clients
-//! etcd/VERSION/            an admin's: links to the programs that `up` was given
-//! agent.yaml               an agent's: its ID, and the member that it made last
-//! members/                 may be a disk of its own
-//! members/.disk            says that this is the disk on which that member was made
-//! members/NAME/            as on one machine
-//! members/.removed/NAME/   a former member
-//! members/.restore/        data that is to become that of a first member
+//! agents.pem               the agent CA and its key, which grants full control of the cluster
+//! register.json            the newest known cluster state; on a host, with the keys of etcd's CAs
+//! tls/                     as in local mode: ca.crt, client.crt and client.key are for clients
+//! etcd/VERSION/            administrator only: links to the binaries that were passed to `up`
+//! agent.yaml               agent only: the agent ID and the member that was created last
+//! members/                 may be a separate disk
+//! members/.disk            marks the disk on which that member was created
+//! members/NAME/            as in local mode
+//! members/.removed/NAME/   a removed member
+//! members/.restore/        restored data for a seed member
 //! ```
 
 use std::{
@@ -26,12 +26,13 @@ use super::{
 };
 use crate::process::{binaries::Binaries, folder::Folder};
 
-/// Where `up` gives an agent its folder.
+/// The agent directory that `up` creates on each host.
 pub const AGENT: &str = "/var/lib/quorate";
-/// Where `up` installs `VERSION/etcd` and `VERSION/etcdutl`. It is root's, who runs them too.
+/// Where `up` installs `VERSION/etcd` and `VERSION/etcdutl`. Owned by root, because root runs these binaries
+/// too.
 pub const PROGRAMS: &str = "/usr/local/lib/quorate/etcd";
 
-/// The folder of a cluster over hosts.
+/// The directory of a multi-host cluster.
 #[derive(Debug, Clone)]
 pub struct HostFolder(pub Folder);
 
@@ -44,22 +45,23 @@ impl Deref for HostFolder {
 }
 
 impl HostFolder {
-    /// The folder at a path, if it is one of these.
+    /// Returns the directory at `path` if it belongs to a multi-host cluster.
     pub fn at(path: &Path) -> Option<Self> {
         Some(Self(Folder::new(path))).filter(|folder| folder.authority().exists())
     }
 
-    /// Whether it is an agent's, in which no command writes.
+    /// Returns whether this is an agent's directory. Commands do not write cluster files there.
     pub fn is_of_agent(&self) -> bool {
         self.agent().exists()
     }
 
-    /// The programs of etcd that belong to it.
+    /// Returns the etcd binaries that are installed for an agent or linked for an administrator.
     pub fn binaries(&self) -> Binaries {
         Binaries::installed(&if self.is_of_agent() { PROGRAMS.into() } else { self.links() })
     }
 
-    /// Where a command keeps large files for a while. One for each user: the agent can't clear away what root left.
+    /// Returns the directory for a command's large temporary files. Each user has a separate one, because the
+    /// agent cannot delete files that root left behind.
     pub fn scratch(&self) -> PathBuf {
         self.root().join(format!(".scratch-{}", rustix::process::geteuid().as_raw()))
     }
@@ -95,12 +97,12 @@ impl HostFolder {
     pub(super) fn read_replica(&self) -> Result<Option<Replica>> {
         let Some(text) = files::read(&self.register())? else { return Ok(None) };
         let invalid = |why| FileError::Invalid(self.register(), why);
-        // Without the reader's own words, which may quote a key.
+        // The parser's message is omitted because it may quote a private key.
         let replica: Replica = serde_json::from_str(&text)
-            .map_err(|error| invalid(format!("line {} can't be read", error.line())))?;
+            .map_err(|error| invalid(format!("cannot parse line {}", error.line())))?;
         match replica.register.format {
             FORMAT => Ok(Some(replica)),
-            other => Err(invalid(format!("it has format {other}, which a later Quorate reads")).into()),
+            other => Err(invalid(format!("format {other} requires a newer version of Quorate")).into()),
         }
     }
 

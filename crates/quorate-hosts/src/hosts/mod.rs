@@ -1,19 +1,22 @@
-//! The platform for several Linux hosts: an [`agent`] on each keeps that host's member running, and one of them runs the engine.
+//! The platform for several Linux hosts. An [`agent`] on each host keeps that host's member running, and the
+//! leading agent runs the reconciler.
 //!
-//! The cluster's own etcd coordinates the agents. Members can only change while it has a quorum, and then a key can be written too;
-//! without one there is nothing to coordinate, and each agent just keeps its member running.
+//! The agents coordinate through the cluster's own etcd. Membership can only change while etcd has a quorum,
+//! and with a quorum the agents can also write their keys. Without a quorum there is nothing to coordinate,
+//! and each agent only keeps its member running.
 //!
 //! ```text
-//! admin ── ssh ──► installs programs and the agents' authority, and nothing else
-//!   │ Wish
+//! admin ── ssh ──► installs only the binaries and the agent CA
+//!   │ request (Wish)
 //!   ▼
-//! the agent that holds /quorate/leader ──► /quorate/register
-//!   │ Order, with the register
+//! the agent that holds /quorate/leader ──► cluster state in /quorate/register
+//!   │ Order, with the cluster state
 //!   ▼
-//! every agent ──► its copy of the register, its member
+//! every agent ──► its copy of the cluster state, its member
 //! ```
 //!
-//! Silence is never evidence: only a person gives a host up. The data of a removed member is set aside, not deleted.
+//! An unreachable host is never assumed to be lost: only an administrator can remove it. The data of a
+//! removed member is moved aside, not deleted.
 
 pub mod admin;
 pub mod agent;

@@ -1,4 +1,4 @@
-//! From the register and what the hosts said to what a platform sees. It touches nothing.
+//! Builds the observed state from the cluster state and the hosts' reports. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +18,9 @@ use super::{
     folder::AGENT,
     register::{HostEntry, MemberEntry, Register, Replica},
 };
-use crate::process::{applied::not_applied, backups::BackupsFile, folder::Folder, manifest::in_force};
+use crate::process::{applied::not_applied, backups::BackupsFile, folder::Folder, manifest::effective_spec};
 
-/// How the members are talked to.
+/// Returns the credentials for connecting to the members.
 pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
     let own = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
     Ok(made
@@ -28,7 +28,7 @@ pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Resu
         .with_password(replica.password.clone()))
 }
 
-/// `heard` is in the order of the register's hosts.
+/// Builds the observed state. `heard` has one entry per host, in the order of the cluster state.
 pub(super) fn observed(
     replica: &Replica,
     heard: &[Heard],
@@ -60,35 +60,37 @@ pub(super) fn observed(
     seen.desired.warnings.extend(zone_warning(&seen.hosts));
     for (host, heard) in register.hosts.iter().zip(heard) {
         let Some(member) = register.member_on(host) else { continue };
-        let mut one = incarnation(register, member, host, heard, now);
-        let mut endpoint = register.ports(host.spec.address).endpoint(&one.transport);
+        let mut instance = incarnation(register, member, host, heard, now);
+        let mut endpoint = register.ports(host.spec.address).endpoint(&instance.transport);
         if let Some(peer_url) = &member.by_hand {
-            // Nobody can roll it, so it counts as having what the spec says.
-            one.options = seen.desired.options.clone();
-            one.peer_url.clone_from(peer_url);
-            one.misplaced = Some("it was started by hand".into());
+            // A manually started member cannot be reconfigured, so its options are treated as matching the
+            // spec.
+            instance.options = seen.desired.options.clone();
+            instance.peer_url.clone_from(peer_url);
+            instance.misplaced = Some("it was started manually".into());
             endpoint.metrics_url = None;
-        } else if one.data.started && (!member.started || one.recipe() != member.recipe) {
-            seen.first_starts.push(one.name.clone());
+        } else if instance.data.started && (!member.started || instance.recipe() != member.recipe) {
+            seen.first_starts.push(instance.name.clone());
         }
-        seen.endpoints.insert(one.name.clone(), endpoint);
-        seen.incarnations.push(one);
+        seen.endpoints.insert(instance.name.clone(), endpoint);
+        seen.incarnations.push(instance);
         let Ok((report, ahead)) = heard else { continue };
-        seen.snapshots.extend(report.snapshots.iter().map(|one| snapshot_here(one.clone(), *ahead)));
+        seen.snapshots
+            .extend(report.snapshots.iter().map(|snapshot| snapshot_in_local_time(snapshot.clone(), *ahead)));
         for side in Side::ALL {
-            let converted = |leaf: &Leaf| Leaf { since: here(leaf.since, *ahead), ..leaf.clone() };
+            let converted = |leaf: &Leaf| Leaf { since: to_local_time(leaf.since, *ahead), ..leaf.clone() };
             seen.certificates.get_mut(side).leaves.extend(report.leaves.get(side).iter().map(converted));
         }
     }
     Ok(seen)
 }
 
-/// The spec in force.
+/// Returns the desired state for the accepted spec.
 pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
-    let transports: Vec<_> = register.members.iter().map(|one| one.recipe.transport.clone()).collect();
-    let mut desired = in_force(&register.cluster, &transports).map_err(HostsError::Failed)?;
-    if register.takes_in() {
-        // Those that were started by hand talk in plain text; the move to TLS begins when they are gone.
+    let transports: Vec<_> = register.members.iter().map(|member| member.recipe.transport.clone()).collect();
+    let mut desired = effective_spec(&register.cluster, &transports).map_err(HostsError::Failed)?;
+    if register.has_manual_members() {
+        // Manually started members do not use TLS. TLS is enabled after they have all been replaced.
         desired.tls = Sides::default();
     }
     desired.rotate = register.rotate;
@@ -98,22 +100,24 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     for (host, heard) in register.hosts.iter().zip(heard) {
         if heard.as_ref().is_ok_and(|(report, _)| !report.versions.contains(&version)) {
             desired.unfit.push(format!(
-                "{} has no etcd {version}: `quorate up --etcd PATH` installs it",
+                "etcd {version} is not installed on {}: install it with `quorate up --etcd PATH`",
                 host.spec.name
             ));
         }
     }
     let mut spec = register.cluster.spec.clone();
-    // `up` has followed it.
+    // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
     desired.not_applied =
         [desired.unfit.clone(), not_applied(&spec, &Folder::new(AGENT).members(), "on hosts")].concat();
-    // `up` stops the members for that: without them there is no engine to wake them.
+    // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
+    // up.
     desired.asleep = false;
     let url = spec.backup.and_then(|backup| backup.store.url);
     if let Some(url) = url.filter(|url| url.starts_with("file:")) {
         desired.warnings.push(format!(
-            "backups go to {url} on whichever host runs the engine: mount the same folder on all"
+            "backups are written to {url} on the host of the leading agent, which can change: mount the same \
+             directory on all hosts"
         ));
     }
     Ok(desired)
@@ -133,7 +137,8 @@ fn host(register: &Register, entry: &HostEntry, heard: &Heard) -> Host {
     }
 }
 
-/// Every member of the register is one, whether its host answers or not: the plan replaces one that is missing.
+/// Returns the observed state of a member. A member is reported even if its host is unreachable, because the
+/// planner would replace a missing member.
 fn incarnation(
     register: &Register,
     member: &MemberEntry,
@@ -143,26 +148,29 @@ fn incarnation(
 ) -> Incarnation {
     let (name, address) = (&host.spec.name, host.spec.address);
     let ahead = heard.as_ref().ok().map(|(_, ahead)| *ahead);
-    let told = heard
+    let reported = heard
         .as_ref()
         .ok()
         .and_then(|(report, _)| report.member.as_ref())
-        .filter(|told| told.name == member.name);
+        .filter(|reported| reported.name == member.name);
     let trouble = self::host(register, host, heard).trouble;
     let unusable = trouble.clone().filter(|_| member.admission.is_none());
-    let (process, data) = match told {
-        Some(told) => (process_here(told.process.clone(), ahead.unwrap_or_default()), told.data),
-        // As it was last known: then the engine still asks its etcd.
+    let (process, data) = match reported {
+        Some(reported) => {
+            (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), reported.data)
+        }
+        // Assume the last known state, so that the reconciler still queries this member's etcd.
         None if member.started => {
             (Process::Running { since: member.created }, Data { started: true, present: true })
         }
         None => {
-            let why = trouble.unwrap_or_else(|| format!("{name} makes its folder"));
+            let why = trouble.unwrap_or_else(|| format!("{name} is still creating the member's directory"));
             (Process::Blocked { why, at: member.created }, Data { started: false, present: false })
         }
     };
-    let (recipe, advertised) =
-        told.and_then(|told| told.made.clone()).unwrap_or_else(|| (member.recipe.clone(), address));
+    let (recipe, advertised) = reported
+        .and_then(|reported| reported.made.clone())
+        .unwrap_or_else(|| (member.recipe.clone(), address));
     let ports = register.ports(address);
     let mut peer_urls = ports.urls(Side::Peer, recipe.transport.peer.listen).into_iter();
     Incarnation {
@@ -173,10 +181,11 @@ fn incarnation(
         supervised: true,
         behind: (advertised != address).then(|| format!("address: {advertised} → {address}")),
         ahead,
-        misplaced: host.leaving.then(|| format!("its host {name} leaves")).or(unusable),
+        misplaced: host.leaving.then(|| format!("its host {name} is being removed")).or(unusable),
         draining: member.draining.map(Draining::seen),
         returned: member.returned,
-        // The request is taken out of the register when it is done: the clocks of two hosts can't tell that.
+        // The request is cleared from the cluster state after the restart, because timestamps from two hosts
+        // cannot be compared reliably.
         restart_requested: member.restart.then_some(now),
         replace_requested: member.replace,
         node: name.clone(),
@@ -184,23 +193,23 @@ fn incarnation(
     }
 }
 
-/// A moment of a clock that is so far ahead, by this one.
-fn here(moment: Timestamp, ahead: SignedDuration) -> Timestamp {
+/// Converts a timestamp from a clock that is `ahead` of the local clock to local time.
+fn to_local_time(moment: Timestamp, ahead: SignedDuration) -> Timestamp {
     moment.checked_sub(ahead).unwrap_or(moment)
 }
 
-fn process_here(mut process: Process, ahead: SignedDuration) -> Process {
+fn process_in_local_time(mut process: Process, ahead: SignedDuration) -> Process {
     if let Process::Running { since: at } | Process::Exited { at, .. } | Process::Blocked { at, .. } =
         &mut process
     {
-        *at = here(*at, ahead);
+        *at = to_local_time(*at, ahead);
     }
     process
 }
 
-fn snapshot_here(mut snapshot: Snapshot, ahead: SignedDuration) -> Snapshot {
+fn snapshot_in_local_time(mut snapshot: Snapshot, ahead: SignedDuration) -> Snapshot {
     if let SnapshotState::Taken { at } | SnapshotState::Failed { at, .. } = &mut snapshot.state {
-        *at = here(*at, ahead);
+        *at = to_local_time(*at, ahead);
     }
     snapshot
 }

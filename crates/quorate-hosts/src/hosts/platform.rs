@@ -1,5 +1,5 @@
-//! The verbs, for the agent that runs the engine. Most only change the register, so they work while a host is off: its agent
-//! follows when it is back.
+//! The [`Platform`] implementation of the leading agent. Most operations only change the cluster state, so
+//! they work while a host is down. That host's agent catches up when it returns.
 
 use std::{
     cell::{Cell, RefCell},
@@ -36,28 +36,30 @@ use super::{
 };
 use crate::process::tls::UserFiles;
 
-/// After so many looks an engine ends whose host has lost its address: no command would reach it to tell the new one.
-const UNREACHED_LOOKS: u32 = 3;
+/// The leading agent steps down after this many consecutive observations in which it was unreachable at its
+/// own address. Otherwise no command could reach it to set the host's new address.
+const MAX_UNREACHABLE_OBSERVATIONS: u32 = 3;
 
-/// A cluster over hosts, for as long as one agent leads.
+/// The platform of a multi-host cluster. It lives as long as this agent leads.
 #[derive(Debug)]
 pub(super) struct HostsPlatform {
     own: AgentId,
     agents: Rc<Agents>,
-    /// `None` until the cluster formed.
+    /// `None` until the cluster has formed.
     pub elected: Option<(Election, Lease)>,
-    /// Not the agent's own, which a later engine overwrites: with that, this one's orders would pass the fence.
+    /// Separate from the agent's own copy, which a later leader overwrites. Orders that carried that copy
+    /// would pass the fencing check.
     replica: RefCell<Rc<Replica>>,
-    /// One change of the register at a time.
+    /// Serializes changes to the cluster state.
     writing: tokio::sync::Mutex<()>,
     credentials: OperatorCredentials,
-    /// The last look.
+    /// The hosts and members from the last observation.
     seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
     user_files: RefCell<Option<UserFiles>>,
     fenced: Cell<bool>,
-    /// In how many looks in a row this agent did not answer at the address of its own host.
+    /// The number of consecutive observations in which this agent was unreachable at its host's address.
     unreached: Cell<u32>,
-    wished: Notify,
+    requested: Notify,
     pub status: RefCell<Option<ClusterStatus>>,
     pub recording: Mutex<Option<Recording>>,
 }
@@ -80,7 +82,7 @@ impl HostsPlatform {
             user_files: RefCell::default(),
             fenced: Cell::default(),
             unreached: Cell::default(),
-            wished: Notify::new(),
+            requested: Notify::new(),
             status: RefCell::default(),
             recording: Mutex::default(),
         }
@@ -90,15 +92,16 @@ impl HostsPlatform {
         Rc::clone(&self.replica.borrow())
     }
 
-    /// Whether it may act now.
+    /// Returns whether this agent may still act as the leader.
     pub fn leads(&self) -> bool {
         !self.fenced.get()
-            && self.unreached.get() < UNREACHED_LOOKS
+            && self.unreached.get() < MAX_UNREACHABLE_OBSERVATIONS
             && self.elected.as_ref().is_none_or(|(_, lease)| lease.holds())
     }
 
-    /// Goes on from the newest register that etcd or any host has: a client may have deleted the key, and a backup brings an old
-    /// one. From the next order on, hosts refuse the engine before.
+    /// Takes over with the newest cluster state found in etcd or on any host. etcd alone is not enough: a
+    /// client may have deleted the key, and a restored backup contains an old value. After the next order,
+    /// the hosts reject the previous leader.
     pub async fn take_over(&self) -> Result<()> {
         let mut replica = Replica::clone(&self.replica());
         let life = replica.register.stamp.life;
@@ -122,11 +125,12 @@ impl HostsPlatform {
 
     pub async fn wish(&self, wish: Wish) -> Result<Register> {
         self.change(|replica| wish.apply(&mut replica.register, Timestamp::now())).await?;
-        self.wished.notify_one();
+        self.requested.notify_one();
         Ok(self.replica().register.clone())
     }
 
-    /// Changes the register. That counts once etcd has it; where there is no etcd yet, or it is full, once most hosts have.
+    /// Changes the cluster state. The change is committed once etcd stores it. If etcd does not exist yet or
+    /// is out of space, it is committed once a majority of the hosts stores it.
     async fn change(&self, edit: impl FnOnce(&mut Replica) -> Result<()>) -> Result<()> {
         let _writing = self.writing.lock().await;
         let mut next = Replica::clone(&self.replica());
@@ -137,10 +141,12 @@ impl HostsPlatform {
     async fn commit(&self, mut next: Replica) -> Result<()> {
         let before = self.replica();
         if next.keys != before.keys {
-            // First, so that no register lists an authority whose key went with one host.
-            self.spread(&Replica { register: before.register.clone(), ..next.clone() }).await?;
+            // Distribute the keys first, so that the state never lists a CA whose key could be lost with one
+            // host.
+            self.replicate(&Replica { register: before.register.clone(), ..next.clone() }).await?;
         }
-        // A write that failed may have reached somebody. The register as it was comes after it then.
+        // A failed write may still have reached etcd or a host. The unchanged state gets a higher stamp so
+        // that it supersedes that write.
         let mut unchanged = Replica::clone(&before);
         next.register.stamp.number += 1;
         unchanged.register.stamp.number += 2;
@@ -156,11 +162,11 @@ impl HostsPlatform {
             }
             election.confirm(lease).await?;
         }
-        self.spread(replica).await
+        self.replicate(replica).await
     }
 
-    /// Gets a replica onto the disks of most hosts that have a member.
-    async fn spread(&self, replica: &Replica) -> Result<()> {
+    /// Writes the cluster state to disk on a majority of the hosts that have a member.
+    async fn replicate(&self, replica: &Replica) -> Result<()> {
         let register = &replica.register;
         let answers = register.hosts.iter().zip(self.agents.order_all(replica, Order::Keep).await);
         let counting =
@@ -182,11 +188,11 @@ impl HostsPlatform {
         .await
     }
 
-    /// Gives the agent of a member an order.
+    /// Sends an order to the agent of a member.
     async fn order(&self, name: &MemberName, order: Order) -> Result<()> {
         let replica = self.replica();
-        let placed = replica.register.placed().find(|(one, _)| one.name == *name);
-        let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("{name} has no host")))?;
+        let placed = replica.register.placed().find(|(member, _)| member.name == *name);
+        let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
         self.agents.order(host, &replica, order).await.map(drop)
     }
 }
@@ -194,7 +200,8 @@ impl HostsPlatform {
 impl Platform for &HostsPlatform {
     type Error = HostsError;
 
-    /// Puts the register back into etcd where a client deleted or changed it. Without a quorum the look says what is wrong.
+    /// Rewrites the cluster state in etcd if a client deleted or changed it. A missing quorum is not an error
+    /// here, because the observation reports it.
     async fn ensure(&self) -> Result<Vec<String>> {
         let Some((election, lease)) = &self.elected else { return Ok(Vec::new()) };
         if let Some(files) =
@@ -217,7 +224,8 @@ impl Platform for &HostsPlatform {
         Ok(Vec::new())
     }
 
-    /// The question to each host brings it the register: a host that is off is waited for once in a pass, not twice.
+    /// The request for each host's report also delivers the cluster state, so a pass waits only once for a
+    /// host that is down.
     async fn observe(&self) -> Result<Observed> {
         let replica = self.replica();
         let heard = self.agents.order_all(&replica, Order::Follow).await;
@@ -239,7 +247,8 @@ impl Platform for &HostsPlatform {
         Ok(observed)
     }
 
-    /// With what they were started from: an engine may have ended between an order and its record.
+    /// Also records the template that each member runs with, because a leader may have stopped between
+    /// sending an order and recording it.
     async fn record_starts(&self, members: &[MemberName]) -> Result<()> {
         self.change(|replica| {
             for seen in self.seen.borrow().1.iter().filter(|seen| members.contains(&seen.name)) {
@@ -259,7 +268,7 @@ impl Platform for &HostsPlatform {
         _: Option<&Admission>,
     ) -> Result<()> {
         self.change(|Replica { register, .. }| {
-            // The first members are all reserved on one look.
+            // All initial members are reserved from one observation, so recompute which hosts are occupied.
             let mut hosts = self.seen.borrow().0.clone();
             for host in &mut hosts {
                 host.occupied = register.member_on(register.host(&host.name)?).is_some();
@@ -272,14 +281,14 @@ impl Platform for &HostsPlatform {
         .await
     }
 
-    /// No look shows volumes of a former cluster.
+    /// Always fails, because this platform never observes volumes of a previous cluster.
     async fn adopt(&self, name: &MemberName, _: bool, _: &Transport) -> Result<()> {
-        Err(HostsError::NotFound(format!("there is no volume {name}")))
+        Err(HostsError::NotFound(format!("volume {name} does not exist")))
     }
 
     async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<()> {
         self.change_member(name, |member| {
-            // A learner's time counts from here, however long its ports were taken.
+            // A learner's timeout starts at admission, however long it waited for its ports.
             if member.admission.replace(admission.clone()).is_none() {
                 member.created = Timestamp::now();
             }
@@ -297,7 +306,8 @@ impl Platform for &HostsPlatform {
     }
 
     async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<()> {
-        // Until it serves with that. First, since a roll knows by it which member it changed.
+        // The member stays drained until it serves with the new template. This is recorded first, because a
+        // rolling update uses it to identify the member that it changed.
         self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now)).await?;
         self.order(name, Order::Recreate(name.clone(), Box::new(recipe.clone()))).await?;
         self.change_member(name, |member| (member.recipe, member.restart) = (recipe.clone(), false)).await
@@ -328,10 +338,10 @@ impl Platform for &HostsPlatform {
         .await
     }
 
-    /// An agent sets aside whatever the register does not list for it.
+    /// Removes the member from the cluster state. Its agent then moves the data aside.
     async fn discard(&self, name: &MemberName) -> Result<()> {
         self.change(|Replica { register, .. }| {
-            register.members.retain(|one| one.name != *name);
+            register.members.retain(|member| member.name != *name);
             register.drop_left_hosts();
             Ok(())
         })
@@ -341,7 +351,7 @@ impl Platform for &HostsPlatform {
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<()> {
         self.change(|Replica { register, .. }| {
             register.cluster.record.cluster_id = Some(cluster_id);
-            register.members.iter_mut().for_each(|one| one.started = true);
+            register.members.iter_mut().for_each(|member| member.started = true);
             Ok(())
         })
         .await
@@ -358,28 +368,29 @@ impl Platform for &HostsPlatform {
     async fn confirm(&self, _: &Step) -> Result<()> {
         let Some((election, lease)) = &self.elected else { return Ok(()) };
         if lease.stands_in() {
-            Box::pin(self.spread(&self.replica())).await?;
+            Box::pin(self.replicate(&self.replica())).await?;
         }
         election.confirm(lease).await
     }
 
-    /// Clients reach every member by the address of its host; the status tells them which to use.
+    /// Does nothing. Clients connect to members by host address, and the status lists the endpoints to use.
     async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<()> {
         Ok(())
     }
 
-    /// Agents write them, once the next pass has put this into the register.
+    /// The next pass stores the users in the cluster state, and the agents then write the files.
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
         self.user_files.replace(Some(UserFiles::of(store, world)));
     }
 
-    /// Commands ask for it: in etcd it would be a write in every pass.
+    /// Keeps the status in memory, where commands query it. Storing it in etcd would cost a write on every
+    /// pass.
     async fn publish(&self, status: &ClusterStatus) -> Result<()> {
         self.status.replace(Some(status.clone()));
         Ok(())
     }
 
     async fn changed(&self) {
-        self.wished.notified().await;
+        self.requested.notified().await;
     }
 }

@@ -1,4 +1,4 @@
-//! What an agent is asked, and what it answers: JSON in a `POST`, under mutual TLS. Each answer is a `Result`.
+//! The agent protocol: JSON in `POST` requests over mutual TLS. Every response is a serialized `Result`.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -14,61 +14,61 @@ use super::{
     wish::Wish,
 };
 
-/// The port of an agent.
+/// The port that agents listen on.
 pub(super) const PORT: u16 = 2384;
 /// The path of a [`Request`].
 pub(super) const REQUESTS: &str = "/v1";
-/// The path of a part of a snapshot, with its offset behind it.
+/// The path prefix for uploading part of a snapshot. The offset is appended.
 pub(super) const PARTS: &str = "/v1/snapshot/";
-/// The largest body, in bytes.
+/// The maximum body size, in bytes.
 pub(super) const BODY_LIMIT: usize = 2 << 20;
 
-/// What an agent is asked.
+/// A request to an agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Answered by a [`HostReport`].
+    /// Returns a [`HostReport`].
     Report,
-    /// Answered by what it [knows](Known).
+    /// Returns the agent's view of the cluster as a [`Known`].
     Known,
-    /// For this agent alone, which keeps the replica, and refuses one of an engine that another has taken over from. Answered by a
-    /// [`HostReport`].
+    /// An order that only the agent with this ID carries out. The agent keeps the cluster state, and rejects
+    /// a state from a superseded leader. Returns a [`HostReport`].
     Order(AgentId, Box<Replica>, Order),
-    /// For the leading agent; answered by the register.
+    /// A change request for the leading agent. Returns the updated cluster state.
     Wish(Wish),
-    /// The flags of its member, if that has any.
+    /// Returns the etcd flags of the agent's member, if it has been admitted.
     Flags(MemberName),
-    /// Listen on etcd's ports for a moment, or end that; answered by those that are taken.
+    /// Starts or stops listening temporarily on etcd's ports. Returns the ports that are already in use.
     Listen(bool),
-    /// Connect to these; answered by those that can't be reached.
+    /// Connects to these addresses. Returns the unreachable addresses.
     Dial(Vec<SocketAddr>),
-    /// Keep the member stopped, or run it again.
+    /// Keeps the member stopped (`true`) or runs it again (`false`).
     Down(bool),
-    /// Delete all data, and leave the cluster.
+    /// Deletes all data and leaves the cluster.
     Wipe,
-    /// Make the snapshot for [`Self::Seed`] from the data of its member; answered by the revision.
+    /// Creates the snapshot for [`Self::Seed`] from the member's data directory. Returns the revision.
     Salvage(MemberName),
-    /// Make the data of a first member from the snapshot; answered by what came back.
+    /// Creates the data of a seed member from the snapshot. Returns a description of the restored data.
     Seed(SeedOrder),
 }
 
-/// What the engine tells an agent.
+/// An instruction from the leading agent, sent along with the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// Nothing but to follow the register.
+    /// Only apply the cluster state.
     Follow,
-    /// The same, and it is an error if the replica does not get onto the disk.
+    /// Apply the cluster state, and fail if it cannot be written to disk.
     Keep,
     /// Start the member for the first time.
     Start(MemberName),
-    /// Stop the member, which is then started again.
+    /// Stop the member. The agent then starts it again.
     Restart(MemberName),
-    /// The same, with another recipe.
+    /// Restart the member with a new template.
     Recreate(MemberName, Box<Recipe>),
-    /// Begin the snapshot before a change of the minor version.
+    /// Start taking the snapshot that precedes a minor version change.
     Snapshot(MemberName, Minor),
 }
 
-/// The first member of a cluster with other data, as in [`Seed`](quorate_backup::Seed).
+/// The first member of a restored cluster. See [`Seed`](quorate_backup::Seed).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct SeedOrder {
     pub name: MemberName,
@@ -81,57 +81,57 @@ pub(super) struct SeedOrder {
 impl Request {
     pub(super) fn deadline(&self) -> Duration {
         match self {
-            // Each look waits this long for a host that is off.
+            // Every observation waits this long for a host that is down.
             Self::Report | Self::Known | Self::Order(.., Order::Follow) => Duration::from_millis(800),
             Self::Flags(_) | Self::Listen(_) | Self::Dial(_) | Self::Order(.., Order::Keep) => {
                 Duration::from_secs(5)
             }
-            // etcd gets ten seconds to end.
+            // etcd has ten seconds to shut down.
             Self::Order(..) | Self::Wish(_) | Self::Down(_) | Self::Wipe => Duration::from_secs(30),
-            // The whole database is copied. A host that dies meanwhile is noticed by TCP.
+            // These copy the whole database. TCP detects a host that fails in the meantime.
             Self::Salvage(_) | Self::Seed(_) => Duration::from_secs(3600),
         }
     }
 }
 
-/// What an agent knows of its cluster.
+/// An agent's view of its cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Known {
     pub replica: Option<Replica>,
-    /// The status, if it runs the engine.
+    /// The cluster status, if this is the leading agent.
     pub status: Option<ClusterStatus>,
-    /// Why it could not be elected.
+    /// Why the agent's last campaign for leadership failed.
     pub unelected: Option<String>,
 }
 
-/// What an agent says of its host.
+/// An agent's report on its host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct HostReport {
-    /// Which agent it is.
+    /// The ID of the reporting agent.
     pub agent: AgentId,
-    /// What time it is there. All moments in here are of that clock.
+    /// The current time on the host. All timestamps in the report come from the host's clock.
     pub now: Timestamp,
-    /// What keeps it from its work.
+    /// The problem that prevents the agent from managing a member, if any.
     pub trouble: Option<String>,
-    /// The versions of etcd that it has.
+    /// The installed etcd versions.
     pub versions: Vec<EtcdVersion>,
-    /// Its member, once the folder of that is made.
+    /// The host's member, once its directory has been created.
     pub member: Option<MemberReport>,
-    /// The certificates in use there.
+    /// The certificates in use on the host.
     pub leaves: Sides<Vec<Leaf>>,
-    /// The snapshots from before changes of the minor version.
+    /// The snapshots taken before minor version changes.
     pub snapshots: Vec<Snapshot>,
 }
 
-/// What an agent says of its member.
+/// An agent's report on its member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct MemberReport {
-    /// Its name.
     pub name: MemberName,
-    /// What it is made from, and the address that it advertises; `None` when its folder can't be read.
+    /// The member's template and advertised address. `None` if its directory cannot be read.
     pub made: Option<(Recipe, std::net::IpAddr)>,
-    /// What its process does.
+    /// The state of the etcd process.
     pub process: Process,
-    /// What its data folder holds.
+    /// The state of the data directory.
     pub data: Data,
 }

@@ -1,4 +1,5 @@
-//! The register: all that is recorded of a cluster over hosts. Plain values, and which of two copies counts.
+//! The cluster state ([`Register`]): everything that is recorded about a multi-host cluster, and the rules
+//! for choosing between two copies.
 
 use std::{collections::BTreeMap, fmt, net::IpAddr};
 
@@ -17,9 +18,9 @@ use crate::process::{
     tls::UserFiles,
 };
 
-/// The format that this Quorate writes.
+/// The format version that this release writes.
 pub(super) const FORMAT: u32 = 1;
-/// etcd's own ports, on every host.
+/// etcd's standard ports, which are used on every host.
 pub(super) const PORTS: Ports = Ports {
     address: None,
     client: 2379,
@@ -28,95 +29,97 @@ pub(super) const PORTS: Ports = Ports {
     secured: Sides { peer: false, client: false },
 };
 
-/// An agent: a random ID in its folder, so that a host that was wiped is another one.
+/// The random ID of an agent. It is stored in the agent's directory, so a wiped host gets a new ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentId(pub String);
 
-/// Of two registers of a cluster, the one with the greater stamp counts.
+/// The version of a cluster state. Of two copies, the one with the greater stamp wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stamp {
-    /// How often a person gave the cluster other data.
+    /// How many times the cluster's data has been replaced by a restore or a recovery.
     pub life: u64,
-    /// The revision at which its writer got the leader key; 0 before there is an etcd.
+    /// The revision at which the writer acquired the leader key, or 0 before the cluster has formed.
     pub term: i64,
-    /// The raft term, if its writer stands in while etcd is full; `term` is the revision at which it began then. Else 0.
+    /// The Raft term if the writer is a stand-in leader (etcd is out of space), and 0 otherwise. For a
+    /// stand-in, `term` is the revision at which it took over.
     pub raft_term: u64,
-    /// Counts the writes.
+    /// A counter that increases with every write.
     pub number: u64,
 }
 
 impl Stamp {
-    /// Whether another engine has taken over from the writer of this one.
+    /// Returns whether the writer of `known` has taken over from the writer of this stamp.
     pub(super) fn is_fenced_by(self, known: Self) -> bool {
         Self { number: 0, ..self } < Self { number: 0, ..known }
     }
 }
 
-/// The register. Every client of the cluster can read it, so nothing in it is secret.
+/// The cluster state. Any etcd client can read it, so it contains no secrets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Register {
-    /// Its format.
+    /// The format version.
     pub format: u32,
-    /// How new it is.
+    /// The version of this copy.
     pub stamp: Stamp,
-    /// The accepted spec and the record, as on one machine.
+    /// The accepted spec and the cluster record, as in local mode.
     pub cluster: RecordFile,
-    /// The hosts. The first one runs the engine until the cluster formed.
+    /// The hosts. The agent of the first host leads until the cluster has formed.
     pub hosts: Vec<HostEntry>,
-    /// The members.
+    /// The members, at most one per host.
     pub members: Vec<MemberEntry>,
-    /// Which sides have TLS on etcd's own ports: as the first member began, so that ports are the same on all hosts.
+    /// Whether the standard peer and client ports use TLS. The first member determines this, so that all
+    /// hosts use the same ports.
     pub secured: Sides<bool>,
-    /// The entries of [`Authorities`], without the keys.
+    /// The entries of [`Authorities`], without the private keys.
     pub authorities: Sides<BTreeMap<String, String>>,
-    /// When a person asked for new authorities, last.
+    /// When a CA rotation was last requested.
     pub rotate: Option<Timestamp>,
-    /// How a person wants a join to end.
+    /// The request to finish or abandon a migration, if any.
     pub join_request: Option<JoinRequest>,
-    /// How backups went.
+    /// The results of recent backups.
     pub backups: BackupsFile,
-    /// The users whose files every agent keeps.
+    /// The users whose credential files every agent maintains.
     pub(super) user_files: UserFiles,
 }
 
-/// A host of the register.
+/// A host in the cluster state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostEntry {
-    /// What a person said of it.
+    /// The host as the administrator specified it.
     #[serde(flatten)]
     pub spec: HostSpec,
-    /// Its agent.
+    /// The ID of the host's agent.
     pub agent: AgentId,
-    /// Whether it goes as soon as it has no member.
+    /// Whether the host is being removed. It is dropped as soon as it has no member.
     pub leaving: bool,
 }
 
-/// A member of the register.
+/// A member in the cluster state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct MemberEntry {
-    /// Its name.
     pub name: MemberName,
-    /// The agent of its host.
+    /// The ID of the agent on the member's host.
     pub agent: AgentId,
-    /// When it was made, or admitted.
+    /// When the member was created or, once it is admitted, when it was admitted.
     pub created: Timestamp,
-    /// What it is made from, as its agent told last.
+    /// The member template, as last reported by the agent.
     pub recipe: Recipe,
-    /// How it enters the cluster.
+    /// How the member joins the cluster. `None` while it is only reserved.
     pub admission: Option<Admission>,
-    /// Whether etcd was ever started on its data.
+    /// Whether etcd has ever been started on the member's data directory.
     pub started: bool,
-    /// Since when clients are told to leave it.
+    /// When draining of the member's clients began.
     pub draining: Option<Timestamp>,
-    /// When they were told last that they may come back.
+    /// When the member was last reopened to clients.
     pub returned: Option<Timestamp>,
-    /// Whether a restart is asked for and not done yet.
+    /// Whether a restart is pending.
     pub restart: bool,
-    /// Whether a person asked to have it replaced.
+    /// Whether an administrator requested a replacement.
     pub replace: bool,
-    /// Its peer URL, if it was started by hand. No agent touches it then.
+    /// The peer URL of a manually started member. Agents do not manage such a member.
     pub by_hand: Option<String>,
 }
 
@@ -139,7 +142,7 @@ impl MemberEntry {
 }
 
 impl Register {
-    /// That of a cluster without members.
+    /// Creates the state of a cluster that has no members yet.
     pub fn new(cluster: RecordFile, hosts: Vec<HostEntry>) -> Self {
         Self {
             format: FORMAT,
@@ -156,45 +159,45 @@ impl Register {
         }
     }
 
-    /// The host of a name.
+    /// Returns the host with this name.
     ///
     /// # Errors
-    /// When there is none.
+    /// Returns [`HostsError::NotFound`] if there is no such host.
     pub fn host(&self, name: &str) -> Result<&HostEntry> {
-        let found = self.hosts.iter().find(|one| one.spec.name == name);
-        found.ok_or_else(|| missing("host", name, self.hosts.iter().map(|one| &*one.spec.name)))
+        let found = self.hosts.iter().find(|host| host.spec.name == name);
+        found.ok_or_else(|| missing("host", name, self.hosts.iter().map(|host| &*host.spec.name)))
     }
 
-    /// The host of an agent.
+    /// Returns the host that an agent runs on.
     pub(super) fn host_of(&self, agent: &AgentId) -> Option<&HostEntry> {
-        self.hosts.iter().find(|one| one.agent == *agent)
+        self.hosts.iter().find(|host| host.agent == *agent)
     }
 
-    /// The member of a host.
+    /// Returns the member on a host.
     pub fn member_on(&self, host: &HostEntry) -> Option<&MemberEntry> {
-        self.members.iter().find(|one| one.agent == host.agent)
+        self.members.iter().find(|member| member.agent == host.agent)
     }
 
-    /// Each member with its host.
+    /// Returns each member with its host.
     pub fn placed(&self) -> impl Iterator<Item = (&MemberEntry, &HostEntry)> {
-        self.members.iter().filter_map(|one| Some((one, self.host_of(&one.agent)?)))
+        self.members.iter().filter_map(|member| Some((member, self.host_of(&member.agent)?)))
     }
 
     pub(super) fn member_mut(&mut self, name: &MemberName) -> Result<&mut MemberEntry> {
-        let missing = missing("member", &name.0, self.members.iter().map(|one| &*one.name.0));
-        self.members.iter_mut().find(|one| one.name == *name).ok_or(missing)
+        let missing = missing("member", &name.0, self.members.iter().map(|member| &*member.name.0));
+        self.members.iter_mut().find(|member| member.name == *name).ok_or(missing)
     }
 
     pub(super) fn ports(&self, address: IpAddr) -> Ports {
         Ports { address: Some(address), secured: self.secured, ..PORTS }
     }
 
-    /// Whether members that were started by hand are still to be replaced.
-    pub(super) fn takes_in(&self) -> bool {
-        self.members.iter().any(|one| one.by_hand.is_some())
+    /// Returns whether manually started members still have to be replaced.
+    pub(super) fn has_manual_members(&self) -> bool {
+        self.members.iter().any(|member| member.by_hand.is_some())
     }
 
-    /// Gives out a name for a member at an address.
+    /// Adds a new member at `address` and records its serial as used.
     pub(super) fn reserve(&mut self, member: MemberEntry, serial: u64, address: IpAddr) {
         if self.members.is_empty() && self.cluster.record.cluster_id.is_none() {
             self.secured = Sides::each(|side| member.recipe.transport.get(side).listen == Listen::Tls);
@@ -204,12 +207,13 @@ impl Register {
         self.members.push(member);
     }
 
-    /// Lets the hosts go that leave and have no member.
+    /// Drops the hosts that are being removed and no longer have a member.
     pub(super) fn drop_left_hosts(&mut self) {
-        self.hosts.retain(|host| !host.leaving || self.members.iter().any(|one| one.agent == host.agent));
+        self.hosts
+            .retain(|host| !host.leaving || self.members.iter().any(|member| member.agent == host.agent));
     }
 
-    /// Whether it has the authority that a key belongs to.
+    /// Returns whether the state lists the CA that the key file named `key` belongs to.
     fn lists(&self, side: Side, key: &str) -> bool {
         self.authorities.get(side).contains_key(&key.replace(".key", ".crt"))
     }
@@ -217,18 +221,19 @@ impl Register {
 
 fn missing<'n>(kind: &str, name: &str, names: impl Iterator<Item = &'n str>) -> HostsError {
     HostsError::NotFound(format!(
-        "there is no {kind} {name}; there are {}",
+        "{kind} {name} not found (available: {})",
         names.collect::<Vec<_>>().join(", ")
     ))
 }
 
-/// The register with the private keys of its authorities: what agents keep, and hand to each other.
+/// The cluster state together with its secrets. Agents store it and exchange it with each other.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Replica {
-    /// What etcd has too.
+    /// The part that is also stored in etcd.
     pub register: Register,
     pub(super) keys: Sides<BTreeMap<String, String>>,
-    /// That of the administrator. Every cluster has one from the start, so no two engines make one each.
+    /// The admin password. Every cluster has one from the start, so two leading agents never generate
+    /// different passwords.
     pub(super) password: Option<Password>,
 }
 
@@ -245,12 +250,13 @@ impl From<Register> for Replica {
 }
 
 impl Replica {
-    /// The newer of two, with the keys that it lacks from the older one. That of another cluster is passed over.
+    /// Returns the newer of two copies, completed with any keys that only the older copy has. Ignores `other`
+    /// if it belongs to another cluster.
     pub(super) fn merged(self, other: Self) -> Self {
         if other.register.cluster.uid != self.register.cluster.uid {
             return self;
         }
-        // The key of a new authority comes before the register that lists it.
+        // The key of a new CA is distributed before the state that lists the CA.
         let same = other.register.stamp == self.register.stamp;
         let (mut newer, older) =
             if other.register.stamp > self.register.stamp { (other, self) } else { (self, other) };
@@ -263,12 +269,12 @@ impl Replica {
         newer
     }
 
-    /// All entries of the authorities of a side.
+    /// Returns all entries of the peer or client CAs, including the private keys.
     pub(super) fn entries(&self, side: Side) -> BTreeMap<String, String> {
         self.register.authorities.get(side).clone().into_iter().chain(self.keys.get(side).clone()).collect()
     }
 
-    /// The CAs of one side.
+    /// Returns the peer or client CAs.
     pub fn authorities(&self, side: Side) -> Authorities {
         match self.register.authorities.get(side).is_empty() {
             true => Authorities::default(),
@@ -276,7 +282,7 @@ impl Replica {
         }
     }
 
-    /// Adds, replaces or removes the certificates and keys of one side's CAs.
+    /// Adds, replaces or removes the certificates and keys of the peer or client CAs.
     pub fn change_authorities(&mut self, side: Side, changes: Entries) {
         for (name, text) in changes {
             let kept = if name.ends_with(".key") { &mut self.keys } else { &mut self.register.authorities };

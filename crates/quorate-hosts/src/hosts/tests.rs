@@ -1,4 +1,4 @@
-//! What needs no host: which register counts, wishes, and what the plan is told.
+//! Tests that need no host: merging of cluster states, requests, and the observed state.
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::{EtcdClusterSpec, Kept, manifest::Manifest};
@@ -18,7 +18,7 @@ fn host(spec: &str, agent: &str) -> HostEntry {
     HostEntry { spec: spec.parse().unwrap(), agent: AgentId(agent.into()), leaving: false }
 }
 
-/// Three hosts, whose agents and members are called as they are.
+/// Returns a cluster state with three hosts. Each agent and member is named after its host.
 fn register() -> Register {
     let manifest =
         Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
@@ -42,7 +42,7 @@ fn register() -> Register {
 }
 
 #[test]
-fn a_later_life_or_engine_outranks_any_number_of_writes() {
+fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
     let first = register();
     let at = |life, term, number| {
         Replica::from(Register { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
@@ -61,12 +61,12 @@ fn a_later_life_or_engine_outranks_any_number_of_writes() {
 }
 
 #[test]
-fn a_key_comes_before_its_authority_and_goes_with_it() {
+fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
     let before = Replica::from(register());
     let mut added = before.clone();
     added.add_authority(Side::Peer, Timestamp::now()).unwrap();
     added.register.stamp.number = 1;
-    // The engine ended after it had spread the key and written etcd.
+    // The leader stopped after it had distributed the key and written the state to etcd.
     let spread = Replica { register: before.register.clone(), ..added.clone() };
     assert_eq!(before.merged(spread).merged(added.register.clone().into()), added);
     assert!(!format!("{added:?}").contains("PRIVATE KEY"));
@@ -77,11 +77,11 @@ fn a_key_comes_before_its_authority_and_goes_with_it() {
         Authorities::without(added.authorities(Side::Peer).issuer().unwrap().id()),
     );
     dropped.register.stamp.number = 2;
-    assert!(dropped.merged(added).keys.peer.is_empty(), "a host that was off does not bring it back");
+    assert!(dropped.merged(added).keys.peer.is_empty(), "a stale host does not bring the key back");
 }
 
 #[test]
-fn only_what_an_agent_signed_is_a_register() {
+fn only_a_state_signed_by_an_agent_is_accepted() {
     let [own, other] = [(); 2].map(|()| AgentAuthority::load(&AgentAuthority::generate().unwrap()).unwrap());
     let register = register();
     let signed = String::from_utf8(own.sign(&register).unwrap()).unwrap();
@@ -93,7 +93,7 @@ fn only_what_an_agent_signed_is_a_register() {
 }
 
 #[test]
-fn a_host_is_known_by_its_agent() {
+fn a_host_is_identified_by_its_agent_id() {
     let members = |spec, agent| {
         let mut register = register();
         let applied = Wish::Apply(None, vec![host(spec, agent)]).apply(&mut register, Timestamp::now());
@@ -102,16 +102,16 @@ fn a_host_is_known_by_its_agent() {
     assert_eq!(members("b=10.0.0.9", "b"), Ok(3), "another address");
     assert_eq!(members("b=10.0.0.2", "new"), Ok(2), "it was wiped");
     for (spec, agent, cause) in [
-        ("b=10.0.0.9", "new", "b is another host"),
-        ("d=10.0.0.9", "b", "is b already"),
-        ("d=10.0.0.2", "new", "no two hosts"),
+        ("b=10.0.0.9", "new", "host b already exists"),
+        ("d=10.0.0.9", "b", "is already in the cluster as b"),
+        ("d=10.0.0.2", "new", "needs a unique name and address"),
     ] {
         assert!(members(spec, agent).unwrap_err().contains(cause), "{spec}");
     }
 }
 
 #[test]
-fn silence_is_no_evidence_and_moments_are_of_one_clock() {
+fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
     let (now, ahead) = (Timestamp::now(), SignedDuration::from_mins(40));
     let data = Data { started: true, present: true };
     let report = HostReport {
@@ -133,7 +133,11 @@ fn silence_is_no_evidence_and_moments_are_of_one_clock() {
         observed(&register().into(), &[Ok((report, ahead)), silent(), silent()], Default::default(), now)
             .unwrap();
     assert_eq!(seen.incarnations[0].process, Process::Running { since: now });
-    assert!(seen.incarnations.iter().all(|one| one.running() && one.data == data && one.misplaced.is_none()));
+    assert!(
+        seen.incarnations
+            .iter()
+            .all(|member| member.running() && member.data == data && member.misplaced.is_none())
+    );
     assert_eq!(seen.incarnations[2].peer_url, "http://[fd00::3]:2380");
-    assert!(seen.desired.unfit[0].starts_with("a has no etcd"));
+    assert!(seen.desired.unfit[0].starts_with(&format!("etcd {DEFAULT_VERSION} is not installed on a:")));
 }

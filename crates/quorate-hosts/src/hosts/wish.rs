@@ -1,4 +1,5 @@
-//! What people ask of a cluster over hosts. The leading agent writes it into the register, and passes do the rest.
+//! Requests to change a multi-host cluster. The leading agent records a request in the cluster state, and
+//! reconciliation carries it out.
 
 use jiff::Timestamp;
 use quorate_api::{
@@ -14,33 +15,33 @@ use super::{
 };
 use crate::process::{backups::BackupsFile, manifest::follow};
 
-/// A change of the register.
+/// A request to change the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Wish {
-    /// Another spec, and hosts that are new or changed. Hosts that are not named stay.
+    /// Sets the spec, and adds or updates hosts. Hosts that are not listed are kept.
     Apply(Option<Box<EtcdClusterSpec>>, Vec<HostEntry>),
-    /// These users, and no others.
+    /// Replaces the set of users.
     Users(UserSpecs),
-    /// Another size.
+    /// Sets the cluster size.
     Scale(i64),
-    /// A host goes, once its member has moved to a spare.
+    /// Removes a host after its member has moved to a spare host.
     RemoveHost(String),
-    /// A host is dead for good: its member is replaced as soon as there is a host for another.
+    /// Declares a host permanently lost. Its member is replaced as soon as a spare host is available.
     ForgetHost(String),
-    /// A member is replaced.
+    /// Replaces a member.
     Replace(MemberName),
-    /// Members are restarted.
+    /// Restarts members.
     Restart(Vec<MemberName>),
-    /// New authorities take over.
+    /// Rotates the CAs.
     Rotate,
-    /// A join ends.
+    /// Finishes or abandons a migration.
     Join(JoinRequest),
-    /// How backups went.
+    /// Records the results of backups.
     Backups(BackupsFile),
 }
 
 impl Wish {
-    /// Changes a register, which is worth nothing if that is refused.
+    /// Applies the request. On error, `register` may be partly changed and must be discarded.
     pub(super) fn apply(self, register: &mut Register, now: Timestamp) -> Result<()> {
         match self {
             Self::Apply(spec, hosts) => {
@@ -65,7 +66,7 @@ impl Wish {
                     let member = register.member_mut(&name)?;
                     if member.by_hand.is_some() {
                         return Err(HostsError::Refused(format!(
-                            "{name} was started by hand, so no agent can restart it"
+                            "cannot restart {name}: it was started manually, so no agent manages it"
                         )));
                     }
                     member.restart = true;
@@ -89,9 +90,9 @@ fn accept(register: &mut Register, spec: EtcdClusterSpec) -> Result<()> {
     .map_err(|problems| {
         HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     })?;
-    if register.takes_in() && spec.version != before.spec.version {
+    if register.has_manual_members() && spec.version != before.spec.version {
         return Err(HostsError::Refused(
-            "spec.version: it stays until no member is left that was started by hand".into(),
+            "spec.version: cannot be changed until all manually started members are replaced".into(),
         ));
     }
     let grows = spec.size > before.spec.size;
@@ -109,7 +110,7 @@ fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
     let (name, address) = (&new.spec.name, new.spec.address);
     if let Some(known) = register.host_of(&new.agent).filter(|known| known.spec.name != *name) {
         return Err(HostsError::Refused(format!(
-            "the host at {address} is {} already, or a copy of its disk",
+            "the host at {address} is already in the cluster as {}, or is a clone of that host's disk",
             known.spec.name
         )));
     }
@@ -120,12 +121,12 @@ fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
     if known.agent != new.agent {
         if known.spec.address != address {
             return Err(HostsError::Refused(format!(
-                "{name} is another host, at {}: give the one at {address} a name of its own",
+                "host {name} already exists at {}: choose a different name for the host at {address}",
                 known.spec.address
             )));
         }
-        // It was wiped. For the plan nothing of its member exists any more, and etcd's entry of it is removed.
-        register.members.retain(|one| one.agent != known.agent);
+        // The host was wiped. The planner then sees its member as missing and removes it from etcd.
+        register.members.retain(|member| member.agent != known.agent);
     }
     *known = new;
     Ok(())
@@ -133,12 +134,16 @@ fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
 
 fn leave(register: &mut Register, name: &str, dead: bool) -> Result<()> {
     if register.cluster.record.cluster_id.is_none() {
-        return Err(HostsError::Refused(
-            "the cluster has not formed yet: begin anew with `quorate down --wipe`".into(),
-        ));
+        return Err(HostsError::Refused(format!(
+            "cannot remove host {name} before the cluster has formed: start over with `quorate down --wipe`"
+        )));
     }
     let agent = register.host(name)?.agent.clone();
     register.hosts.iter_mut().filter(|host| host.agent == agent).for_each(|host| host.leaving = true);
-    register.members.iter_mut().filter(|one| one.agent == agent).for_each(|one| one.replace |= dead);
+    register
+        .members
+        .iter_mut()
+        .filter(|member| member.agent == agent)
+        .for_each(|member| member.replace |= dead);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The IP addresses of this host, as the kernel lists them below `/proc/net`.
+//! The IP addresses of this host, read from `/proc/net`.
 
 use std::{
     collections::BTreeSet,
@@ -6,24 +6,26 @@ use std::{
     net::{IpAddr, Ipv6Addr},
 };
 
-/// All that a connection of this host may come from.
+/// Returns every address that a connection from this host may originate from.
 pub(super) fn of_this_host() -> BTreeSet<IpAddr> {
     let read = |name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     listed(&read("fib_trie"), &read("if_inet6"))
 }
 
-/// Those of a link alone are left out: each container that starts brings one.
+/// Parses the kernel's address tables. Skips IPv6 link-local addresses, because every container that starts
+/// adds one.
 fn listed(fib_trie: &str, if_inet6: &str) -> BTreeSet<IpAddr> {
     let local = fib_trie.split("|-- ").filter(|leaf| leaf.contains("/32 host LOCAL"));
     let v4 = local.filter_map(|leaf| leaf.lines().next()?.parse().ok());
     let v6 = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok());
-    v4.chain(v6.map(Ipv6Addr::from).filter(|one| !one.is_unicast_link_local()).map(IpAddr::V6)).collect()
+    v4.chain(v6.map(Ipv6Addr::from).filter(|address| !address.is_unicast_link_local()).map(IpAddr::V6))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn networks_and_links_are_no_addresses() {
+    fn network_and_link_local_addresses_are_skipped() {
         let routes = "Main:\n  |-- 10.9.17.0\n     /24 link UNICAST\n  |-- 10.9.17.201\n     /32 host LOCAL\n  |-- 10.9.17.255\n     /32 link BROADCAST\n";
         let six = "fd000000000000000000000000000007 02 40 00 80 eth0\nfe800000000000000000000000000001 02 40 20 80 eth0\n";
         let found: Vec<_> = super::listed(routes, six).iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! What a spec says and only Kubernetes has a use for.
+//! Reports the spec fields that apply only on Kubernetes.
 
 use std::path::Path;
 
@@ -6,7 +6,8 @@ use quorate_api::{BackupPolicy, EtcdClusterSpec, Tls};
 use quorate_backup::schedule;
 use quorate_plan::Side;
 
-/// The fields that are not applied `here`, such as "on one machine", one sentence each.
+/// Returns one message for each field that is set but not applied. `here` names the platform, such as "in
+/// local mode".
 pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<String> {
     let EtcdClusterSpec {
         size: _,
@@ -28,41 +29,45 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
     } = spec;
     let given = |side| Tls::given(tls.as_ref(), side).is_some();
     let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
-    let no_secrets = "there are no Secrets; use Managed or Disabled";
-    let storage_why = format!("the data lies in {}, on whatever file system that is", members.display());
+    let no_secrets = "Secrets exist only on Kubernetes; use Managed or Disabled";
+    let storage_why = format!("the data is stored in {}", members.display());
     [
         ("storage", storage.is_some(), storage_why.as_str()),
-        ("image", image.is_some(), "etcd is the binary that `quorate up` is given with --etcd"),
+        ("image", image.is_some(), "members run the etcd binary given to `quorate up --etcd`"),
         ("imagePullPolicy", image_pull_policy.is_some(), "no image is pulled"),
-        ("podTemplate", pod_template.is_some(), "there are no Pods"),
+        ("podTemplate", pod_template.is_some(), "Pods exist only on Kubernetes"),
         ("tls.peer.mode", given(Side::Peer), no_secrets),
         ("tls.client.mode", given(Side::Client), no_secrets),
         (
             "services",
             services.is_some(),
-            "there are no Services; the status has the addresses of the members",
+            "Services exist only on Kubernetes; the status lists the addresses of the members",
         ),
         (
             "deletionPolicy",
-            // Retain is what happens.
+            // Retain matches the actual behavior.
             deletion_policy.as_deref().is_some_and(|policy| policy != "Retain"),
-            "the data stays until `quorate down --wipe` deletes it",
+            "the data is kept until `quorate down --wipe` deletes it",
         ),
         (
             "backup.store.claimName",
-            of_backup(|one| one.store.claim_name.is_some()),
-            "name a folder as url: file:///FOLDER",
+            of_backup(|policy| policy.store.claim_name.is_some()),
+            "PVCs exist only on Kubernetes; specify a directory with url: file:///DIRECTORY",
         ),
         (
             "backup.store.secretName",
-            of_backup(|one| one.store.secret_name.is_some()),
-            "the settings of the store are in the environment of `quorate up`",
+            of_backup(|policy| policy.store.secret_name.is_some()),
+            "the settings of the backup store are read from environment variables",
         ),
-        ("backup.podTemplate", of_backup(|one| one.pod_template.is_some()), "there are no Pods"),
+        (
+            "backup.podTemplate",
+            of_backup(|policy| policy.pod_template.is_some()),
+            "Pods exist only on Kubernetes",
+        ),
         (
             "bootstrap.adopt",
             bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt),
-            "there are no volumes; the members in the folder are taken up in any case",
+            "PVCs exist only on Kubernetes; members in the cluster directory are always adopted",
         ),
     ]
     .into_iter()

@@ -1,4 +1,5 @@
-//! `backups.yaml`: how the backups of the cluster went. Whoever made one writes it, and `up` shows it in the status.
+//! `backups.yaml`: the results of the cluster's backups. The process that takes a backup writes the file, and
+//! `up` reports it in the status.
 
 use jiff::Timestamp;
 use quorate_backup::Outcome;
@@ -8,20 +9,22 @@ use serde::{Deserialize, Serialize};
 
 use super::folder::Folder;
 
-/// What the file holds.
+/// The contents of `backups.yaml`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupsFile {
-    /// From when on the schedule counts: when its last backup ended, or when `up` first saw it.
+    /// The time from which the next scheduled backup is computed: when the last scheduled backup finished, or
+    /// when `up` first saw the schedule.
     pub scheduled: Option<Timestamp>,
-    /// The newest backup that was verified.
+    /// The newest verified backup.
     pub newest: Option<VerifiedBackup>,
-    /// Why the last one failed, if it did.
+    /// The error of the last backup, if it failed.
     pub failure: Option<String>,
 }
 
 impl BackupsFile {
-    /// Reads it. One that can't be read must not stop the care for members, and the next backup replaces it.
+    /// Reads the file. A read error is reported as a backup failure, because it must not stop reconciliation.
+    /// The next backup overwrites the file.
     pub fn read(folder: &Folder) -> Self {
         match files::read_yaml(&folder.backups()) {
             Ok(file) => file.unwrap_or_default(),
@@ -29,17 +32,17 @@ impl BackupsFile {
         }
     }
 
-    /// Changes it.
+    /// Reads, edits and rewrites the file.
     ///
     /// # Errors
-    /// When it can't be written.
+    /// Returns an error if the file cannot be written.
     pub fn edit(folder: &Folder, edit: impl FnOnce(&mut Self)) -> Result<(), FileError> {
         let mut file = Self::read(folder);
         edit(&mut file);
         files::write_yaml(&folder.backups(), &file)
     }
 
-    /// Takes in what became of a backup.
+    /// Records the outcome of a backup.
     pub fn note(&mut self, outcome: Result<&Outcome, String>) {
         self.failure = outcome.as_ref().err().cloned();
         if let Ok(Outcome { place, manifest, .. }) = outcome

@@ -1,4 +1,4 @@
-//! The etcd programs of this machine: which version each is, and which one a member needs.
+//! Finds the etcd binaries on this machine and indexes them by version.
 
 use std::{
     collections::BTreeMap,
@@ -10,43 +10,43 @@ use std::{
 use quorate_plan::{EtcdVersion, evidence::shorten, version::VersionError};
 use tokio::process::Command;
 
-/// How long a program may take to say its version; etcd takes 20 ms.
+/// How long a binary may take to print its version. etcd takes 20 ms.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Programs by version.
+/// The available etcd binaries, by version.
 #[derive(Debug, Clone, Default)]
 pub struct Binaries {
     by_version: BTreeMap<EtcdVersion, PathBuf>,
 }
 
-/// Why a program can't be used.
+/// The reason why an etcd binary cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BinaryError {
-    /// It can't be run.
-    #[error("{path} cannot be run: {1}; give an etcd binary with --etcd", path = .0.display())]
+    /// The binary cannot be executed.
+    #[error("cannot run {path}: {1}; specify an etcd binary with --etcd", path = .0.display())]
     NotRunnable(PathBuf, #[source] std::io::Error),
-    /// It runs, and the first line that it printed is of something else.
-    #[error("{path} is not etcd: `--version` answered {1:?}; give an etcd binary with --etcd", path = .0.display())]
+    /// The first line of the binary's `--version` output is not an etcd version.
+    #[error("{path} is not etcd: `--version` printed {1:?}; specify an etcd binary with --etcd", path = .0.display())]
     NotEtcd(PathBuf, String),
-    /// It says nothing, like a program that waits for something.
-    #[error("{path} is not etcd: `--version` did not end within {} s; give an etcd binary with --etcd", VERSION_TIMEOUT.as_secs(), path = .0.display())]
+    /// The binary did not exit in time when run with `--version`.
+    #[error("{path} is not etcd: `--version` did not finish within {} s; specify an etcd binary with --etcd", VERSION_TIMEOUT.as_secs(), path = .0.display())]
     Silent(PathBuf),
-    /// It is an etcd that Quorate does not run.
-    #[error("{path}: {1}; give another etcd binary with --etcd", path = .0.display())]
+    /// Quorate does not support this etcd version.
+    #[error("{path}: {1}; specify another etcd binary with --etcd", path = .0.display())]
     Unsupported(PathBuf, #[source] VersionError),
-    /// There is none.
+    /// No binary was specified, and there is none in `PATH`.
     #[error(
-        "no etcd binary was found: give one with --etcd PATH or QUORATE_ETCD, or put `etcd` into PATH \
-         (`quorate-get-etcd VERSION`, or scripts/etcd in the sources, fetches one)"
+        "no etcd binary found: specify one with --etcd PATH or QUORATE_ETCD, or add `etcd` to PATH \
+         (download it with `quorate-get-etcd VERSION`, or scripts/etcd in the source tree)"
     )]
     None,
 }
 
 impl Binaries {
-    /// Asks each program for its version. Without any path, `etcd` in PATH is taken.
+    /// Queries the version of each binary. If `paths` is empty, uses `etcd` from `PATH`.
     ///
     /// # Errors
-    /// When a path that was given can't be used, or none was given and PATH has no etcd.
+    /// Returns an error if a binary is unusable, or if `paths` is empty and `PATH` has no etcd.
     pub async fn find(paths: &[PathBuf]) -> Result<Self, BinaryError> {
         let mut by_version = BTreeMap::new();
         if paths.is_empty() {
@@ -60,52 +60,51 @@ impl Binaries {
         Ok(Self { by_version })
     }
 
-    /// Those of a folder that has `VERSION/etcd` for each.
-    pub fn installed(folder: &Path) -> Self {
-        let names = quorate_util::files::names(folder).unwrap_or_default();
-        let found =
-            names.iter().filter_map(|name| Some((name.parse().ok()?, folder.join(name).join("etcd"))));
+    /// Returns the binaries in a directory that contains `VERSION/etcd` for each version.
+    pub fn installed(dir: &Path) -> Self {
+        let names = quorate_util::files::names(dir).unwrap_or_default();
+        let found = names.iter().filter_map(|name| Some((name.parse().ok()?, dir.join(name).join("etcd"))));
         Self { by_version: found.filter(|(_, path)| is_program(path)).collect() }
     }
 
-    /// These, and those of other versions from there.
+    /// Adds the binaries from `others` for the versions that `self` lacks.
     pub fn or(self, mut others: Self) -> Self {
         others.by_version.extend(self.by_version);
         others
     }
 
-    /// The versions that there are.
+    /// Returns the available versions.
     pub fn versions(&self) -> impl Iterator<Item = EtcdVersion> {
         self.by_version.keys().copied()
     }
 
-    /// The program of exactly this version.
+    /// Returns the binary for exactly this version.
     pub fn get(&self, version: EtcdVersion) -> Option<&Path> {
         self.by_version.get(&version).map(PathBuf::as_path)
     }
 
-    /// Whether programs are known, and none of this version.
+    /// Returns whether some binaries are available but none has this version.
     pub fn lacks(&self, version: EtcdVersion) -> bool {
         !self.by_version.is_empty() && self.get(version).is_none()
     }
 
-    /// Why there is no program of this version, in words.
+    /// Returns the error message for a version that has no binary.
     pub fn missing(&self, version: EtcdVersion) -> String {
         let known: Vec<_> = self.by_version.keys().map(ToString::to_string).collect();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         format!(
-            "no etcd binary of version {version} is known (known: {known}); give one with --etcd PATH \
-             (`quorate-get-etcd {version}`, or scripts/etcd in the sources, fetches it)"
+            "no etcd binary found for version {version} (available: {known}); specify one with --etcd PATH \
+             (download it with `quorate-get-etcd {version}`, or scripts/etcd in the source tree)"
         )
     }
 }
 
 fn in_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|folder| folder.join(program)).find(|file| is_program(file))
+    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| is_program(file))
 }
 
-/// Whether a shell would run this file.
+/// Returns whether the path is an executable file.
 fn is_program(file: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt;
     file.metadata().is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)

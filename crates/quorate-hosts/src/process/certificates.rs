@@ -1,4 +1,4 @@
-//! The certificates of a cluster on this machine, kept at every look.
+//! Issues and renews the certificates of the members on this machine, on every reconcile pass.
 
 use std::time::{Duration, Instant};
 
@@ -16,16 +16,17 @@ use super::{
     tls::{self, TlsError, UserFiles},
 };
 
-/// How often the folders of users are read while nothing changes.
+/// How often the users' directories are checked when nothing has changed.
 const USERS_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Members {
-    /// Lets the members' certificates have the extra names of a spec from now on.
-    pub(crate) fn name_as(&self, spec: &EtcdClusterSpec) {
+    /// Sets the extra names for member certificates from the spec.
+    pub(crate) fn set_extra_names(&self, spec: &EtcdClusterSpec) {
         *self.extra_names.lock() = Tls::extra_names(spec.tls.as_ref());
     }
 
-    /// The work of keeping the folders of users, if it is due. For a thousand new ones it takes seconds.
+    /// Returns a task that updates the users' directories, or `None` if no update is due. The task takes
+    /// seconds for a thousand new users.
     pub(crate) fn hand_out(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
         let known = tls::read_authorities(&self.folder, Side::Client).ok()?;
         let mut last = self.handed_out.lock();
@@ -38,7 +39,7 @@ impl Members {
         let (files, folder, life) = (files.clone(), self.folder.clone(), self.policy.leaf_life);
         Some(move || {
             if let Err(error) = files.keep(&folder, &known, life) {
-                tracing::warn!(%error, "the files of a user are due and can't be made");
+                tracing::warn!(%error, "failed to write user credentials");
             }
         })
     }
@@ -48,14 +49,14 @@ impl Members {
         Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
     }
 
-    /// How the members are talked to.
+    /// Returns the credentials for connecting to the members.
     pub(super) fn credentials(&self) -> Result<Credentials, ProcessError> {
         let own = tls::identities(&self.folder, self.authorities()?)?;
         let made = self.certificates.credentials(&own, &Sides::default(), self.policy.leaf_life);
         Ok(made.map_err(TlsError::from)?.with_password(tls::read_password(&self.folder)?))
     }
 
-    /// What the plan is told of them.
+    /// Returns the state of the CAs and certificates for the planner.
     pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
         let known = self.authorities()?;
         let members = readable_members(&self.folder)?;
@@ -72,33 +73,33 @@ impl Members {
         Ok(observed)
     }
 
-    /// Makes what is due. A member whose certificate can't be made goes on with the one it has, so that is no reason not
-    /// to look at anything else.
-    pub(crate) fn keep_certificates(&self) {
-        if let Err(error) = self.try_keep_certificates() {
-            tracing::warn!(%error, "a certificate is due and can't be made");
+    /// Issues the certificates that are due. A failure is only logged: the member continues with its current
+    /// certificate, and the rest of the pass must still run.
+    pub(crate) fn renew_certificates(&self) {
+        if let Err(error) = self.try_renew_certificates() {
+            tracing::warn!(%error, "failed to issue certificate");
         }
     }
 
-    fn try_keep_certificates(&self) -> Result<(), TlsError> {
+    fn try_renew_certificates(&self) -> Result<(), TlsError> {
         let known = self.authorities()?;
         for (folder, file) in readable_members(&self.folder)? {
-            self.keep_leaves(&folder, &file, &known)?;
+            self.renew_leaves(&folder, &file, &known)?;
         }
         if known.client.issuer().is_some() {
-            tls::keep_client_leaf(&self.folder, &known.client, self.policy.leaf_life)?;
+            tls::renew_client_leaf(&self.folder, &known.client, self.policy.leaf_life)?;
         }
         Ok(())
     }
 
-    fn keep_leaves(
+    fn renew_leaves(
         &self,
         folder: &MemberFolder,
         file: &MemberFile,
         known: &Sides<Authorities>,
     ) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            tls::keep_leaf(
+            tls::renew_leaf(
                 folder,
                 file,
                 side,
@@ -110,19 +111,20 @@ impl Members {
         Ok(())
     }
 
-    /// Everything that a member's process reads when it starts: whom it trusts, and who it is.
+    /// Writes the TLS files that etcd reads at startup: the member's certificates and the trusted CAs.
     pub(super) fn prepare_certificates(
         &self,
         folder: &MemberFolder,
         file: &MemberFile,
     ) -> Result<(), TlsError> {
         let known = self.authorities()?;
-        self.keep_leaves(folder, file, &known)?;
+        self.renew_leaves(folder, file, &known)?;
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
             tls::write_trust(folder, side, &file.transport.get(side).trust, known.get(side))?;
             if tls::leaf(folder, &file.name, side, known.get(side))?.is_none() {
                 return Err(TlsError::Authority(format!(
-                    "its {side} certificate in {} is missing or can't be used, and nobody can sign another one",
+                    "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
+                     issue a new one",
                     folder.certificate(side).display()
                 )));
             }

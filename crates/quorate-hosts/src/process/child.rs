@@ -1,7 +1,8 @@
-//! The processes behind the members: whose they are, whether they live, how they are told to end.
+//! Finds, identifies and signals the processes of members.
 //!
-//! A process is known by its pid, its start time and the boot it belongs to, so that a reused pid is never taken for a
-//! member. Whose it is shows in the folder it was started in: a copy of a cluster's folder has the same names and pids.
+//! A process is identified by its PID, start time and boot ID, so a reused PID is never mistaken for a
+//! member. Its working directory shows which cluster directory it belongs to, because a copy of a cluster
+//! directory has the same member names and PIDs.
 
 use std::{
     fs, io,
@@ -15,64 +16,65 @@ use quorate_util::files::identity;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 
-/// How many clock ticks a second has in `/proc`, wherever Rust runs.
+/// Clock ticks per second in `/proc`, on every architecture that Rust supports.
 const TICKS: u64 = 100;
 
-/// How far a start by the clock and one by the ticks may lie apart while nobody set the clock back: what time servers
-/// correct is less.
-const APART: SignedDuration = SignedDuration::from_mins(1);
+/// The largest difference between the recorded start time and the start time derived from ticks that does not
+/// count as the clock having been set back. NTP corrections are smaller.
+const MAX_CLOCK_DRIFT: SignedDuration = SignedDuration::from_mins(1);
 
-/// One process, for ever.
+/// Identifies a process uniquely, even across PID reuse and reboots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProcessId {
-    /// Its pid.
+    /// The process ID.
     pub pid: i32,
-    /// When it started, in clock ticks since the machine booted: field 22 of `/proc/<pid>/stat`.
+    /// The start time in clock ticks since boot: field 22 of `/proc/<pid>/stat`.
     pub start_ticks: u64,
-    /// The boot it belongs to.
+    /// The kernel's boot ID when the process started.
     pub boot: String,
-    /// When it started, for people and for comparing with requests.
+    /// The wall-clock start time, for display and for comparison with restart requests.
     pub since: Timestamp,
 }
 
 impl ProcessId {
-    /// Looks at a process that was just started or found.
+    /// Identifies a process that was just started or found.
     ///
     /// # Errors
-    /// When there is none of that pid.
+    /// Returns an error if no running process has this PID.
     pub fn of(pid: i32, since: Timestamp) -> io::Result<Self> {
         let start_ticks = start_ticks(pid).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         Ok(Self { pid, start_ticks, boot: boot_id(), since })
     }
 
-    /// A process that ended before it could be looked at.
+    /// Returns a placeholder for a process that exited before it could be identified.
     pub fn ended(pid: i32, since: Timestamp) -> Self {
         Self { pid, start_ticks: 0, boot: String::new(), since }
     }
 
-    /// When it started, by the clock as it goes now. What was written down does not count if that clock was set back since:
-    /// by the ticks, which nobody sets, it started earlier.
+    /// Returns the start time according to the current clock. If the clock has been set back since the start,
+    /// the recorded time is too late, and the time is derived from the monotonic ticks instead.
     pub fn started(&self, now: Timestamp) -> Timestamp {
         let start = Duration::from_millis(self.start_ticks.saturating_mul(1000 / TICKS));
         let age = uptime().unwrap_or_default().saturating_sub(start);
         let ticked = now.checked_sub(age).unwrap_or(now);
-        let set_back = self.since > now || self.since.duration_since(ticked) > APART;
+        let set_back = self.since > now || self.since.duration_since(ticked) > MAX_CLOCK_DRIFT;
         if self.start_ticks > 0 && set_back { ticked } else { self.since }
     }
 
-    /// Whether it still runs. A zombie does not.
+    /// Returns whether the process is still running. A zombie does not count as running.
     pub fn alive(&self) -> bool {
         self.boot == boot_id() && start_ticks(self.pid) == Some(self.start_ticks)
     }
 
-    /// Sends a signal to this very process; a process that ended is no error.
+    /// Sends a signal to exactly this process. Succeeds if the process has already exited.
     ///
     /// # Errors
-    /// When the system refuses for another reason.
+    /// Returns an error if the signal cannot be sent for any other reason.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let Some(pid) = Pid::from_raw(self.pid) else { return Ok(()) };
-        // The descriptor is opened first and checked after: from then on the pid can't change its meaning.
+        // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
+        // signal.
         let process = match pidfd_open(pid, PidfdFlags::empty()) {
             Ok(process) => process,
             Err(rustix::io::Errno::SRCH) => return Ok(()),
@@ -88,36 +90,37 @@ impl ProcessId {
     }
 }
 
-/// Finds the process that runs for a member in its folder, whoever started it. A crash between starting a process and
-/// writing its pid down must not leave one that nobody knows.
-pub fn find(name: &MemberName, folder: &Path) -> Option<i32> {
-    of_member(name).find(|pid| works_in(*pid, folder))
+/// Finds a member's process by its name and working directory, regardless of who started it. This recovers a
+/// process after a crash between starting it and recording its PID.
+pub fn find(name: &MemberName, dir: &Path) -> Option<i32> {
+    of_member(name).find(|pid| works_in(*pid, dir))
 }
 
-/// Finds a process that runs for a member in another folder, which is then the original of a copy or one itself.
-pub fn find_elsewhere(name: &MemberName, folder: &Path) -> Option<(i32, PathBuf)> {
-    let pid = of_member(name).find(|pid| !works_in(*pid, folder))?;
-    let place = working_folder(pid);
+/// Finds a process for the same member in another directory, which means that one directory is a copy of the
+/// other.
+pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Option<(i32, PathBuf)> {
+    let pid = of_member(name).find(|pid| !works_in(*pid, dir))?;
+    let place = working_dir(pid);
     Some((pid, fs::read_link(&place).unwrap_or(place)))
 }
 
-/// Whether a process was started in this very folder, whatever path leads there now.
-pub fn works_in(pid: i32, folder: &Path) -> bool {
-    let own = identity(fs::metadata(folder));
-    own.is_some() && own == identity(fs::metadata(working_folder(pid)))
+/// Returns whether this directory is the working directory of the process, even under a different path.
+pub fn works_in(pid: i32, dir: &Path) -> bool {
+    let own = identity(fs::metadata(dir));
+    own.is_some() && own == identity(fs::metadata(working_dir(pid)))
 }
 
-/// The living processes that were told to keep their data below a folder.
-pub fn on_data_below(folder: &Path) -> Vec<i32> {
-    let flag = format!("--data-dir={}/", folder.display());
+/// Returns the running processes whose `--data-dir` is inside a directory.
+pub fn on_data_below(dir: &Path) -> Vec<i32> {
+    let flag = format!("--data-dir={}/", dir.display());
     with_argument(move |argument| argument.starts_with(flag.as_bytes())).collect()
 }
 
-fn working_folder(pid: i32) -> PathBuf {
+fn working_dir(pid: i32) -> PathBuf {
     format!("/proc/{pid}/cwd").into()
 }
 
-/// The living etcd processes that have the name of a member, which no other member ever gets.
+/// Returns the running processes whose `--name` is this member's. Member names are never reused.
 fn of_member(name: &MemberName) -> impl Iterator<Item = i32> {
     let flag = format!("--name={name}");
     with_argument(move |argument| argument == flag.as_bytes())
@@ -143,14 +146,15 @@ fn uptime() -> Option<Duration> {
     Duration::try_from_secs_f64(text.split_whitespace().next()?.parse().ok()?).ok()
 }
 
-/// The start time of a living process; `None` when there is none or it is a zombie.
+/// Returns the start time of a running process, or `None` if it does not exist or is a zombie.
 fn start_ticks(pid: i32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The second field is the program's name in brackets and may hold anything, so count from the last bracket.
+    // The second field is the command name in parentheses and may contain anything, so count from the last
+    // `)`.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
     let (state, threads) = (fields.next()?, fields.nth(16)?);
-    // The state is that of the first thread. Files, locks and ports are held until the last one has ended.
+    // The state describes only the main thread. Files, locks and ports are held until the last thread exits.
     if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
         return None;
     }
@@ -163,53 +167,53 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A process that looks like that of a member, and ends with its standard input.
-    pub(in crate::process) fn stand_in(name: &MemberName, folder: &Path) -> Child {
+    /// Starts a process that looks like a member's, and exits when its standard input is closed.
+    pub(in crate::process) fn stand_in(name: &MemberName, dir: &Path) -> Child {
         let child = Command::new("sh")
             .args(["-c", "read line", &format!("--name={name}")])
-            .current_dir(folder)
+            .current_dir(dir)
             .stdin(Stdio::piped())
             .spawn()
             .unwrap();
         // Between its fork and its exec, a child still has the command line of its parent.
         let seen = (0..500).any(|_| {
             std::thread::sleep(Duration::from_millis(10));
-            find(name, folder).is_some()
+            find(name, dir).is_some()
         });
-        assert!(seen, "{name} is not found in {}", folder.display());
+        assert!(seen, "{name} is not found in {}", dir.display());
         child
     }
 
     #[test]
-    fn a_process_is_itself_and_no_other() {
+    fn a_reused_pid_is_not_mistaken_for_the_process() {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        let one = ProcessId::of(pid, Timestamp::UNIX_EPOCH).unwrap();
-        assert!(one.alive());
-        let reused = ProcessId { start_ticks: one.start_ticks + 1, ..one.clone() };
+        let process = ProcessId::of(pid, Timestamp::UNIX_EPOCH).unwrap();
+        assert!(process.alive());
+        let reused = ProcessId { start_ticks: process.start_ticks + 1, ..process.clone() };
         assert!(!reused.alive(), "another start time is another process");
         reused.signal(Signal::KILL).unwrap();
-        assert!(one.alive(), "a signal for the former owner of the pid reaches nobody");
+        assert!(process.alive(), "a signal for the previous owner of the PID is not delivered");
         let now = Timestamp::now();
-        assert_eq!(one.started(now), Timestamp::UNIX_EPOCH);
-        let ahead = ProcessId { since: now + Duration::from_secs(3600), ..one.clone() };
+        assert_eq!(process.started(now), Timestamp::UNIX_EPOCH);
+        let ahead = ProcessId { since: now + Duration::from_secs(3600), ..process.clone() };
         let age = now.duration_since(ahead.started(now)).as_secs();
         assert!((0..60).contains(&age), "the clock was set back since: {age} s");
-        // As old as the machine, and written down as if it had started just now.
-        let arrived = ProcessId { since: now, start_ticks: 1, ..one.clone() };
+        // A process that started at boot, but is recorded as having just started.
+        let arrived = ProcessId { since: now, start_ticks: 1, ..process.clone() };
         let age = Duration::try_from(now.duration_since(arrived.started(now))).unwrap();
         let up = uptime().unwrap();
         assert!(up.abs_diff(age) < Duration::from_secs(60), "{age:?}, and the machine is up for {up:?}");
-        let before_boot = ProcessId { boot: "another".into(), ..one.clone() };
+        let before_boot = ProcessId { boot: "another".into(), ..process.clone() };
         assert!(!before_boot.alive());
-        one.signal(Signal::KILL).unwrap();
+        process.signal(Signal::KILL).unwrap();
         child.wait().unwrap();
-        assert!(!one.alive());
-        one.signal(Signal::KILL).unwrap();
+        assert!(!process.alive());
+        process.signal(Signal::KILL).unwrap();
     }
 
     #[test]
-    fn a_process_belongs_to_the_folder_it_was_started_in() {
+    fn a_process_belongs_to_its_working_directory() {
         let dir = tempfile::tempdir().unwrap();
         let [own, copy, link] = ["own", "copy", "link"].map(|name| dir.path().join(name));
         fs::create_dir(&own).unwrap();

@@ -1,4 +1,4 @@
-//! What can go wrong on this machine, in words that say what to do.
+//! Errors from managing members on this machine.
 
 use std::path::PathBuf;
 
@@ -7,53 +7,53 @@ use quorate_util::files::FileError;
 
 use super::tls::TlsError;
 
-/// Why a verb failed on this machine.
+/// An error from an operation on the members on this machine.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum ProcessError {
     /// A file could not be read or written.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The folder has members and no record of them.
+    /// The directory has members but no cluster record.
     #[error(
-        "{0} is missing although the folder has members, so it is unknown whether their cluster formed; restore it from a \
-         copy, or remove everything with `quorate down --wipe`"
+        "{0} is missing, but the directory has members, so it is unknown whether the cluster has formed: \
+         restore the file from a copy, or delete the cluster and its data with `quorate down --wipe`"
     )]
     RecordMissing(String),
-    /// A member's folder is not there.
-    #[error("member {0} does not exist in this folder")]
+    /// The member's directory or `member.yaml` does not exist.
+    #[error("member {0} does not exist in this directory")]
     NoSuchMember(MemberName),
-    /// A member can't be started for a reason outside of it, or must not be.
-    #[error("member {name} was not started: {why}")]
+    /// A member cannot be started for an external reason, or is not safe to start.
+    #[error("cannot start member {name}: {why}")]
     NotStarted {
-        /// Which one.
         name: MemberName,
-        /// Why, and what to do.
+        /// The cause, and what to do about it.
         why: String,
     },
-    /// The folder is a copy of one that is in use.
+    /// The directory is a copy of a cluster directory that is in use.
     #[error(
-        "member {name} runs in another folder, as process {process} in {place}, and this one is a copy with the same IDs \
-         and ports: go on with the other one, or stop that first (`quorate down`; `kill {process}` if it was deleted): what \
-         was written since the copy was made is only there", place = place.display()
+        "member {name} is already running in {place} (PID {process}), and this directory is a copy with \
+         the same IDs and ports: keep using the other directory, which alone has the writes since the copy \
+         was made, or stop that cluster first (`quorate down`, or `kill {process}` if its directory was \
+         deleted)", place = place.display()
     )]
     RunsElsewhere {
-        /// Which one.
         name: MemberName,
-        /// The pid.
+        /// The PID of the running process.
         process: i32,
-        /// Where it runs.
+        /// The working directory of that process.
         place: PathBuf,
     },
-    /// Somebody else does the same work.
-    #[error("another command is at work in {}; wait for it", .0.display())]
+    /// Another command holds the lock on the work directory.
+    #[error("another command is using {}: wait for it to finish", .0.display())]
     AtWork(PathBuf),
-    /// No ports are left.
-    #[error("no free ports were found from {0} on; choose another range with --port")]
+    /// No free ports are left in the range.
+    #[error("no free ports found starting at {0}: choose another range with --port")]
     NoPorts(u16),
-    /// Certificates can't be kept.
+    /// Certificates could not be read or issued.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// A process does not end.
-    #[error("the process of member {0} could not be stopped: {1}")]
+    /// A member's process could not be signaled.
+    #[error("cannot stop member {0}: {1}")]
     NotStopped(MemberName, #[source] std::io::Error),
 }

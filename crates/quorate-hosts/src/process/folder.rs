@@ -1,181 +1,182 @@
-//! Where everything of a cluster lies on one machine. The folder is the whole truth.
+//! The layout of a local cluster's directory, which holds all of the cluster's state.
 
 use std::path::{Path, PathBuf};
 
 use quorate_plan::{MemberName, Side};
 
-/// The folder of one cluster.
+/// The directory of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Folder {
     root: PathBuf,
 }
 
 impl Folder {
-    /// Names the folder; it need not exist yet. The path is made absolute: members are recognised by it.
+    /// Creates a handle for a directory, which need not exist yet. The path is made absolute, because member
+    /// processes are recognized by it.
     pub fn new(root: impl AsRef<Path>) -> Self {
         let root = root.as_ref();
         Self { root: std::path::absolute(root).unwrap_or_else(|_| root.to_owned()) }
     }
 
-    /// The folder itself.
+    /// Returns the path of the directory.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The manifest: the document that people and `quorate scale` edit.
+    /// Returns the path of the manifest, which users and `quorate scale` edit.
     pub fn manifest(&self) -> PathBuf {
         self.root.join("cluster.yaml")
     }
 
-    /// The status, written by the running `up`.
+    /// Returns the path of the status file, which the running `up` writes.
     pub fn status(&self) -> PathBuf {
         self.root.join("status.yaml")
     }
 
-    /// The facts that can't be observed again.
+    /// Returns the path of the cluster record, which holds the facts that cannot be observed again.
     pub fn record(&self) -> PathBuf {
         self.root.join("record.yaml")
     }
 
-    /// Locked by the running `up`.
+    /// Returns the path of the lock file that the running `up` holds.
     pub fn lock(&self) -> PathBuf {
         self.root.join("lock")
     }
 
-    /// There while somebody asks the running `up` to stop its members and end.
+    /// Returns the path of the file that asks the running `up` to stop its members and exit.
     pub fn down_request(&self) -> PathBuf {
         self.root.join("down.request")
     }
 
-    /// There once a person asked for new certificate authorities; holds the time.
+    /// Returns the path of the file that requests a CA rotation. It contains the time of the request.
     pub fn rotation_request(&self) -> PathBuf {
         self.root.join("rotate-certificates.request")
     }
 
-    /// There once a person said how a join is to end.
+    /// Returns the path of the file that requests finishing or abandoning a migration.
     pub fn join_request(&self) -> PathBuf {
         self.root.join("join.request")
     }
 
-    /// Where snapshots of the data are kept from before a change of the minor version.
+    /// Returns the directory of the snapshots that are taken before a minor version change.
     pub fn snapshots(&self) -> PathBuf {
         self.root.join("snapshots")
     }
 
-    /// How backups went.
+    /// Returns the path of the file with the results of backups.
     pub fn backups(&self) -> PathBuf {
         self.root.join("backups.yaml")
     }
 
-    /// Where a backup is tried out.
+    /// Returns the work directory for verifying a backup.
     pub fn verifying(&self) -> PathBuf {
         self.root.join(".verify")
     }
 
-    /// Where the data of a backup is made ready; see [`restore`](super::restore).
+    /// Returns the work directory for preparing a restore. See [`restore`](super::restore).
     pub fn restoring(&self) -> PathBuf {
         self.root.join(".restore")
     }
 
-    /// The same, once it counts.
+    /// Returns the path that the [`Self::restoring`] directory is renamed to when the restore is committed.
     pub fn restored(&self) -> PathBuf {
         self.root.join("restored")
     }
 
-    /// The data that restores replaced.
+    /// Returns the directory that keeps the data replaced by restores.
     pub fn replaced(&self) -> PathBuf {
         self.root.join("replaced")
     }
 
-    /// The certificates for people and their programs.
+    /// Returns the directory with the CA certificate and the client certificate and key.
     pub fn tls(&self) -> PathBuf {
         self.root.join("tls")
     }
 
-    /// The user and the password for people and their programs.
+    /// Returns the directory with the admin credentials.
     pub fn login(&self) -> PathBuf {
         self.root.join("login")
     }
 
-    /// The parent of the folders of all users.
+    /// Returns the directory that has a subdirectory for each user.
     pub fn users(&self) -> PathBuf {
         self.root.join("users")
     }
 
-    /// The authorities of one side.
+    /// Returns the directory of the peer or client CAs.
     pub fn authorities(&self, side: Side) -> PathBuf {
         self.tls().join("authorities").join(side.name())
     }
 
-    /// The parent of all members.
+    /// Returns the directory that has a subdirectory for each member.
     pub fn members(&self) -> PathBuf {
         self.root.join("members")
     }
 
-    /// The folder of one member.
+    /// Returns the directory of a member.
     pub fn member(&self, name: &MemberName) -> MemberFolder {
         MemberFolder { root: self.members().join(&name.0) }
     }
 }
 
-/// The folder of one member: one incarnation.
+/// The directory of one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberFolder {
     root: PathBuf,
 }
 
 impl MemberFolder {
-    /// The folder itself.
+    /// Returns the path of the directory.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// What is recorded of the member.
+    /// Returns the path of the member's record, `member.yaml`.
     pub fn file(&self) -> PathBuf {
         self.root.join("member.yaml")
     }
 
-    /// etcd's data folder.
+    /// Returns etcd's data directory.
     pub fn data(&self) -> PathBuf {
         self.root.join("data")
     }
 
-    /// The member's certificate of one side, with its key.
+    /// Returns the directory with the member's peer or client certificate and key.
     pub fn certificate(&self, side: Side) -> PathBuf {
         self.root.join("tls").join(side.name())
     }
 
-    /// The certificates of the authorities that the member's process was started to trust on one side.
+    /// Returns the path of the peer or client CA bundle that the member's process was started with.
     pub fn trust(&self, side: Side) -> PathBuf {
         self.root.join("tls").join(format!("{side}-ca.crt"))
     }
 
-    /// etcd's log; etcd rotates it.
+    /// Returns the path of etcd's log, which etcd rotates.
     pub fn log(&self) -> PathBuf {
         self.root.join("etcd.log")
     }
 
-    /// What etcd prints before its log is open, and panics.
+    /// Returns the path of etcd's standard error, which has panics and output from before the log is opened.
     pub fn stderr(&self) -> PathBuf {
         self.root.join("stderr.log")
     }
 
-    /// The process that runs for it.
+    /// Returns the path of the file that identifies the member's process.
     pub fn pid(&self) -> PathBuf {
         self.root.join("pid")
     }
 
-    /// There once a person asked for a restart; holds the time.
+    /// Returns the path of the file that requests a restart. It contains the time of the request.
     pub fn restart_request(&self) -> PathBuf {
         self.root.join("restart.request")
     }
 
-    /// There once a person asked to have the member replaced.
+    /// Returns the path of the file that requests a replacement of the member.
     pub fn replace_request(&self) -> PathBuf {
         self.root.join("replace.request")
     }
 
-    /// Whether etcd's data folder holds what the member promised to its peers.
+    /// Returns whether the data directory holds the member's Raft state.
     pub fn data_present(&self) -> bool {
         quorate_member::data_present(&self.data())
     }

@@ -1,4 +1,4 @@
-//! Starting and stopping the processes of members.
+//! Starts and stops the processes of members.
 
 use std::{
     fs::{self, File},
@@ -29,11 +29,11 @@ use super::{
     tls,
 };
 
-/// How long a process gets to end by itself before it is killed. Under load etcd takes up to 1.4 s (measured).
+/// How long a process has to exit before it is killed. etcd was measured to take up to 1.4 s under load.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a member that joins may take to say how far it is.
+/// The timeout for the readiness check of a joining member.
 const READY_TIMEOUT: Duration = Duration::from_millis(500);
-/// How often a process that shall end is looked at.
+/// How often a stopping process is polled.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Members {
@@ -49,8 +49,8 @@ impl Members {
         ports::choose(first, serial, secured, &taken).ok_or(ProcessError::NoPorts(first))
     }
 
-    /// Makes the folder of a new member; it appears whole or not at all.
-    pub(crate) fn make_place(
+    /// Atomically creates the directory of a new member.
+    pub(crate) fn create_member_dir(
         &self,
         name: &MemberName,
         ports: Ports,
@@ -75,11 +75,11 @@ impl Members {
         Ok(files::rename(&fresh, folder.root())?)
     }
 
-    /// The flags that a member would be started with now, if its peers answer; `None` while it is not admitted, and when its
-    /// file is lost or damaged.
+    /// Returns the flags that a member would be started with if its peers are reachable. Returns `None` if
+    /// the member has not been admitted, or if its `member.yaml` is missing or corrupt.
     ///
     /// # Errors
-    /// When what is recorded of it can't be read.
+    /// Returns an error if `member.yaml` cannot be read.
     pub fn flags(&self, name: &MemberName) -> Result<Option<Vec<String>>, ProcessError> {
         let (folder, file) = match self.member(name) {
             Err(ProcessError::File(FileError::Content { .. }) | ProcessError::NoSuchMember(_)) => {
@@ -101,17 +101,19 @@ impl Members {
         Ok(taken)
     }
 
-    /// Starts a member's process, unless it must not start.
+    /// Starts a member's process if that is safe, or adopts the process if it is already running.
     pub(super) fn launch(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
         let (folder, mut file) = self.member(name)?;
         if let Some(process) = running(name, &folder) {
-            tracing::info!(member = %name, pid = process.pid, "it runs already and is taken over");
+            tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
             self.lives.lock().insert(name.clone(), Life::of(Some(process)));
             return Ok(());
         }
         let refuse = |why: String| ProcessError::NotStarted { name: name.clone(), why };
-        let admission =
-            file.admission.clone().ok_or_else(|| refuse("it was not admitted to the cluster yet".into()))?;
+        let admission = file
+            .admission
+            .clone()
+            .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
         guard(&folder, &file).map_err(refuse)?;
         let binaries = self.binaries.lock().clone();
         let binary = binaries.get(file.version).ok_or_else(|| refuse(binaries.missing(file.version)))?;
@@ -121,17 +123,18 @@ impl Members {
         let errors = File::create(folder.stderr())
             .map_err(|error| FileError::io("creating", &folder.stderr(), error))?;
         let first_start = !file.started;
-        // Written down before the start: whatever happens next, an empty folder of this member counts as lost data.
+        // Recorded before the start, so that whatever happens next, an empty data directory counts as lost
+        // data.
         file.started = true;
         files::write_yaml(&folder.file(), &file)?;
         let arguments = arguments(&folder, &file, &admission, first_start, check);
         if let Err(source) = self.spawn(binary, &arguments, &folder, &file, errors) {
             if first_start {
-                // Nothing ran, so nothing was promised.
+                // etcd never ran, so it cannot have voted or acknowledged a write.
                 file.started = false;
                 files::write_yaml(&folder.file(), &file)?;
             }
-            return Err(refuse(format!("{} could not be run: {source}", binary.display())));
+            return Err(refuse(format!("cannot run {}: {source}", binary.display())));
         }
         if let Some(life) = self.lives.lock().get_mut(name) {
             life.unproven = first_start;
@@ -155,12 +158,12 @@ impl Members {
             .envs(&file.options.extra_env)
             .spawn()?;
         let pid = started.id().and_then(|pid| i32::try_from(pid).ok()).unwrap_or_default();
-        // A process that ended already has no start time left to read; it is noticed as ended all the same.
+        // A process that has already exited has no start time to read. Its exit is still detected.
         let process = ProcessId::of(pid, Timestamp::now()).ok();
         if let Some(process) = &process {
-            // Without the file, the process is found by its name and folder.
+            // Without the PID file, the process is found by its name and working directory.
             if let Err(error) = files::write_yaml(&folder.pid(), process) {
-                tracing::warn!(member = %file.name, %error, "the pid could not be written down");
+                tracing::warn!(member = %file.name, %error, "failed to write the PID file");
             }
         }
         let mut lives = self.lives.lock();
@@ -173,18 +176,19 @@ impl Members {
         Ok(())
     }
 
-    /// Waits for a child in the background: without that it would stay a zombie, and its end would go unnoticed.
+    /// Waits for a child in the background, so that it does not remain a zombie and its exit is noticed.
     fn reap(&self, mut started: Child) {
         let ended = Arc::clone(&self.ended);
         tokio::spawn(async move {
-            // Its exit code says nothing (a removed member ends with 0, 1 or 2), so only the end counts.
+            // The exit code carries no information: a removed member exits with 0, 1 or 2.
             let _ = started.wait().await;
             ended.notify_one();
         });
     }
 
-    /// Stops a member that joined and has to be started again before it lets clients in: the pass that has begun does that.
-    pub(crate) async fn end_unheard(&self) -> Result<(), ProcessError> {
+    /// Stops each joining member that has caught up but needs a restart before it accepts clients. The
+    /// current pass then starts it again.
+    pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), ProcessError> {
         let joining = |(name, life): (&MemberName, &Life)| life.joins.then(|| name.clone());
         let names: Vec<_> = self.lives.lock().iter().filter_map(joining).collect();
         for name in names {
@@ -197,16 +201,17 @@ impl Members {
                 life.joins = false;
             }
             if unheard == Some(true) {
-                tracing::info!(member = %name, "it has caught up and lets no client in for seconds yet: it is started again");
-                self.end_process(&name).await?;
+                tracing::info!(member = %name, "restarting etcd, which caught up but accepts no clients");
+                self.stop_process(&name).await?;
             }
         }
         Ok(())
     }
 
-    /// Ends a member's process: SIGTERM, on which etcd hands leadership over itself, and SIGKILL once it has closed its data or
-    /// when SIGTERM does not help. For a second after that, it would only wait for its peers to hang up.
-    pub(crate) async fn end_process(&self, name: &MemberName) -> Result<(), ProcessError> {
+    /// Stops a member's process. Sends SIGTERM, which makes etcd transfer leadership, and then SIGKILL once
+    /// etcd has closed its data files or the timeout has passed. After closing its files, etcd would only
+    /// spend another second waiting for its peers to disconnect.
+    pub(crate) async fn stop_process(&self, name: &MemberName) -> Result<(), ProcessError> {
         let process = {
             let mut lives = self.lives.lock();
             let life = lives.entry(name.clone()).or_default();
@@ -221,7 +226,7 @@ impl Members {
         let closing = Closing::of(&data);
         process.signal(Signal::TERM).map_err(failed)?;
         if !within(STOP_TIMEOUT, || !process.alive() || closing.done()).await {
-            tracing::warn!(member = %name, "it did not end on SIGTERM and is killed");
+            tracing::warn!(member = %name, "etcd did not exit after SIGTERM; sending SIGKILL");
         }
         process.signal(Signal::KILL).map_err(failed)?;
         within(STOP_TIMEOUT, || !process.alive()).await;
@@ -229,7 +234,7 @@ impl Members {
     }
 }
 
-/// Whether something is so within this time.
+/// Polls `done` and returns whether it became true within `limit`.
 async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
     let until = async {
         while !done() {
@@ -239,27 +244,29 @@ async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
     tokio::time::timeout(limit, until).await.is_ok()
 }
 
-/// A member never starts on an empty folder once it was started, nor on a folder with something in it before: under
-/// its old ID it would vote again about what it forgot, and acknowledged writes could be lost.
+/// Refuses to start a member on an empty data directory after its first start, or on existing data before its
+/// first start. A member that lost its data would vote again under its old ID, and acknowledged writes could
+/// be lost.
 fn guard(folder: &MemberFolder, file: &MemberFile) -> Result<(), String> {
     match (file.started, folder.data_present()) {
-        (true, false) => Err("its data folder is empty although it was started before".into()),
+        (true, false) => Err("its data directory is empty, although it has been started before".into()),
         (false, true) => Err(format!(
-            "its data folder {} has data although it was never started; move that away",
+            "its data directory {} contains data, although it has never been started; move the data away",
             folder.data().display()
         )),
         (true, true) | (false, false) => Ok(()),
     }
 }
 
-/// Where a member listens and is reached. Under both schemes, clients are told of both, and peers of the one that the
-/// member list has at the first start.
+/// Returns a member's listen and advertise URLs. A member that listens with and without TLS advertises both
+/// URLs to clients. To peers it advertises the URL that the member list had at its first start.
 fn addresses(file: &MemberFile, admission: &Admission) -> Addresses {
     let urls = |side| file.ports.urls(side, file.transport.get(side).listen);
     let listen = |side| file.ports.listening().urls(side, file.transport.get(side).listen).join(",");
     let (client, peer) = (urls(Side::Client), urls(Side::Peer));
-    let told = admission.initial_cluster.iter().find(|one| one.name == file.name.0).map(|one| &one.url);
-    let advertised = told.filter(|url| peer.contains(url)).or(peer.first());
+    let admitted_url =
+        admission.initial_cluster.iter().find(|entry| entry.name == file.name.0).map(|entry| &entry.url);
+    let advertised = admitted_url.filter(|url| peer.contains(url)).or(peer.first());
     Addresses {
         listen_client_url: listen(Side::Client),
         advertise_client_url: client.join(","),
@@ -269,7 +276,7 @@ fn addresses(file: &MemberFile, admission: &Admission) -> Addresses {
     }
 }
 
-/// The flags of a member's etcd.
+/// Returns the command-line flags of a member's etcd.
 fn arguments(
     folder: &MemberFolder,
     file: &MemberFile,
@@ -297,7 +304,7 @@ mod tests {
     use crate::process::{binaries::Binaries, child::tests::stand_in, folder::Folder};
 
     #[tokio::test]
-    async fn a_process_that_runs_already_is_taken_over() {
+    async fn a_running_process_is_adopted() {
         let dir = tempfile::tempdir().unwrap();
         let members = Members::new(Folder::new(dir.path()), Binaries::default());
         let name = MemberName(format!("taken-{}", std::process::id()));
@@ -306,8 +313,8 @@ mod tests {
             options: Default::default(),
             transport: Default::default(),
         };
-        members.make_place(&name, members.choose_ports(2379, 1, &recipe).unwrap(), &recipe).unwrap();
-        // It was met before, without a process.
+        members.create_member_dir(&name, members.choose_ports(2379, 1, &recipe).unwrap(), &recipe).unwrap();
+        // The member was observed earlier, without a process.
         members.lives.lock().entry(name.clone()).or_default();
         let mut process = stand_in(&name, members.folder.member(&name).root());
         members.launch(&name, false).unwrap();

@@ -1,5 +1,5 @@
-//! What the running `up` knows of a member's process beyond the files: how often it ended, and what kept it from
-//! starting. Lost with `up`, and then merely counted anew.
+//! In-memory state of a member's process: how often it exited, and why it could not start. This state is lost
+//! when `up` exits, and counting then starts over.
 
 use std::{path::Path, time::Duration};
 
@@ -8,44 +8,45 @@ use quorate_plan::{Process, elapsed};
 
 use super::{child::ProcessId, folder::MemberFolder, state::MemberFile};
 
-/// A process that ran this long before it ended is not in a crash loop.
-const STEADY: Duration = Duration::from_secs(30);
-/// How much of a log's end is read for the last words.
+/// A process that ran this long before it exited is not in a crash loop.
+const STABLE_UPTIME: Duration = Duration::from_secs(30);
+/// How many bytes are read from the end of a log to explain an exit.
 const TAIL: u64 = 16 * 1024;
 
-/// What is known of one member's process.
+/// The in-memory state of one member's process.
 #[derive(Debug, Default)]
 pub(super) struct Life {
-    /// The process that runs or ran last.
+    /// The current process, until its exit is noticed.
     pub(super) process: Option<ProcessId>,
-    /// How often it ended in a row.
+    /// The number of consecutive unexpected exits.
     failures: u32,
-    /// When it ended last.
+    /// When the last exit was noticed.
     ended: Option<Timestamp>,
-    /// Whether its end was asked for.
+    /// Whether the process was asked to stop.
     pub(super) stopping: bool,
-    /// Whether this `up` started it for the first time in its life, and its data was not seen since.
+    /// Whether this `up` started the member for the first time and has not seen any data from it yet.
     pub(super) unproven: bool,
-    /// Whether this `up` started it to join the others, and it has let no client in since.
+    /// Whether this `up` started the member to join the cluster, and it has not accepted a client yet.
     pub(super) joins: bool,
-    /// What kept it from starting.
+    /// Why and when the last start failed.
     pub(super) blocked: Option<(String, Timestamp)>,
 }
 
 impl Life {
-    /// A member whose process was found, or is not there.
+    /// Creates the state for a member whose process was found, or that has no process.
     pub(super) fn of(process: Option<ProcessId>) -> Self {
         Self { process, ..Self::default() }
     }
 
-    /// Takes notice of the process's end, once. Answers whether its first start failed before it made any data: then
-    /// it never promised anything to anybody, and may be started on an empty folder again.
-    pub(super) fn notice_end(&mut self, now: Timestamp, data_present: bool) -> bool {
+    /// Records the exit of the process, once. Returns whether the member's first start failed before it wrote
+    /// any data. Such a member has never voted or acknowledged a write, so it may start on an empty directory
+    /// again.
+    pub(super) fn record_exit(&mut self, now: Timestamp, data_present: bool) -> bool {
         let Some(process) = self.process.as_ref().filter(|process| !process.alive()) else {
             self.unproven &= !data_present;
             return false;
         };
-        self.failures = match (self.stopping, elapsed(process.started(now), now) >= STEADY) {
+        self.failures = match (self.stopping, elapsed(process.started(now), now) >= STABLE_UPTIME) {
             (true, _) => 0,
             (_, true) => 1,
             _ => self.failures + 1,
@@ -56,13 +57,13 @@ impl Life {
         std::mem::take(&mut self.unproven) && !data_present
     }
 
-    /// What happened before says nothing about a member that is made from another recipe: it starts at once.
-    pub(super) fn begin_anew(&mut self) {
+    /// Clears past failures after a template change, so that the member starts without a backoff.
+    pub(super) fn reset_failures(&mut self) {
         self.failures = 0;
         self.blocked = None;
     }
 
-    /// The state of the process in the words of the plan.
+    /// Returns the state of the process for the planner.
     pub(super) fn state(&self, folder: &MemberFolder, file: &MemberFile, now: Timestamp) -> Process {
         if let Some(process) = &self.process {
             return Process::Running { since: process.started(now) };
@@ -76,13 +77,13 @@ impl Life {
         Process::Exited {
             at: self.ended.unwrap_or(Timestamp::UNIX_EPOCH),
             failures: self.failures,
-            last_words: if self.failures == 0 { String::new() } else { last_words(folder) },
+            last_words: if self.failures == 0 { String::new() } else { last_output(folder) },
         }
     }
 }
 
-/// The last lines of what a member's etcd said: panics and flag errors come after the log, so they go last.
-fn last_words(folder: &MemberFolder) -> String {
+/// Returns the end of etcd's output. Panics and flag errors occur after the last log line, so they come last.
+fn last_output(folder: &MemberFolder) -> String {
     let mut text = tail(&folder.log());
     let errors = tail(&folder.stderr());
     let errors = without_boilerplate(&errors);
@@ -93,7 +94,8 @@ fn last_words(folder: &MemberFolder) -> String {
     text
 }
 
-/// What went wrong, without what Go prints after it: the whole usage after a wrong flag, the stack after a panic.
+/// Strips what Go prints after an error: the usage text after an invalid flag, and the stack trace after a
+/// panic.
 fn without_boilerplate(errors: &str) -> &str {
     let end = ["\nUsage:", "\ngoroutine "].iter().filter_map(|mark| errors.find(mark)).min();
     errors.get(..end.unwrap_or(errors.len())).unwrap_or(errors).trim()
@@ -109,7 +111,7 @@ fn tail(path: &Path) -> String {
         file.take(TAIL).read_to_end(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     };
-    // A log that can't be read says nothing; the member's state is reported all the same.
+    // The member's state is still reported if its log is unreadable.
     read().unwrap_or_default()
 }
 

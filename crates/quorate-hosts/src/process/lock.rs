@@ -1,4 +1,4 @@
-//! One `up` a folder: the lock that the running one holds.
+//! The lock that allows only one `up` or agent per directory.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -10,41 +10,42 @@ use quorate_util::files::{FileError, identity};
 
 use super::folder::Folder;
 
-/// Held as long as it lives; the system releases it when the process ends, however it ends.
+/// The lock on a cluster directory. It is released when it is dropped or when the process exits for any
+/// reason.
 #[derive(Debug)]
 pub struct Lock {
     file: File,
-    /// The folder that was locked, held open: no other one gets its inode meanwhile.
+    /// The locked directory, kept open so that its inode cannot be reused.
     place: File,
 }
 
-/// Why a folder can't be locked.
+/// The reason why a directory cannot be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another one runs.
+    /// Another process holds the lock.
     #[error(
-        "another `quorate up` runs on {folder} (process {holder}); stop it with `quorate down --dir {folder}`, or choose \
-         another folder with --dir"
+        "another `quorate up` is already running in {folder} (PID {holder}): stop it with \
+         `quorate down --dir {folder}`, or choose another directory with --dir"
     )]
     Held {
-        /// Which folder.
+        /// The path of the locked directory.
         folder: String,
-        /// The pid that stands in the lock.
+        /// The PID recorded in the lock file.
         holder: String,
     },
-    /// The folder is not there any more.
-    #[error("{0} was deleted while its members ran")]
+    /// The directory was deleted or replaced.
+    #[error("{0} was deleted while its members were running")]
     Gone(String),
-    /// The file system refused.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
 impl Lock {
-    /// Takes the lock of a folder, or says who has it.
+    /// Acquires the lock on a directory.
     ///
     /// # Errors
-    /// When another process holds it, or the folder is not writable.
+    /// Returns an error if another process holds the lock or the directory is not writable.
     pub fn take(folder: &Folder) -> Result<Self, LockError> {
         let path = folder.lock();
         let refused = |source| FileError::io("opening", &path, source);
@@ -55,11 +56,11 @@ impl Lock {
             .truncate(false)
             .open(&path)
             .map_err(refused)?;
-        match patiently(&file) {
+        match lock_with_retries(&file) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut holder = String::new();
-                // The pid is a courtesy; without it the message still says what is wrong.
+                // The PID is optional. The message is still useful without it.
                 let _ = file.read_to_string(&mut holder);
                 let folder = folder.root().display().to_string();
                 return Err(LockError::Held { folder, holder: holder.trim().to_owned() });
@@ -72,17 +73,20 @@ impl Lock {
             writeln!(file, "{}", std::process::id())
         };
         write_pid(&mut file).map_err(|source| FileError::io("writing", &path, source))?;
-        // After the lock: a folder that took the place of another one in between is then never taken for that.
+        // Opened after locking, so that a directory that was swapped in is never mistaken for the one it
+        // replaced.
         let root = folder.root();
         let place = File::open(root).map_err(|source| FileError::io("opening", root, source))?;
         Ok(Self { file, place })
     }
 
-    /// Makes sure that the folder is still the one that was locked. A lock that was deleted alone is taken anew; another
-    /// folder in its place, such as a copy, has old data, on which no member of this one may ever start.
+    /// Checks that the directory is still the one that was locked, and locks it again if only the lock file
+    /// was deleted. A replacement directory, such as a copy, is rejected: its data is stale, and no member
+    /// may ever start on it.
     ///
     /// # Errors
-    /// When another process holds the lock that is there now, or the folder is gone or not writable.
+    /// Returns an error if another process holds the current lock file, or if the directory is gone, replaced
+    /// or not writable.
     pub fn keep(&mut self, folder: &Folder) -> Result<(), LockError> {
         let root = folder.root();
         let there = identity(fs::metadata(folder.lock()));
@@ -93,23 +97,24 @@ impl Lock {
         if !root.exists() {
             return Err(gone());
         }
-        let anew = Self::take(folder)?;
-        if identity(anew.place.metadata()) != identity(self.place.metadata()) {
+        let relocked = Self::take(folder)?;
+        if identity(relocked.place.metadata()) != identity(self.place.metadata()) {
             return Err(gone());
         }
-        *self = anew;
+        *self = relocked;
         Ok(())
     }
 
-    /// Whether an `up` holds the lock of a folder now.
+    /// Returns whether a running `up` holds the lock on a directory.
     pub fn is_held(folder: &Folder) -> bool {
         let Ok(file) = File::open(folder.lock()) else { return false };
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
     }
 }
 
-/// Tries for a moment: a command that looks whether `up` runs holds the lock for as long as it looks.
-fn patiently(file: &File) -> Result<(), TryLockError> {
+/// Tries to lock the file, retrying briefly. [`Lock::is_held`] in another command holds the lock for a
+/// moment.
+fn lock_with_retries(file: &File) -> Result<(), TryLockError> {
     for _ in 0..5 {
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_millis(20)),
@@ -124,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_one_of_the_folder_that_is_there_now() {
+    fn the_lock_follows_the_current_directory() {
         let dir = tempfile::tempdir().unwrap();
         let folder = Folder::new(dir.path().join("demo"));
         fs::create_dir(folder.root()).unwrap();
@@ -132,7 +137,7 @@ mod tests {
         lock.keep(&folder).unwrap();
         fs::remove_file(folder.lock()).unwrap();
         lock.keep(&folder).unwrap();
-        assert!(Lock::is_held(&folder), "it is taken anew");
+        assert!(Lock::is_held(&folder), "the lock is acquired again");
         fs::remove_dir_all(folder.root()).unwrap();
         assert!(matches!(lock.keep(&folder), Err(LockError::Gone { .. })));
         fs::create_dir(folder.root()).unwrap();
@@ -141,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn another_folder_in_its_place_is_not_taken_for_it() {
+    fn a_replaced_directory_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let folder = Folder::new(dir.path().join("demo"));
         let copy = dir.path().join("copy");
@@ -154,7 +159,7 @@ mod tests {
         fs::rename(&copy, folder.root()).unwrap();
         for _ in 0..2 {
             assert!(matches!(lock.keep(&folder), Err(LockError::Gone { .. })));
-            assert!(!Lock::is_held(&folder), "whoever starts there next finds it free");
+            assert!(!Lock::is_held(&folder), "the lock stays free for the next process");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! From the manifest in a folder to the spec in force: accepted when it is valid and may follow the last one.
+//! Derives the effective spec from the manifest. A manifest is accepted if it is valid and is an allowed
+//! change from the last accepted spec.
 
 use quorate_api::{
     EtcdClusterSpec, Kept, Tls,
@@ -15,28 +16,30 @@ use super::{
     state::RecordFile,
 };
 
-/// What the manifest says, beside what is in force.
+/// The result of checking the manifest against the last accepted spec.
 #[derive(Debug)]
 pub(super) struct Accepted {
-    /// Why the manifest is not accepted.
+    /// The reasons why the manifest was rejected.
     pub(super) problems: Vec<String>,
-    /// The record to write, when the manifest brought a new spec.
+    /// The cluster record to write, if the manifest has a new spec or new users.
     pub(super) renewed: Option<RecordFile>,
 }
 
-/// Reads the manifest. An invalid edit changes nothing: the last accepted spec stays in force, and the reasons are
-/// handed on for the condition `SpecApplied`.
+/// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
+/// and the problems are reported in the `SpecApplied` condition.
 pub(super) fn accept(folder: &Folder, record: &RecordFile) -> Result<Accepted, FileError> {
     let (problems, renewed) = match files::read(&folder.manifest()) {
-        Ok(None) => (vec!["cluster.yaml is gone; the last accepted spec stays in force".to_owned()], None),
-        Ok(Some(text)) => judge(&text, record),
+        Ok(None) => {
+            (vec!["cluster.yaml is missing; the last accepted spec stays in effect".to_owned()], None)
+        }
+        Ok(Some(text)) => check_manifest(&text, record),
         Err(FileError::Content { source, .. }) => (vec![format!("cluster.yaml: {source}")], None),
         Err(error) => return Err(error),
     };
     Ok(Accepted { problems, renewed })
 }
 
-/// The spec of a record in the words of the plan, with the problems of the manifest.
+/// Returns the desired state of a local cluster, including the problems of its manifest.
 pub(super) fn desired(
     folder: &Folder,
     record: &RecordFile,
@@ -45,30 +48,31 @@ pub(super) fn desired(
 ) -> Result<Desired, FileError> {
     let spec = &record.spec;
     let members: Vec<_> = readable_members(folder)?.into_iter().map(|(_, file)| file.transport).collect();
-    let mut desired = in_force(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
+    let mut desired =
+        effective_spec(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
     desired.not_applied = problems;
     desired.rotate = requests::rotation_requested(folder);
     desired.join_request = files::read_yaml(&folder.join_request()).ok().flatten();
-    // A command that only looks knows no programs.
+    // A read-only command has no binaries, so it never reports a missing one.
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
         desired.unfit.push(binaries.missing(desired.version));
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
-    desired.not_applied.extend(not_applied(spec, &folder.members(), "on one machine"));
+    desired.not_applied.extend(not_applied(spec, &folder.members(), "in local mode"));
     Ok(desired)
 }
 
-/// The spec of a record in the words of the plan, for members that are reached so.
-pub(crate) fn in_force(record: &RecordFile, members: &[Transport]) -> Result<Desired, String> {
+/// Converts the spec in a cluster record to the desired state, given the transports of the existing members.
+pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Result<Desired, String> {
     let mut desired = validate::check(&record.name, &record.spec)
         .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
     desired.tls = Sides::each(|side| {
         let listen: Vec<_> = members.iter().map(|transport| transport.get(side).listen).collect();
-        // There are no Secrets to take certificates from.
+        // Only Kubernetes has Secrets to take certificates from.
         let asked = Tls::asked(record.spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
         Source::of(asked, record.record.cluster_id.is_some(), &listen, &[])
     });
-    // The first member is made before any pass.
+    // A restore creates the seed member before the first reconcile pass.
     desired.restores = false;
     desired.users =
         Some(record.users.iter().map(|(name, access)| (name.clone(), permissions(access))).collect());
@@ -79,7 +83,7 @@ pub(crate) fn in_force(record: &RecordFile, members: &[Transport]) -> Result<Des
     Ok(desired)
 }
 
-fn judge(text: &str, record: &RecordFile) -> (Vec<String>, Option<RecordFile>) {
+fn check_manifest(text: &str, record: &RecordFile) -> (Vec<String>, Option<RecordFile>) {
     let manifest = match manifest::read(text) {
         Ok(manifest) => manifest,
         Err(error) => return (vec![format!("cluster.yaml: {error}")], None),
@@ -99,13 +103,13 @@ fn judge(text: &str, record: &RecordFile) -> (Vec<String>, Option<RecordFile>) {
     }
 }
 
-/// Judges whether a manifest may follow the spec that was accepted last in a folder, and gives what is accepted.
+/// Validates a manifest as an update of the last accepted spec, and returns the spec to accept.
 ///
-/// Until the cluster formed, nothing that was asked for before binds: every rule of change speaks of data, and there is
-/// none. After that, what a manifest leaves open is as it was accepted.
+/// Until the cluster has formed, any change is allowed, because the update rules only protect data. After
+/// that, fields that the manifest omits keep their accepted values.
 ///
 /// # Errors
-/// All problems of the manifest and of the change.
+/// Returns all problems with the manifest and with the change.
 pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let formed = record.record.cluster_id.is_some();
     let kept = if formed { Kept::of_spec(&record.spec) } else { Kept::of_new_cluster() };
@@ -125,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_that_nobody_asked_for_is_that_of_the_first_day() {
+    fn an_omitted_version_keeps_the_accepted_version() {
         let mut spec = EtcdClusterSpec::new(3);
         spec.version = Some("3.5.35".into());
         let record = |formed: bool| RecordFile {

@@ -1,4 +1,5 @@
-//! The members of a folder and their processes: all of a cluster on one machine, or the one of a host.
+//! Manages the members in a directory and their processes: all members in local mode, or the single member of
+//! a host.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Instant};
 
@@ -20,25 +21,25 @@ use super::{
     tls::UserFiles,
 };
 
-/// The members of a folder.
+/// The members in a cluster directory.
 #[derive(Debug)]
 pub struct Members {
     pub(super) folder: Folder,
     pub(crate) binaries: Mutex<Binaries>,
-    /// A plain mutex, never held across an await: what it guards is a few fields a member.
+    /// The process state of each member. The mutex is synchronous and never held across an await.
     pub(super) lives: Mutex<BTreeMap<MemberName, Life>>,
-    /// Told when a process ends.
+    /// Notified when a process exits.
     pub(crate) ended: Arc<Notify>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(super) certificates: OperatorCredentials,
     pub(super) extra_names: Mutex<Vec<String>>,
-    /// What the folders of users were written for last, under which authorities, and when.
+    /// The input, the CAs and the time of the last update of the users' directories.
     pub(super) handed_out: Mutex<Option<(UserFiles, String, Instant)>>,
     pub(super) policy: Policy,
 }
 
 impl Members {
-    /// Those of a folder, and what they are started with.
+    /// Creates a manager for the members in a directory, which starts them with `binaries`.
     pub fn new(folder: Folder, binaries: Binaries) -> Self {
         Self {
             snapshots: Arc::new(Snapshots::new(folder.snapshots())),
@@ -60,7 +61,7 @@ impl Members {
         Ok((folder, file))
     }
 
-    /// Changes what is recorded of a member.
+    /// Edits a member's `member.yaml`.
     pub(crate) fn edit_member(
         &self,
         name: &MemberName,
@@ -71,7 +72,7 @@ impl Members {
         Ok(files::write_yaml(&folder.file(), &file)?)
     }
 
-    /// Starts a member's process, or keeps why it can't.
+    /// Starts a member's process. On failure, records the reason for the status.
     pub(crate) fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
         let result = self.launch(name, check);
         if let Err(error) = &result {
@@ -84,21 +85,22 @@ impl Members {
         result
     }
 
-    /// The process ends first: a crash in between leaves a member that is down and still has to be changed.
+    /// Applies a new template. The process is stopped first, so a crash in between leaves a stopped member
+    /// that still needs the change.
     pub(crate) async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
-        self.end_process(name).await?;
+        self.stop_process(name).await?;
         self.edit_member(name, |file| {
             file.version = recipe.version;
             file.options = recipe.options.clone();
             file.transport = recipe.transport.clone();
-            // Until it serves with that.
+            // The member stays drained until it serves with the new template.
             file.draining = file.draining.or_else(|| Some(Timestamp::now()));
         })?;
-        self.lives.lock().entry(name.clone()).or_default().begin_anew();
+        self.lives.lock().entry(name.clone()).or_default().reset_failures();
         Ok(())
     }
 
-    /// Begins the snapshot before a change of the minor version.
+    /// Starts taking the snapshot that precedes a minor version change.
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
         let (_, file) = self.member(name)?;
         let url = observe::client_url(&file);
@@ -106,16 +108,16 @@ impl Members {
         Ok(())
     }
 
-    /// The program that runs for a member now.
+    /// Returns the path of the binary that a member is currently running.
     pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
         let process = running(name, &self.folder.member(name))?;
         fs::read_link(format!("/proc/{}/exe", process.pid)).ok()
     }
 
-    /// Stops all members and keeps their data: followers first, the leader last, so that leadership moves at most once.
+    /// Stops all members and keeps their data. The leader stops last, so that leadership moves at most once.
     ///
     /// # Errors
-    /// When a process can't be stopped.
+    /// Returns an error if a process cannot be stopped.
     pub async fn stop_all(&self) -> Result<(), ProcessError> {
         for name in observe::member_names(&self.folder)? {
             self.lives.lock().entry(name).or_default();
@@ -123,17 +125,18 @@ impl Members {
         self.stop_known().await
     }
 
-    /// The same for those alone that this `up` looked after, whatever became of their folders.
+    /// Stops only the members that this `up` has managed, even if their directories are gone. The leader
+    /// stops last.
     ///
     /// # Errors
-    /// When a process can't be stopped.
+    /// Returns an error if a process cannot be stopped.
     pub async fn stop_known(&self) -> Result<(), ProcessError> {
         let leader =
             files::read_yaml::<ClusterStatus>(&self.folder.status()).ok().flatten().and_then(|s| s.leader);
         let mut names: Vec<_> = self.lives.lock().keys().cloned().collect();
         names.sort_by_key(|name| Some(&name.0) == leader.as_ref());
         for name in names {
-            self.end_process(&name).await?;
+            self.stop_process(&name).await?;
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
-//! The platform for one machine: etcd child processes and their folders.
+//! The platform for local mode, which runs etcd members as child processes.
 //!
-//! It may touch the cluster's folder and the processes of its members, and nothing else. Its members outlive it: they
-//! are found again by pid and start time, or by the name in their command line, and the folder they were started in.
+//! The platform touches only the cluster directory and the processes of its members. Members outlive `up`.
+//! The next `up` finds each process by its working directory and either its PID and start time or the member
+//! name on its command line.
 
 mod addresses;
 pub mod applied;
@@ -55,34 +56,35 @@ pub mod files {
     pub use quorate_util::files::{FileError, read, read_yaml, remove, write, write_yaml};
 }
 
-/// How often the folder is looked at for edits: often enough to act within a second.
+/// How often the directory is checked for edits. Short enough to react within a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One cluster on this machine.
+/// The [`Platform`] of a local cluster.
 #[derive(Debug)]
 pub struct ProcessPlatform {
     folder: Folder,
-    /// Its members.
+    /// The members and their processes.
     pub members: Members,
     first_port: u16,
     seen: Mutex<Fingerprint>,
-    /// How changes are recorded, as whoever records them says.
+    /// The state of the change log recorder, which the recorder keeps up to date.
     pub recording: Arc<Mutex<Option<Recording>>>,
 }
 
 impl ProcessPlatform {
-    /// Takes a folder that [`setup`] prepared. New members get ports from `first_port` on.
+    /// Creates the platform for a directory prepared by [`setup`]. New members get ports starting at
+    /// `first_port`.
     pub fn new(folder: Folder, binaries: Binaries, first_port: u16) -> Self {
         let members = Members::new(folder.clone(), binaries);
         Self { folder, members, first_port, seen: Mutex::default(), recording: Arc::default() }
     }
 
-    /// Keeps certificates for as long as another policy says.
+    /// Sets the policy that determines the lifetimes of certificates.
     pub fn with_policy(self, policy: Policy) -> Self {
         Self { members: Members { policy, ..self.members }, ..self }
     }
 
-    /// The folder of the cluster.
+    /// Returns the cluster directory.
     pub fn folder(&self) -> &Folder {
         &self.folder
     }
@@ -92,17 +94,17 @@ impl ProcessPlatform {
         read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
     }
 
-    /// Changes what is recorded of the cluster.
+    /// Edits the cluster record.
     fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), ProcessError> {
         let mut file = self.record_file()?;
         edit(&mut file.record);
         Ok(write_yaml(&self.folder.record(), &file)?)
     }
 
-    /// One look that writes nothing, for commands that run beside `up` too.
+    /// Observes the cluster once, for commands that may run alongside `up`. Does not write anything.
     ///
     /// # Errors
-    /// When a file can't be read or is damaged.
+    /// Returns an error if a file is unreadable or corrupt.
     pub fn glance(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.folder, &record)?;
@@ -141,33 +143,34 @@ impl Platform for ProcessPlatform {
     type Error = ProcessError;
 
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
-        // Taken first: an edit that comes meanwhile shows as a difference and is looked at again.
+        // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
         let renewed = manifest::accept(&self.folder, &record)?.renewed;
         let newest = renewed.as_ref().unwrap_or(&record);
-        self.members.name_as(&newest.spec);
+        self.members.set_extra_names(&newest.spec);
         if (newest.spec.auth.is_some() || !newest.users.is_empty())
             && manifest::desired(&self.folder, newest, &Binaries::default(), Vec::new())?.needs_password()
         {
             tls::ensure_password(&self.folder)?;
         }
-        self.members.keep_certificates();
-        self.members.end_unheard().await?;
+        self.members.renew_certificates();
+        self.members.stop_stalled_joiners().await?;
         if let Some(renewed) = renewed {
             write_yaml(&self.folder.record(), &renewed)?;
         }
         Ok(Vec::new())
     }
 
-    /// An edit that `ensure` has not recorded yet is left to the next pass: it has no generation of its own before that.
+    /// An edit that `ensure` has not recorded yet is left for the next pass, because it has no generation
+    /// yet.
     async fn observe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let problems = manifest::accept(&self.folder, &record)?.problems;
         self.observe_with(record, problems)
     }
 
-    /// The guard's own file beside the data says so already.
+    /// Does nothing, because `member.yaml` is updated before the first start.
     async fn record_starts(&self, _: &[MemberName]) -> Result<(), ProcessError> {
         Ok(())
     }
@@ -180,15 +183,15 @@ impl Platform for ProcessPlatform {
         _told_at_once: Option<&Admission>,
     ) -> Result<(), ProcessError> {
         let ports = self.members.choose_ports(self.first_port, serial, recipe)?;
-        // The record first: a crash after it costs a name, a crash before the folder would otherwise give it out twice.
+        // Write the record first. A crash in between then wastes a name instead of allocating it twice.
         self.edit_record(|record| {
             record.serial = record.serial.max(serial);
             record.newest = ports.urls(Side::Peer, Listen::Both);
         })?;
-        self.members.make_place(name, ports, recipe)
+        self.members.create_member_dir(name, ports, recipe)
     }
 
-    /// The members of a folder are those of its cluster: nothing is ever left behind.
+    /// Always fails. Every member in the directory belongs to its cluster, so there are no orphans to adopt.
     async fn adopt(&self, name: &MemberName, _: bool, _: &Transport) -> Result<(), ProcessError> {
         Err(ProcessError::NoSuchMember(name.clone()))
     }
@@ -202,7 +205,7 @@ impl Platform for ProcessPlatform {
     }
 
     async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {
-        self.members.end_process(name).await
+        self.members.stop_process(name).await
     }
 
     async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
@@ -222,10 +225,10 @@ impl Platform for ProcessPlatform {
     }
 
     async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
-        self.members.end_process(name).await?;
+        self.members.stop_process(name).await?;
         let folder = self.folder.member(name);
-        let grave = self.folder.members().join(format!(".{name}.gone"));
-        match fs::rename(folder.root(), &grave) {
+        let trash = self.folder.members().join(format!(".{name}.gone"));
+        match fs::rename(folder.root(), &trash) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(FileError::io("deleting", folder.root(), error).into());
             }
@@ -260,12 +263,12 @@ impl Platform for ProcessPlatform {
         self.edit_record(|record| record.join = Some(Box::new(join.clone())))
     }
 
-    /// The folder is read anew at every look, so there is nothing to confirm.
+    /// Does nothing, because every observation rereads the directory.
     async fn confirm(&self, _: &Step) -> Result<(), ProcessError> {
         Ok(())
     }
 
-    /// Clients reach every member by its own address here; the status tells them which to use.
+    /// Does nothing. Clients connect to each member directly, and the status lists the endpoints to use.
     async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<(), ProcessError> {
         Ok(())
     }

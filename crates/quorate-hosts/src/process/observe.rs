@@ -1,4 +1,4 @@
-//! One look at the folder and the processes.
+//! Observes the cluster directory and the member processes.
 
 use std::{collections::BTreeMap, fs, time::SystemTime};
 
@@ -16,22 +16,22 @@ use super::{
     state::MemberFile,
 };
 
-/// What changes when there is a reason to look again; cheap to take.
+/// A cheap summary of files and processes that changes whenever a new reconcile pass is needed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     files: Vec<Option<SystemTime>>,
     members: Vec<(MemberName, bool, bool)>,
 }
 
-/// The names of the members that exist.
+/// Returns the names of the existing members.
 pub(super) fn member_names(folder: &Folder) -> Result<Vec<MemberName>, FileError> {
     let place = folder.members();
-    // A leading dot marks what is being made or deleted; see `setup::clear_debris`.
+    // A leading dot marks a directory that is being created or deleted. See `setup::clear_debris`.
     let is_member = |name: &String| !name.starts_with('.') && place.join(name).is_dir();
     Ok(files::names(&place)?.into_iter().filter(is_member).map(MemberName).collect())
 }
 
-/// The members whose files can be read. One that can't be is told of where members are looked at.
+/// Returns the members whose `member.yaml` is readable. [`Members::observe_members`] reports the others.
 pub(super) fn readable_members(folder: &Folder) -> Result<Vec<(MemberFolder, MemberFile)>, FileError> {
     let folders = member_names(folder)?.into_iter().map(|name| folder.member(&name));
     let read = |folder: MemberFolder| {
@@ -54,7 +54,7 @@ impl Members {
             let present = folder.data_present();
             let mut file = match files::read_yaml::<MemberFile>(&folder.file()) {
                 Ok(Some(file)) => file,
-                // Neither file nor data: somebody is deleting it by hand, or has.
+                // Neither a record nor data: the member is being deleted manually, or has been.
                 Ok(None) if !present => continue,
                 unreadable => {
                     incarnations.push(unknown(&folder, name, desired, unreadable.err(), now));
@@ -68,7 +68,7 @@ impl Members {
         Ok((incarnations, endpoints))
     }
 
-    /// What a member's process does, and what its data folder holds.
+    /// Returns the state of a member's process and data directory.
     pub(crate) fn state(
         &self,
         file: &mut MemberFile,
@@ -78,15 +78,16 @@ impl Members {
         let present = folder.data_present();
         let mut lives = self.lives.lock();
         let life = lives.entry(file.name.clone()).or_insert_with(|| Life::of(running(&file.name, &folder)));
-        if life.notice_end(now, present) && file.started {
+        if life.record_exit(now, present) && file.started {
             file.started = false;
             files::write_yaml(&folder.file(), file)?;
         }
-        // While the very first process of a member has not been seen to write anything, an empty folder proves nothing.
+        // An empty directory does not mean data loss until the member's first process has been seen to write
+        // data.
         Ok((life.state(&folder, file, now), Data { started: file.started && !life.unproven, present }))
     }
 
-    /// Since when a member's process runs, whatever became of its folder.
+    /// Returns the start time of a member's running process, even if its directory is gone.
     pub(crate) fn running_since(&self, name: &MemberName, now: Timestamp) -> Option<Timestamp> {
         let process = self.lives.lock().get(name)?.process.clone()?;
         process.alive().then(|| process.started(now))
@@ -114,21 +115,22 @@ impl Members {
     }
 }
 
-/// Where clients reach a member: under TLS, if it listens so.
+/// Returns a member's client URL, preferring TLS.
 pub(super) fn client_url(file: &MemberFile) -> String {
     file.ports.endpoint(&file.transport).client_url
 }
 
-/// The living process of a member, whichever `up` started it.
+/// Returns the running process of a member, regardless of which `up` started it.
 pub(super) fn running(name: &MemberName, folder: &MemberFolder) -> Option<ProcessId> {
-    // A damaged pid file is as good as none: the process is found by its command line then.
+    // A corrupt PID file is ignored, and the process is then found by its command line.
     let recorded = files::read_yaml::<ProcessId>(&folder.pid()).ok().flatten();
-    let own = recorded.filter(|one| one.alive() && child::works_in(one.pid, folder.root()));
+    let own = recorded.filter(|process| process.alive() && child::works_in(process.pid, folder.root()));
     own.or_else(|| ProcessId::of(child::find(name, folder.root())?, Timestamp::now()).ok())
 }
 
-/// A member whose file can't be read. That is no evidence against its data, so it counts as one that can't start, and
-/// only a person's request replaces it; the others are looked after meanwhile.
+/// Returns the observed state of a member whose `member.yaml` is unreadable. Its data may be intact, so the
+/// member is reported as unable to start and is replaced only on request. The other members are still
+/// managed.
 fn unknown(
     folder: &MemberFolder,
     name: MemberName,
@@ -139,17 +141,17 @@ fn unknown(
     let problem = error.map_or_else(
         || {
             format!(
-                "{} is missing although its data is there; restore it from a copy",
+                "{} is missing, although the member's data exists; restore the file from a copy",
                 folder.file().display()
             )
         },
         |error| error.to_string(),
     );
-    // As of now, so that it is never due for a start.
-    let why = format!("{problem}, or give the member up with `quorate replace {name}`");
+    // Blocked as of `now`, so that a start is never due.
+    let why = format!("{problem}, or replace the member with `quorate replace {name}`");
     let process = Process::Blocked { why, at: now };
     let data = Data { started: false, present: folder.data_present() };
-    // What is not known is not complained about.
+    // The template is unknown. Assume that it matches the spec, so that no difference is reported.
     let recipe = Recipe {
         version: desired.version,
         options: desired.options.clone(),

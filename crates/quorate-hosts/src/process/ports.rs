@@ -1,4 +1,4 @@
-//! Choosing ports: free now, not given to another member, and not used a moment ago.
+//! Chooses ports that are free, not assigned to another member, and not recently used.
 
 use std::net::{Ipv4Addr, TcpListener};
 
@@ -6,20 +6,22 @@ use quorate_plan::Sides;
 
 use super::state::{MemberFile, Ports};
 
-/// How many ports lie between the first ports of two members, so that a member's ports look alike: 2379, 2380, 2381.
+/// The distance between the port blocks of two members. It makes all blocks end in the same digits as 2379,
+/// 2380 and 2381.
 const STRIDE: u16 = 10;
-/// How many places there are before the search comes round again.
-const PLACES: u16 = 200;
+/// The number of port blocks before the search wraps around.
+const BLOCKS: u16 = 200;
 
-/// Chooses the ports of the `serial`-th member, from `base` on; `secured` says which sides begin under TLS. Later members
-/// get later places, so that an address is seldom used again soon: peers of a removed member still dial it for a while.
+/// Chooses the ports of the member with this `serial`, starting at `base`. `secured` tells whether the first
+/// peer and client ports use TLS. Later members get later blocks, so that an address is rarely reused soon:
+/// the peers of a removed member keep dialing it for a while.
 ///
-/// `None` when all places are taken.
+/// Returns `None` if all blocks are taken.
 pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> Option<Ports> {
-    let first = u16::try_from(serial.saturating_sub(1) % u64::from(PLACES)).unwrap_or_default();
-    (0..PLACES)
-        .map(|n| (first + n) % PLACES)
-        .filter_map(|place| base.checked_add(place.checked_mul(STRIDE)?))
+    let first = u16::try_from(serial.saturating_sub(1) % u64::from(BLOCKS)).unwrap_or_default();
+    (0..BLOCKS)
+        .map(|n| (first + n) % BLOCKS)
+        .filter_map(|block| base.checked_add(block.checked_mul(STRIDE)?))
         .filter_map(|client| {
             Some(Ports {
                 address: None,
@@ -30,25 +32,25 @@ pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> 
             })
         })
         .find(|ports| {
-            taken.iter().all(|one| one.client != ports.client) && ports.all().into_iter().all(is_free)
+            taken.iter().all(|other| other.client != ports.client) && ports.all().into_iter().all(is_free)
         })
 }
 
-/// Makes sure that a member can listen.
+/// Checks that a member's ports are free.
 ///
 /// # Errors
-/// Which port is taken, and what to do.
+/// Returns a message that names the port in use and tells the user what to do.
 pub fn check(file: &MemberFile) -> Result<(), String> {
     let taken = |port: &u16| TcpListener::bind((file.ports.listening().host(), *port)).is_err();
     let Some(port) = file.ports.in_use(&file.transport).into_iter().find(taken) else { return Ok(()) };
     Err(format!(
-        "port {port} on {} is taken by another program; stop that program (`ss -ltnp 'sport = :{port}'` names it), the member \
-         starts by itself then",
+        "port {port} on {} is already in use; stop the process that uses it (see \
+         `ss -ltnp 'sport = :{port}'`), and the member starts automatically",
         file.ports.host()
     ))
 }
 
-/// Whether nobody listens on a port of the loopback address now.
+/// Returns whether a port is free on the loopback address.
 fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
@@ -58,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn taken_ports_are_passed_over() {
+    fn ports_in_use_are_skipped() {
         let busy = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = busy.local_addr().unwrap().port();
         assert!(!is_free(port));
@@ -68,10 +70,10 @@ mod tests {
     }
 
     #[test]
-    fn members_get_different_places() {
+    fn members_get_different_port_blocks() {
         let one = choose(21_379, 1, Sides::default(), &[]).unwrap();
         let two = choose(21_379, 2, Sides::default(), &[one]).unwrap();
         assert_ne!(one, two);
-        assert_eq!(choose(u16::MAX - 1, 1, Sides::default(), &[]), None, "no place is left above");
+        assert_eq!(choose(u16::MAX - 1, 1, Sides::default(), &[]), None, "no block fits below 65536");
     }
 }

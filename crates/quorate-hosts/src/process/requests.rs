@@ -1,7 +1,9 @@
-//! What people ask of a running cluster through files: a restart, a replacement, new authorities, an end.
+//! Request files, through which commands ask a running cluster for a restart, a replacement, a CA rotation or
+//! a shutdown.
 //!
-//! Each is a file beside the member, so that the command that writes it and the `up` that reads it never write the same
-//! file. A restart holds its time and is done once the process is younger; a replacement goes with the member's folder.
+//! Each request has its own file, so the command and `up` never write the same file. A restart request
+//! contains its time, and is fulfilled once the process has started after that time. A replacement request is
+//! deleted with the member's directory.
 
 use std::path::Path;
 
@@ -11,29 +13,29 @@ use quorate_util::files::{self, FileError};
 
 use super::folder::{Folder, MemberFolder};
 
-/// Asks for what the file at `request` stands for.
+/// Writes the request file at `request` with the current time.
 ///
 /// # Errors
-/// When the folder is not writable.
+/// Returns an error if the directory is not writable.
 pub fn ask(request: &Path, now: Timestamp) -> Result<(), FileError> {
     files::write(request, &format!("{now}\n"))
 }
 
-/// When a restart was asked for, last. A file that can't be read as a time asks for nothing.
+/// Returns when a restart was last requested. A file that does not contain a timestamp is ignored.
 pub(super) fn restart_requested(folder: &MemberFolder) -> Option<Timestamp> {
-    moment(&folder.restart_request())
+    read_timestamp(&folder.restart_request())
 }
 
-/// When new authorities were asked for, last.
+/// Returns when a CA rotation was last requested.
 pub(super) fn rotation_requested(folder: &Folder) -> Option<Timestamp> {
-    moment(&folder.rotation_request())
+    read_timestamp(&folder.rotation_request())
 }
 
-fn moment(request: &Path) -> Option<Timestamp> {
+fn read_timestamp(request: &Path) -> Option<Timestamp> {
     files::read(request).ok().flatten()?.trim().parse().ok()
 }
 
-/// Whether a member's process started after a moment and still runs.
+/// Returns whether a member's process started after `asked` and is still running.
 pub fn restarted_since(folder: &Folder, name: &MemberName, asked: Timestamp) -> bool {
     let recorded = files::read_yaml::<super::child::ProcessId>(&folder.member(name).pid());
     recorded

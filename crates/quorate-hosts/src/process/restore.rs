@@ -1,9 +1,10 @@
-//! The folder of a cluster that gets its data from a backup.
+//! Replaces the data in a cluster directory with restored data, safely across crashes.
 //!
 //! ```text
-//! .restore/         what is being made: a crash leaves a part of it, and the next restore clears it away
-//! restored/         the same, whole. From this rename on the new data counts: who opens the folder next puts it in its place
-//! replaced/TIME/    what was there before, for whoever wants it back
+//! .restore/         the restore in progress; the next restore deletes what a crash left here
+//! restored/         the complete restore. Renaming .restore/ to restored/ commits it, and the next
+//!                   process that opens the cluster directory moves the new data into place
+//! replaced/TIME/    the previous data, kept in case it is needed again
 //! ```
 
 use std::{fs, os::unix::fs::symlink, path::PathBuf};
@@ -21,14 +22,15 @@ use super::{
     work::Work,
 };
 
-/// What a restore replaces. The record comes last: it says whose the members are.
+/// The entries that a restore replaces. The cluster record comes last, because it identifies the cluster that
+/// the members belong to.
 const REPLACED: [&str; 2] = ["members", "record.yaml"];
 
-/// Prepares a folder in which the first member of a cluster is made, as if there were none yet. Names go on where those of the
-/// former life ended, and the authorities are the same.
+/// Prepares a work directory in which the seed member is created as if for a new cluster. Member serials
+/// continue from the existing cluster, and the CAs are shared with it.
 ///
 /// # Errors
-/// When somebody restores this cluster already, or the file system refuses.
+/// Returns an error if another restore of this cluster is in progress, or if a file operation fails.
 pub fn prepare(folder: &Folder, record: &RecordFile) -> Result<(Work, Folder), ProcessError> {
     let work = Work::begin(folder.restoring())?;
     let fresh = Folder::new(work.folder());
@@ -38,7 +40,8 @@ pub fn prepare(folder: &Folder, record: &RecordFile) -> Result<(Work, Folder), P
     symlink("../tls", fresh.tls()).map_err(|error| FileError::io("creating", &fresh.tls(), error))?;
     let mut first = record.clone();
     first.record.cluster_id = None;
-    // A cluster that is there stays in plain text as long as nobody says otherwise, and to its clients this is no new one.
+    // To its clients this is the same cluster, so a cluster without TLS stays that way unless the spec says
+    // otherwise.
     let members = readable_members(folder)?;
     let plain = |side| {
         !members.is_empty()
@@ -58,20 +61,20 @@ pub fn prepare(folder: &Folder, record: &RecordFile) -> Result<(Work, Folder), P
 }
 
 impl ProcessPlatform {
-    /// The folder of a member, and where its peers will reach it.
+    /// Returns the directory and the peer URL of a member.
     ///
     /// # Errors
-    /// When there is no such member.
+    /// Returns an error if the member does not exist.
     pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), ProcessError> {
         let (folder, file) = self.members.member(name)?;
         let peer_url = file.ports.urls(Side::Peer, file.transport.peer.listen).pop().unwrap_or_default();
         Ok((folder.root().to_owned(), peer_url))
     }
 
-    /// Records that a member has its data, and that it alone is the cluster.
+    /// Records that a member holds the restored data and is the only member of the cluster.
     ///
     /// # Errors
-    /// When that can't be written.
+    /// Returns an error if the records cannot be written.
     pub fn record_restored(
         &self,
         name: &MemberName,
@@ -100,19 +103,22 @@ impl ProcessPlatform {
     }
 }
 
-/// Puts what was made in the place of what is there. Only while no member runs, and nobody else looks after the folder.
+/// Commits the prepared restore and moves it into place. Call this only while no member is running and no
+/// other process manages the directory.
 ///
 /// # Errors
-/// When the file system refuses. Then either nothing happened, or the next [`finish`] goes on.
+/// Returns an error if a file operation fails. Either nothing has changed, or the next [`finish`] completes
+/// the restore.
 pub fn commit(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
     files::rename(&folder.restoring(), &folder.restored())?;
     finish(folder)
 }
 
-/// Ends a restore that was decided, wherever it stopped. Gives where the former data is now.
+/// Completes a committed restore from wherever it was interrupted. Returns the new location of the previous
+/// data, if there was any.
 ///
 /// # Errors
-/// When the file system refuses.
+/// Returns an error if a file operation fails.
 pub fn finish(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
     let restored = folder.restored();
     if !restored.exists() {
@@ -122,7 +128,7 @@ pub fn finish(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
     fs::create_dir_all(&former).map_err(|error| FileError::io("creating", &former, error))?;
     for name in REPLACED {
         let (fresh, place) = (restored.join(name), folder.root().join(name));
-        // Once the new one has left, what is in its place is that.
+        // If the new entry is no longer in `restored/`, it is already in place.
         if fresh.exists() {
             if place.exists() {
                 files::rename(&place, &former.join(name))?;
@@ -130,7 +136,7 @@ pub fn finish(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
             files::rename(&fresh, &place)?;
         }
     }
-    // It is of the former life.
+    // The status describes the cluster before the restore.
     files::remove(&folder.status())?;
     let mut kept = None;
     if !files::names(&former.join("members"))?.is_empty() {
@@ -148,7 +154,7 @@ pub fn finish(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
 mod tests {
     use super::*;
 
-    /// What [`finish`] renames, in its order.
+    /// The renames that [`finish`] performs, in order.
     const MOVES: [(&str, &str); 5] = [
         ("members", "restored/former/members"),
         ("restored/members", "members"),
@@ -158,7 +164,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_restore_that_was_decided_is_ended_wherever_it_stopped() {
+    fn a_committed_restore_is_completed_after_any_interruption() {
         for done in 0..=MOVES.len() {
             let dir = tempfile::tempdir().unwrap();
             let folder = Folder::new(dir.path());
@@ -188,7 +194,7 @@ mod tests {
             assert_eq!(files::names(&kept.join("members")).unwrap(), ["demo-a"]);
             assert_eq!(read(&kept.join("record.yaml")).as_deref(), Some("old"));
             assert!(!folder.restored().exists() && !folder.status().exists());
-            assert_eq!(finish(&folder).unwrap(), None, "it is ended once");
+            assert_eq!(finish(&folder).unwrap(), None, "a second call does nothing");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Preparing a folder for `up`: a new cluster, or one that is there.
+//! Prepares the directory of a new or existing cluster for `up`.
 
 use std::fs;
 
@@ -15,19 +15,21 @@ use super::{
     tls,
 };
 
-/// Refuses a folder whose member runs in another one. Two lives of one ID vote against each other, and an `up` on a copy
-/// would take the members that answer on its ports for its own.
+/// Returns an error if the member is already running in another directory. Two instances with the same member
+/// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
+/// own.
 pub(super) fn refuse_copy(name: &MemberName, folder: &MemberFolder) -> Result<(), ProcessError> {
     child::find_elsewhere(name, folder.root()).map_or(Ok(()), |(process, place)| {
         Err(ProcessError::RunsElsewhere { name: name.clone(), process, place })
     })
 }
 
-/// Makes the folder and its record, unless they are there. A record under which no name was given out yet stands for
-/// nothing, so a manifest that was corrected in the meantime takes its place.
+/// Creates the directory and the cluster record if they do not exist. A record that has not allocated a
+/// member name yet is recreated from the manifest, so that corrections to the manifest take effect.
 ///
 /// # Errors
-/// When the file system refuses, the folder has members and no record of them, or those run in another folder.
+/// Returns an error if a file operation fails, if the directory has members but no record, or if its members
+/// are running in another directory.
 pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
     restore::finish(folder)?;
     let members = folder.members();
@@ -48,16 +50,16 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
     Ok(record)
 }
 
-/// Gives a folder without members the authorities and the record of a cluster that is about to be joined.
+/// Writes the CAs and the cluster record for a migration into a directory that has no members.
 ///
 /// # Errors
-/// When the file system refuses.
+/// Returns an error if a file operation fails.
 pub fn record_join(
     folder: &Folder,
     authorities: &[(Side, Entries)],
     record: &RecordFile,
 ) -> Result<(), FileError> {
-    // They would be of a cluster that was here before.
+    // Any existing requests were meant for a previous cluster in this directory.
     files::remove(&folder.join_request())?;
     files::remove(&folder.rotation_request())?;
     for (side, entries) in authorities {
@@ -66,7 +68,8 @@ pub fn record_join(
     files::write_yaml(&folder.record(), record)
 }
 
-/// Deletes what a crash left half made or half deleted: names with a leading dot.
+/// Deletes the member directories that a crash left partly created or partly deleted. Their names start with
+/// a dot.
 pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
     let place = folder.members();
     for name in files::names(&place)?.iter().filter(|name| name.starts_with('.')) {
@@ -75,17 +78,18 @@ pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Deletes everything but the manifest. Only while nothing runs.
+/// Deletes the cluster's data, certificates and records. The manifest and the admin credentials are kept.
+/// Call this only while no member is running.
 ///
 /// # Errors
-/// When the file system refuses.
+/// Returns an error if a file operation fails.
 pub fn wipe(folder: &Folder) -> Result<(), FileError> {
     let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
     for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
         files::remove_folder(&path)?;
     }
     tls::remove_users(folder, |_| true)?;
-    // The record goes last: as long as members are there it says whose they are.
+    // The record is deleted last, because it identifies the cluster of any remaining members.
     for path in [folder.status(), folder.backups(), folder.down_request(), folder.record()] {
         files::remove(&path)?;
     }

@@ -1,4 +1,4 @@
-//! What the files of a cluster's folder hold.
+//! The formats of the files in a cluster directory.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -14,37 +14,37 @@ use quorate_plan::{
 };
 use serde::{Deserialize, Serialize};
 
-/// `record.yaml`: the facts that can't be observed again, and the spec that was accepted last.
+/// The cluster record, `record.yaml`: the facts that cannot be observed again, and the last accepted spec.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordFile {
-    /// The cluster this folder belongs to; the folder never changes hands.
+    /// The name of the cluster. A directory always belongs to the same cluster.
     pub name: String,
-    /// Tells this cluster from another of the same name.
+    /// Distinguishes this cluster from others with the same name.
     pub uid: String,
-    /// Counts the specs that were accepted, as Kubernetes counts generations.
+    /// Increases with every accepted change, like `metadata.generation` on Kubernetes.
     pub generation: i64,
-    /// The spec that was accepted last. It stays in force while the manifest is invalid.
+    /// The last accepted spec. It stays in effect while the manifest is invalid.
     pub spec: EtcdClusterSpec,
-    /// The users that were accepted with it.
+    /// The users that were accepted with the spec.
     #[serde(default, skip_serializing_if = "UserSpecs::is_empty")]
     pub users: UserSpecs,
-    /// The restore that the data is from, if any.
+    /// The restore that the data came from, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restore>,
-    /// Formed or not, and the names given out.
+    /// Whether the cluster has formed, and which member names have been allocated.
     #[serde(flatten)]
     pub record: Record,
 }
 
 impl RecordFile {
-    /// That of a cluster which is about to be joined.
+    /// Creates the record for a cluster that is about to be migrated.
     pub fn of_join(manifest: &Manifest, join: Join) -> Self {
         let new = Self::new(manifest, Kept::of_join(&join));
         Self { record: Record::of_join(join), ..new }
     }
 
-    /// That of a cluster of which nothing is known but its manifest.
+    /// Creates the record for a new cluster from its manifest.
     pub fn new(manifest: &Manifest, kept: Kept) -> Self {
         Self {
             name: manifest.name.clone(),
@@ -58,86 +58,88 @@ impl RecordFile {
     }
 }
 
-/// What is kept of a restore.
+/// The record of a restore.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Restore {
-    /// The revision that the cluster began with: the next restore begins beyond it.
+    /// The revision that the restored cluster started at. The next restore starts above it.
     pub revision: i64,
-    /// What came back, for people.
+    /// A description of the restored data, for the status.
     pub message: String,
 }
 
-/// `members/<name>/member.yaml`: what is recorded of one incarnation.
+/// The record of one member, `members/<name>/member.yaml`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct MemberFile {
-    /// Its name.
     pub name: MemberName,
-    /// The version of etcd it is made for, until a roll changes it.
+    /// The etcd version to run. Only a rolling update changes it.
     pub version: EtcdVersion,
-    /// When it was made.
     pub created: Timestamp,
-    /// Its ports, chosen once and kept.
+    /// The member's ports, which are chosen once.
     pub ports: Ports,
-    /// The options it is made with: those of each start, until a roll changes them.
+    /// The etcd options for every start. Only a rolling update changes them.
     #[serde(default)]
     pub options: EtcdOptions,
-    /// How it is reached, and whom it trusts: that of each start, until a roll changes it.
+    /// The TLS settings and trusted CAs for every start. Only a rolling update changes them.
     #[serde(default, skip_serializing_if = "Transport::is_default")]
     pub transport: Transport,
-    /// How it enters the cluster; absent while it is only reserved.
+    /// How the member joins the cluster. Absent while it is only reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,
-    /// Whether etcd was ever started on its data folder.
+    /// Whether etcd has ever been started on the member's data directory.
     #[serde(default)]
     pub started: bool,
-    /// Since when clients are told to leave it.
+    /// When draining of the member's clients began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draining: Option<Timestamp>,
-    /// When clients were told last that they may come back to it.
+    /// When the member was last reopened to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<Timestamp>,
 }
 
 impl MemberFile {
-    /// What it is made from.
+    /// Returns the member template.
     pub fn recipe(&self) -> Recipe {
         Recipe { version: self.version, options: self.options.clone(), transport: self.transport.clone() }
     }
 }
 
-/// How far behind the first port of a side the second one is.
+/// The offset from the first client or peer port to the second, which serves the other URL scheme.
 const SECOND: u16 = 3;
 
 /// The ports of one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
-    /// Where other hosts reach it; absent on one machine, where it listens on 127.0.0.1 alone.
+    /// The address at which other hosts reach the member. Absent in local mode, where members listen only on
+    /// 127.0.0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
-    /// For clients.
+    /// The first client port.
     pub client: u16,
-    /// For its peers.
+    /// The first peer port.
     pub peer: u16,
-    /// For health and metrics: it answers even when the client port does not open for want of a quorum.
+    /// The port for health checks and metrics. It responds even when the client port stays closed for lack of
+    /// a quorum.
     pub metrics: u16,
-    /// Which ports are for TLS: those above, or the two after them. Never both schemes on one port.
+    /// Whether the first client and peer ports use TLS. If not, TLS uses the second ports. A port never
+    /// serves both schemes.
     #[serde(default, skip_serializing_if = "Sides::is_default")]
     pub secured: Sides<bool>,
 }
 
 impl Ports {
-    /// The address in its URLs.
+    /// Returns the address used in the member's URLs.
     pub fn host(self) -> IpAddr {
         self.address.unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
-    /// Where it listens for that. For Go, 0.0.0.0 is all addresses of both families.
+    /// Returns the same ports with the address to bind. In Go, 0.0.0.0 binds all IPv4 and IPv6 addresses.
     pub fn listening(self) -> Self {
         Self { address: self.address.map(|_| Ipv4Addr::UNSPECIFIED.into()), ..self }
     }
 
-    /// The port of one side for a scheme.
+    /// Returns the peer or client port for a scheme.
     pub fn port(self, side: Side, scheme: Scheme) -> u16 {
         let (first, second) = match side {
             Side::Client => (self.client, self.client.saturating_add(SECOND)),
@@ -146,18 +148,18 @@ impl Ports {
         if *self.secured.get(side) == (scheme == Scheme::Https) { first } else { second }
     }
 
-    /// The URL of one side under a scheme.
+    /// Returns the peer or client URL for a scheme.
     pub fn url(self, side: Side, scheme: Scheme) -> String {
         format!("{}://{}", scheme.name(), SocketAddr::new(self.host(), self.port(side, scheme)))
     }
 
-    /// The URLs at which a member listens on one side, the plain one first.
+    /// Returns the peer or client URLs that a member listens on, with the `http` URL first.
     pub fn urls(self, side: Side, listen: Listen) -> Vec<String> {
         let schemes = [Scheme::Http, Scheme::Https].into_iter().filter(|scheme| listen.has(*scheme));
         schemes.map(|scheme| self.url(side, scheme)).collect()
     }
 
-    /// Where a member that listens so is asked: under TLS, if it can be.
+    /// Returns the endpoint for querying a member with this transport, preferring TLS.
     pub fn endpoint(self, transport: &Transport) -> Endpoint {
         let safest = |side| self.urls(side, transport.get(side).listen).pop().unwrap_or_default();
         Endpoint {
@@ -167,18 +169,18 @@ impl Ports {
         }
     }
 
-    /// Where its health is asked: in plain text always.
+    /// Returns the URL for health checks and metrics, which never uses TLS.
     pub fn metrics_url(self) -> String {
         format!("http://{}", SocketAddr::new(self.host(), self.metrics))
     }
 
-    /// All of them, whether they are in use or not.
+    /// Returns all ports that are reserved for the member, including unused ports.
     pub fn all(self) -> [u16; 5] {
         let second = |port: u16| port.saturating_add(SECOND);
         [self.client, self.peer, self.metrics, second(self.client), second(self.peer)]
     }
 
-    /// Those at which a member listens.
+    /// Returns the ports that a member with this transport listens on.
     pub fn in_use(self, transport: &Transport) -> Vec<u16> {
         let sides = Side::ALL.into_iter().flat_map(|side| {
             let listen = transport.get(side).listen;

@@ -1,4 +1,5 @@
-//! A folder for work that counts only once it is done: a command that was killed leaves it, and perhaps an etcd that runs on it.
+//! A locked directory for work that takes effect only when it is complete. A killed command may leave the
+//! directory behind, possibly with an etcd process still running in it.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -15,25 +16,25 @@ use super::{
     child::{self, ProcessId},
 };
 
-/// How often is looked whether a killed process is gone; that takes milliseconds.
+/// How often to check whether a killed process has exited, which takes milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How often is looked whether another command is done.
+/// How often to check whether another command has released the directory.
 const TURN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The folder, empty at first, and deleted with this value unless the work is done.
+/// A work directory. It starts empty and is deleted on drop, unless [`Work::keep`] is called.
 #[derive(Debug)]
 pub struct Work {
     folder: PathBuf,
-    /// Locked as long as somebody is at work here.
+    /// The open directory, which holds the lock.
     _place: File,
     done: bool,
 }
 
 impl Work {
-    /// Takes a folder for work, and clears away what another one left there.
+    /// Creates and locks a work directory, and deletes whatever an earlier command left in it.
     ///
     /// # Errors
-    /// When somebody else is at work there, or the file system refuses.
+    /// Returns an error if another command holds the lock or a file operation fails.
     pub fn begin(folder: PathBuf) -> Result<Self, ProcessError> {
         let failed = |doing| {
             let folder = folder.clone();
@@ -50,10 +51,10 @@ impl Work {
         Ok(Self { folder, _place: place, done: false })
     }
 
-    /// The same, once whoever is at work there is done.
+    /// Like [`Self::begin`], but waits until no other command holds the lock.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Returns an error if a file operation fails.
     pub async fn begin_in_turn(folder: PathBuf) -> Result<Self, ProcessError> {
         loop {
             match Self::begin(folder.clone()) {
@@ -63,12 +64,12 @@ impl Work {
         }
     }
 
-    /// Leaves the folder as it is: what was to be done there is done.
+    /// Marks the work as complete, and releases the lock without deleting the directory.
     pub fn keep(mut self) {
         self.done = true;
     }
 
-    /// The folder.
+    /// Returns the path of the directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -79,12 +80,12 @@ impl Drop for Work {
         if self.done {
             return;
         }
-        // What can't be deleted is cleared away by the next one.
+        // The next command deletes anything that cannot be deleted here.
         let _ = clear(&self.folder).and_then(|()| fs::remove_dir(&self.folder));
     }
 }
 
-/// Ends what still runs on the folder, and deletes what is in it.
+/// Kills the processes whose data is in the directory, and deletes its contents.
 fn clear(folder: &Path) -> std::io::Result<()> {
     for pid in child::on_data_below(folder) {
         let Ok(process) = ProcessId::of(pid, Timestamp::now()) else { continue };

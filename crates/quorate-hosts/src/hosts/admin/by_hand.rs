@@ -1,6 +1,8 @@
-//! Hosts whose etcd was started by hand: the first register lists its members, and the plan replaces them one by one.
+//! Adoption of an etcd cluster that was started manually. The initial cluster state lists the existing
+//! members, and the planner replaces them one at a time.
 //!
-//! Their flags and data folders are never looked at. An etcd ends by itself when it is removed, and its successor gets its ports.
+//! Quorate never reads the flags or data directories of these members. An etcd process exits when its member
+//! is removed, and the replacement member takes over its ports.
 
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -23,20 +25,21 @@ use crate::{
     process::state::{Ports, RecordFile},
 };
 
-/// A cluster that runs, and can be taken in.
+/// A running, manually started cluster that can be adopted.
 #[derive(Debug)]
 pub struct ByHand {
-    /// Its record. Where the manifest says nothing it keeps its version, and its history is not compacted.
+    /// The cluster record. Unless the manifest specifies otherwise, the cluster keeps its etcd version and
+    /// automatic compaction is off.
     pub cluster: RecordFile,
     recipe: Recipe,
-    /// Each with the name of its host.
+    /// The members, each with the name of its host.
     members: Vec<(Listed, String)>,
 }
 
-/// Asks the etcd on each host. It changes nothing.
+/// Queries etcd on each host and checks that the cluster can be adopted. Changes nothing.
 ///
 /// # Errors
-/// Why they can't be taken in.
+/// Returns the reason why the cluster cannot be adopted.
 pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> {
     let refused = |why: String| HostsError::Refused(format!("spec.bootstrap.adopt: {why}"));
     let ask = async |host: &HostSpec| {
@@ -48,9 +51,9 @@ pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> 
     let running: Vec<_> = join_all(hosts.iter().map(ask)).await.into_iter().flatten().collect();
     let (first, client, _) = running
         .first()
-        .ok_or_else(|| refused("no etcd answers in plain text on port 2379 of any host".into()))?;
+        .ok_or_else(|| refused("no host has an etcd member that responds without TLS on port 2379".into()))?;
     let (cluster_id, list) = client.members().await.map_err(|error| refused(error.to_string()))?;
-    // The agents will need that, and etcd's authentication keeps it from them.
+    // The agents need access to this prefix, which they do not have if etcd authentication is enabled.
     client.key(cluster_id, "/quorate/").await.map_err(|error| refused(error.to_string()))?;
     let mut cluster = RecordFile::new(manifest, Kept { version: first.version.clone(), compaction: None });
     cluster.record.cluster_id = Some(cluster_id);
@@ -61,9 +64,9 @@ pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> 
         Recipe { version: desired.version, options: desired.options, transport: Transport::default() };
     for (report, _, host) in &running {
         let other = (report.cluster_id != cluster_id)
-            .then(|| "belongs to another cluster than that on the first host".into());
+            .then(|| "belongs to a different cluster than etcd on the first host".into());
         if let Some(why) = other.or_else(|| unfit(report, &recipe)) {
-            return Err(refused(format!("the etcd on {host} {why}")));
+            return Err(refused(format!("etcd on {host} {why}")));
         }
     }
     let mut members: Vec<(Listed, String)> = Vec::new();
@@ -71,15 +74,15 @@ pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> 
         let member = format!("member {} ({} at {})", listed.id, listed.name, listed.peer_urls.join(", "));
         let Some((.., host)) = running.iter().find(|(report, ..)| report.id == listed.id) else {
             return Err(refused(format!(
-                "{member} answers on none of the hosts: name its host, start it, or remove it"
+                "{member} does not respond on any of the hosts: list its host, start the member, or remove it"
             )));
         };
         if !matches!(&listed.peer_urls[..], [url] if Scheme::of(url) == Scheme::Http) {
-            return Err(refused(format!("{member} needs one peer URL, in plain text")));
+            return Err(refused(format!("{member} must have exactly one peer URL, without TLS")));
         }
         if members.iter().any(|(other, _)| other.name == listed.name) {
             return Err(refused(format!(
-                "{member} has the name of another: restart it with a --name of its own"
+                "{member} has the same name as another member: restart it with a unique --name"
             )));
         }
         members.push((listed, host.clone()));
@@ -87,28 +90,32 @@ pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> 
     Ok(ByHand { cluster, recipe, members })
 }
 
-/// Why a member made from this recipe can't take the place of one.
+/// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
+/// sentence that begins with "etcd on HOST".
 fn unfit(report: &Report, recipe: &Recipe) -> Option<String> {
     let quota = recipe.options.quota_backend_bytes.filter(|quota| *quota != 0).unwrap_or(DEFAULT_QUOTA);
     if !report.version.parse::<EtcdVersion>().is_ok_and(|runs| runs.minor() == recipe.version.minor()) {
         Some(format!(
-            "is {}, and spec.version {}: change the minor version before or afterwards",
+            "is version {}, but spec.version is {}: change the minor version before or after the adoption",
             report.version, recipe.version
         ))
     } else if !report.ready || !report.alarms.is_empty() {
-        Some("is no healthy voter: see `etcdctl endpoint status` and `etcdctl alarm list`".into())
+        Some("is not a healthy voter: check `etcdctl endpoint status` and `etcdctl alarm list`".into())
     } else if quota > 0 && report.db_size > quota / 10 * 9 {
-        Some(format!("holds {}: raise spec.etcd.quotaBackendBytes", amount(report.db_size)))
+        Some(format!(
+            "has a database of {}, which is over 90% of the quota: raise spec.etcd.quotaBackendBytes",
+            amount(report.db_size)
+        ))
     } else {
         None
     }
 }
 
 impl ByHand {
-    /// The first register.
+    /// Builds the initial cluster state.
     ///
     /// # Errors
-    /// When these are not the hosts that were asked.
+    /// Returns an error if `hosts` lacks a host on which [`take_in`] found a member.
     pub fn register(self, hosts: Vec<HostEntry>) -> Result<Register> {
         let mut register = Register::new(self.cluster, hosts);
         for (mut listed, host) in self.members {

@@ -1,4 +1,5 @@
-//! What is tried through the agents before a host gets a member: that they answer, and that etcd's ports are free and open.
+//! Preflight checks before a host gets a member: the agents must respond, and etcd's ports must be free and
+//! reachable.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -13,18 +14,19 @@ use crate::hosts::{
     register::{HostEntry, PORTS, Register},
 };
 
-/// How long an agent takes to start, or to notice another authority.
+/// How long to wait for an agent to start or to load a new agent CA.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Installation {
-    /// The hosts with their agents. One that the register has stays as it is there while it is off.
+    /// Returns each host with the ID of its agent. A host that is in the cluster state but unreachable over
+    /// SSH keeps its recorded agent ID.
     ///
     /// # Errors
-    /// Those whose agents do not answer.
+    /// Returns an error if an agent does not respond, or if two hosts have the same agent ID.
     pub async fn entries(&self, register: Option<&Register>) -> Result<Vec<HostEntry>> {
         let entry = async |host: &HostSpec| {
             let known =
-                register.and_then(|all| all.hosts.iter().find(|one| one.spec.address == host.address));
+                register.and_then(|all| all.hosts.iter().find(|other| other.spec.address == host.address));
             match known.filter(|_| !self.has_reached(host)) {
                 Some(known) => Ok(HostEntry { spec: host.clone(), ..known.clone() }),
                 None => self.admin.await_agent(host).await,
@@ -32,10 +34,11 @@ impl Installation {
         };
         let entries = all(join_all(self.named().map(entry)).await)?;
         for (index, host) in entries.iter().enumerate() {
-            if let Some(twin) = entries.iter().take(index).find(|one| one.agent == host.agent) {
-                let (one, other) = (&twin.spec.name, &host.spec.name);
+            if let Some(twin) = entries.iter().take(index).find(|other| other.agent == host.agent) {
+                let (first, second) = (&twin.spec.name, &host.spec.name);
                 return Err(HostsError::Refused(format!(
-                    "{one} and {other} are one host, or copies of one disk"
+                    "{first} and {second} have the same agent ID: they are the same host, or their disks \
+                     are clones"
                 )));
             }
         }
@@ -57,21 +60,22 @@ impl Admin {
                 Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 Err(error) => {
                     return Err(HostsError::Failed(format!(
-                        "{error}; open port {PORT} for this machine and all hosts, or read the agent's log (`journalctl -u quorate`, \
-                         without systemd /var/log/quorate.log)"
+                        "{error}; open port {PORT} to this machine and all hosts, or check the agent's log \
+                         (`journalctl -u quorate`, or /var/log/quorate.log without systemd)"
                     )));
                 }
             }
         }
     }
 
-    /// Tries each port between the hosts that are `new` and all that answer, both ways.
+    /// Tests every port in both directions between the `new` hosts and all hosts that respond.
     ///
     /// # Errors
-    /// The ports that are closed, and those that another program has on a new host without a member.
+    /// Returns an error that lists the unreachable ports, and the ports that are already in use on a new host
+    /// without a member.
     pub async fn check_ports(&self, register: &Register, new: &[HostEntry]) -> Result<()> {
         let others =
-            register.hosts.iter().filter(|host| new.iter().all(|one| one.spec.name != host.spec.name));
+            register.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
         let listen = async |on| {
             let request = Request::Listen(on);
@@ -80,7 +84,7 @@ impl Admin {
         let (mut listening, mut found) = (Vec::new(), Vec::new());
         for (host, taken) in hosts.iter().zip(listen(true).await) {
             listening.extend(taken.is_ok().then_some(*host));
-            // A host that was wiped may still run the etcd of its former agent.
+            // A wiped host may still run the etcd process that its previous agent started.
             let has_member =
                 register.host(&host.spec.name).is_ok_and(|known| register.member_on(known).is_some());
             if new.contains(host) && !has_member {
@@ -103,7 +107,7 @@ impl Admin {
         }
         let closed: Vec<_> = closed.iter().map(|socket| socket.port().to_string()).collect();
         Err(HostsError::Failed(format!(
-            "{} does not reach port {} of {} ({}): open it in the firewall",
+            "{} cannot connect to port {} on {} ({}): allow the connection in the firewall",
             from.name,
             closed.join(", "),
             to.name,
@@ -115,7 +119,8 @@ impl Admin {
 fn refuse_taken(name: &str, taken: &[u16]) -> Result<()> {
     let Some(port) = taken.first() else { return Ok(()) };
     Err(HostsError::Failed(format!(
-        "port {port} of {name} is taken by another program (`ss -ltnp 'sport = :{port}'` there names it): stop that, or take in \
-         an etcd that was started by hand with spec.bootstrap.adopt: true"
+        "port {port} on {name} is already in use: stop the process that uses it (run \
+         `ss -ltnp 'sport = :{port}'` on the host), or set spec.bootstrap.adopt: true to adopt a manually \
+         started etcd"
     )))
 }

@@ -1,4 +1,4 @@
-//! Getting the programs and the agents' authority onto hosts, and their agents running.
+//! Installs the binaries and the agent CA on hosts, and starts their agents.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,36 +29,37 @@ use crate::{
 
 const PROGRAM: &str = "/usr/local/bin/quorate";
 const UNIT: &str = include_str!("../../../../../packaging/hosts/quorate.service");
-/// Clocks this far apart are refused: certificates begin two hours before they are made. A little under an hour, so that a mistaken
-/// time zone is.
-const CLOCKS_REFUSED: SignedDuration = SignedDuration::from_mins(55);
+/// The clock skew at which a host is rejected. Certificates are backdated by only two hours. The limit is
+/// slightly less than an hour so that it also catches a wrong time zone.
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(55);
 
-/// What ssh found on a host.
+/// The result of inspecting a host over SSH.
 #[derive(Debug)]
-struct Found {
-    processor: String,
+struct Inspection {
+    architecture: String,
     ahead: SignedDuration,
-    /// The [`Program::sum`] of its programs, by path.
+    /// The [`Program::sum`] of each installed binary, by path.
     programs: BTreeMap<String, String>,
-    /// The agents' authority, if the host belongs to a cluster.
+    /// The agent CA, if the host belongs to a cluster.
     pem: Option<SecretKey>,
-    /// The data folder of a member, if there is one.
+    /// The data directory of a member, if the host has one.
     data: Option<String>,
 }
 
-/// Hosts that were looked at by ssh, and on which nothing was changed yet.
+/// A set of hosts that have been inspected over SSH but not changed yet.
 #[derive(Debug)]
 pub struct Installation {
-    hosts: Vec<(HostSpec, Result<Found>)>,
-    /// The way to their agents: under the authority of the folder, else under that of the hosts, else under a new one.
+    hosts: Vec<(HostSpec, Result<Inspection>)>,
+    /// The client for the agents on these hosts. It uses the agent CA in the local directory, falling back to
+    /// a CA found on the hosts and then to a new CA.
     pub admin: Admin,
 }
 
 impl Installation {
-    /// Looks at hosts.
+    /// Inspects the hosts over SSH.
     ///
     /// # Errors
-    /// When the folder can't be read.
+    /// Returns an error if the local directory cannot be read.
     pub async fn inspect(folder: HostFolder, named: &[HostSpec]) -> Result<Self> {
         let hosts = join_all(named.iter().map(async |host| (host.clone(), inspect(host).await))).await;
         let of_hosts = || hosts.iter().find_map(|(_, found)| found.as_ref().ok()?.pem.clone());
@@ -66,20 +67,21 @@ impl Installation {
         Ok(Self { admin: Admin::with(folder, pem.map_or_else(AgentAuthority::generate, Ok)?, named)?, hosts })
     }
 
-    /// Whether one of them belongs to a cluster.
+    /// Returns whether any reachable host belongs to a cluster.
     pub fn has_cluster(&self) -> bool {
         self.reached().any(|(_, found)| found.pem.is_some())
     }
 
-    /// Makes sure that an empty cluster takes the place of no data: hosts that were installed anew may have kept their disks.
+    /// Checks that a new, empty cluster would not displace existing data. A reinstalled host may have kept
+    /// its data disk.
     ///
     /// # Errors
-    /// Those that have some.
+    /// Returns an error that lists the hosts with member data.
     pub fn check_empty(&self) -> Result<()> {
-        let check = |(host, found): (&HostSpec, &Found)| match &found.data {
+        let check = |(host, found): (&HostSpec, &Inspection)| match &found.data {
             Some(data) => Err(HostsError::Refused(format!(
-                "{} has the data of a former cluster in {data}: go on with the newest such folder by `quorate restore -f FILE --from \
-                 COPY`, or move it away",
+                "{} has data from a previous cluster in {data}: restore from a copy of the newest such \
+                 directory with `quorate restore -f FILE --from COPY`, or move the directory away",
                 host.name
             ))),
             None => Ok(()),
@@ -87,17 +89,19 @@ impl Installation {
         all(self.reached().map(check)).map(drop)
     }
 
-    /// Makes sure that no member is given up by the way: a host whose disk is not mounted looks like one that was wiped.
+    /// Checks that the installation would not discard a member by accident. A host whose disk is not mounted
+    /// looks like a wiped host.
     ///
     /// # Errors
-    /// Those that had a member and know nothing of the cluster.
+    /// Returns an error that lists the hosts that had a member but have no cluster state.
     pub fn check_kept(&self, register: &Register) -> Result<()> {
-        let check = |(host, found): (&HostSpec, &Found)| {
+        let check = |(host, found): (&HostSpec, &Inspection)| {
             let (name, address) = (&host.name, host.address);
             let member = register.host(name).ok().and_then(|known| register.member_on(known));
-            match member.filter(|one| one.started && one.by_hand.is_none() && found.pem.is_none()) {
+            match member.filter(|member| member.started && member.by_hand.is_none() && found.pem.is_none()) {
                 Some(member) => Err(HostsError::Refused(format!(
-                    "{name} has nothing of the cluster in {AGENT}: mount its disk, or give {} up with `quorate host add {name}={address}`",
+                    "{name} has no cluster state in {AGENT}: mount its disk, or discard member {} with \
+                     `quorate host add {name}={address}`",
                     member.name
                 ))),
                 None => Ok(()),
@@ -106,64 +110,69 @@ impl Installation {
         all(self.reached().map(check)).map(drop)
     }
 
-    /// Takes the agents' authority from those hosts again that did not get into the cluster.
-    pub async fn withdraw(&self, say: &dyn Fn(&str)) {
-        let on = async |(host, _): (&HostSpec, &Found)| ssh::run(host, &["withdraw"], empty()).await;
+    /// Deletes the agent CA from the hosts that did not become part of the cluster.
+    pub async fn withdraw(&self, report: &dyn Fn(&str)) {
+        let on = async |(host, _): (&HostSpec, &Inspection)| ssh::run(host, &["withdraw"], empty()).await;
         if let Err(error) = all(join_all(self.reached().map(on)).await) {
-            say(&format!("warning: delete {AGENT}/agents.pem on {error}"));
+            report(&format!("warning: cannot delete {AGENT}/agents.pem, so delete it manually on {error}"));
         }
     }
 
-    fn reached(&self) -> impl Iterator<Item = (&HostSpec, &Found)> {
+    fn reached(&self) -> impl Iterator<Item = (&HostSpec, &Inspection)> {
         self.hosts.iter().filter_map(|(host, found)| Some((host, found.as_ref().ok()?)))
     }
 
-    /// Makes sure that all can be used, and gives what a person should know. A host that the register has may be off.
+    /// Checks that all hosts are usable, and returns warnings for the user. A host that is already in the
+    /// cluster state may be unreachable.
     ///
     /// # Errors
-    /// All that stands in the way.
+    /// Returns an error that lists every problem found.
     pub fn check(&self, register: Option<&Register>) -> Result<Vec<String>> {
         let known = |host: &HostSpec| {
-            register.is_some_and(|all| all.hosts.iter().any(|one| one.spec.address == host.address))
+            register.is_some_and(|all| all.hosts.iter().any(|other| other.spec.address == host.address))
         };
         let checked = self.hosts.iter().map(|(host, found)| match found {
-            Err(error) if known(host) => Ok(Some(format!("nothing is installed on {error}"))),
+            Err(error) if known(host) => Ok(Some(format!("skipping installation on {error}"))),
             Err(error) => Err(error.clone()),
             Ok(found) => self.check_host(&host.name, found),
         });
         Ok(all(checked)?.into_iter().flatten().collect())
     }
 
-    fn check_host(&self, name: &str, found: &Found) -> Result<Option<String>> {
+    fn check_host(&self, name: &str, found: &Inspection) -> Result<Option<String>> {
         if found.pem.as_ref().is_some_and(|pem| *pem != self.admin.pem) {
             return Err(HostsError::Refused(format!(
-                "{name} has another agents.pem, so it belongs to another cluster. If it was forgotten before a `quorate host rekey`, stop its \
-                 agent and delete {AGENT} there; if that rekey ran on another machine, delete {} here",
+                "{name} has a different agents.pem, so it belongs to another cluster: if the host was \
+                 forgotten before a `quorate host rekey`, stop its agent and delete {AGENT} on the host; if \
+                 the rekey ran on another machine, delete {} on this machine",
                 self.admin.folder.authority().display()
             )));
         }
-        let (minutes, side) = (
+        let (minutes, direction) = (
             (found.ahead.abs().as_secs() + 30) / 60,
             if found.ahead.is_positive() { "ahead of" } else { "behind" },
         );
         let clock = format!(
-            "the clock of {name} is {minutes} min {side} that of this machine: set it right, with NTP"
+            "the clock of {name} is {minutes} min {direction} the clock of this machine: synchronize the \
+             clocks with NTP"
         );
         match found.ahead.abs() {
-            apart if apart >= CLOCKS_REFUSED => Err(HostsError::Refused(clock)),
+            apart if apart >= MAX_CLOCK_SKEW => Err(HostsError::Refused(clock)),
             apart => Ok((apart > CLOCKS_DIFFER).then_some(clock)),
         }
     }
 
-    /// Installs what differs, and starts the agents that do not run with it. No member is stopped for that.
+    /// Installs the binaries that differ, and starts each agent or restarts it if it is outdated. Does not
+    /// stop any member.
     ///
     /// # Errors
-    /// When a host lacks a version of etcd that is not here either, or does not take something.
+    /// Returns an error if a host lacks an etcd version that is not available locally either, or if the
+    /// installation fails on a host.
     pub async fn install(
         &self,
         binaries: &Binaries,
         versions: &BTreeSet<EtcdVersion>,
-        say: &dyn Fn(&str),
+        report: &dyn Fn(&str),
     ) -> Result<()> {
         let mut programs = vec![Program::read(Path::new("/proc/self/exe"), PROGRAM.into()).await?];
         for version in versions {
@@ -175,22 +184,23 @@ impl Installation {
                 return Err(HostsError::Failed(binaries.missing(*version)));
             };
             for (name, path) in [("etcd", etcd.to_owned()), ("etcdutl", etcd.with_file_name("etcdutl"))] {
-                // Without etcdutl everything works but backups, which say so.
+                // Only backups need etcdutl, and they report it when it is missing.
                 let Ok(path) = path.canonicalize() else { continue };
                 self.link(&path, *version, name)?;
                 programs.push(Program::read(&path, place(name)).await?);
             }
         }
-        let on = async |(host, found): (&HostSpec, &Found)| {
+        let on = async |(host, found): (&HostSpec, &Inspection)| {
             for program in &programs {
-                program.put(host, found, say).await?;
+                program.put(host, found, report).await?;
             }
             ssh::run(host, &["start", UNIT], self.admin.pem.reveal().as_bytes()).await
         };
         all(join_all(self.reached().map(on)).await).map(drop)
     }
 
-    /// Remembers a program for later commands, which verify backups with it and install it on further hosts.
+    /// Links a binary into the local directory. Later commands use the link to verify backups and to install
+    /// the binary on more hosts.
     fn link(&self, program: &Path, version: EtcdVersion, name: &str) -> Result<()> {
         if self.admin.folder.is_of_agent() {
             return Ok(());
@@ -206,22 +216,23 @@ impl Installation {
             .map_err(|error| FileError::io("creating", &link, error))?)
     }
 
-    /// Whether ssh got to a host.
+    /// Returns whether the host was reachable over SSH.
     pub(super) fn has_reached(&self, host: &HostSpec) -> bool {
-        self.reached().any(|(one, _)| one == host)
+        self.reached().any(|(other, _)| other == host)
     }
 
-    /// The hosts that were named.
+    /// Returns all hosts that were passed to [`Self::inspect`], reachable or not.
     pub(super) fn named(&self) -> impl Iterator<Item = &HostSpec> {
         self.hosts.iter().map(|(host, _)| host)
     }
 }
 
 impl Admin {
-    /// Gives all hosts another agents' authority. One that was cut short is done again as a whole: it needs ssh alone.
+    /// Installs a new agent CA on all hosts. An interrupted rekey can be run again from the start, because it
+    /// only needs SSH.
     ///
     /// # Errors
-    /// When ssh does not get to all of them.
+    /// Returns an error if a host is unreachable over SSH, or if its agent does not respond afterwards.
     pub async fn rekey(&self) -> Result<()> {
         let hosts = self.hosts().await;
         all(join_all(hosts.iter().map(inspect)).await)?;
@@ -236,15 +247,16 @@ impl Admin {
     }
 }
 
-async fn inspect(host: &HostSpec) -> Result<Found> {
-    let said = ssh::run(host, &["inspect"], empty()).await?;
-    let values = |word: &'static str| said.lines().filter_map(move |line| line.strip_prefix(word));
+async fn inspect(host: &HostSpec) -> Result<Inspection> {
+    let output = ssh::run(host, &["inspect"], empty()).await?;
+    let values = |word: &'static str| output.lines().filter_map(move |line| line.strip_prefix(word));
     let time = values("time ").find_map(|seconds| Timestamp::from_second(seconds.parse().ok()?).ok());
-    let time = time.ok_or_else(|| HostsError::Failed(format!("{}: ssh gets no shell there", host.name)))?;
+    let time =
+        time.ok_or_else(|| HostsError::Failed(format!("{}: cannot run a shell over SSH", host.name)))?;
     let programs = values("program ").filter_map(|line| line.rsplit_once(' '));
     let pem: String = values("authority ").flat_map(|line| [line, "\n"]).collect();
-    Ok(Found {
-        processor: values("processor ").collect(),
+    Ok(Inspection {
+        architecture: values("processor ").collect(),
         ahead: time.duration_since(Timestamp::now()),
         programs: programs.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
         data: values("data ").next().map(str::to_owned),
@@ -252,11 +264,11 @@ async fn inspect(host: &HostSpec) -> Result<Found> {
     })
 }
 
-/// A program of this machine, and where hosts have it.
+/// A local binary and its installation path on the hosts.
 struct Program {
     path: PathBuf,
-    /// CRC and size, as `cksum` prints them. They tell builds apart and find a copy that was cut off; ssh vouches for the rest. A
-    /// SHA-256 of all programs costs each host seconds at every `up`.
+    /// The CRC and size as printed by `cksum`. They distinguish builds and detect a truncated copy, and SSH
+    /// provides integrity. A SHA-256 of all binaries would take seconds on each host at every `up`.
     sum: String,
     place: String,
 }
@@ -265,25 +277,26 @@ impl Program {
     async fn read(path: &Path, place: String) -> Result<Self> {
         let failed = |error| FileError::io("reading", path, error);
         let file = fs::File::open(path).map_err(failed)?;
-        let said = Command::new("cksum").stdin(file).output().await;
-        let said = said.map_err(|error| HostsError::Failed(format!("cksum can't be run: {error}")))?;
-        if !said.status.success() {
-            return Err(failed(io::Error::other(String::from_utf8_lossy(&said.stderr))).into());
+        let output = Command::new("cksum").stdin(file).output().await;
+        let output = output.map_err(|error| HostsError::Failed(format!("cannot run cksum: {error}")))?;
+        if !output.status.success() {
+            return Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr))).into());
         }
-        let sum = String::from_utf8_lossy(&said.stdout).trim().to_owned();
+        let sum = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         Ok(Self { path: path.to_owned(), sum, place })
     }
 
-    async fn put(&self, host: &HostSpec, found: &Found, say: &dyn Fn(&str)) -> Result<()> {
+    async fn put(&self, host: &HostSpec, found: &Inspection, report: &dyn Fn(&str)) -> Result<()> {
         let (Self { path, sum, place }, name) = (self, &host.name);
-        match (found.programs.get(place), found.processor == ARCH) {
+        match (found.programs.get(place), found.architecture == ARCH) {
             (Some(there), fits) if there == sum || !fits => Ok(()),
             (None, false) => Err(HostsError::Refused(format!(
-                "{name} is {}, and this machine {ARCH}: put a build for it at {place} there",
-                found.processor
+                "{name} has architecture {}, but this machine has {ARCH}: install a matching build at \
+                 {place} on the host",
+                found.architecture
             ))),
             _ => {
-                say(&format!("installing {place} on {name}"));
+                report(&format!("installing {place} on {name}"));
                 let file = tokio::fs::File::open(path)
                     .await
                     .map_err(|error| FileError::io("reading", path, error))?;

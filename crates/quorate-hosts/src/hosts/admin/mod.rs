@@ -1,4 +1,5 @@
-//! What commands do with a cluster over hosts, on an admin's machine or on any of the hosts.
+//! The operations behind the commands for a multi-host cluster. They run on an administrator's machine or on
+//! any of the hosts.
 
 mod by_hand;
 mod check;
@@ -33,37 +34,38 @@ use super::{
     register::{HostEntry, Register, Replica},
     wish::Wish,
 };
-use crate::process::tls::{UserFiles, ensure_password, keep_client_leaf, keep_password};
+use crate::process::tls::{UserFiles, ensure_password, renew_client_leaf, store_password};
 
-/// How long a command waits for an engine: etcd elects a leader, and then the lease of the last one runs out.
-const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a command waits for a leading agent: etcd has to elect a leader, and then the lease of the
+/// previous leading agent has to expire.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The way to the agents of a cluster.
+/// A client for the agents of a cluster.
 #[derive(Debug)]
 pub struct Admin {
-    /// The folder that it was opened from.
+    /// The directory that the client was opened from.
     pub folder: HostFolder,
     pem: SecretKey,
     agents: Agents,
-    /// Whom to ask.
+    /// The hosts to query first.
     hosts: Vec<HostSpec>,
 }
 
-/// What the agents know.
+/// The combined result of querying the agents.
 #[derive(Debug)]
 pub struct Survey {
-    /// The newest register.
+    /// The newest cluster state.
     pub replica: Replica,
-    /// The host that runs the engine, and its status; or why there is none.
+    /// The host of the leading agent and the status that it reports, or the reason why no agent leads.
     pub engine: std::result::Result<(HostSpec, ClusterStatus), String>,
 }
 
 impl Admin {
-    /// Opens a folder; nobody is asked yet.
+    /// Opens a directory without contacting any agent.
     ///
     /// # Errors
-    /// When it can't be read.
+    /// Returns an error if the directory cannot be read.
     pub fn open(folder: HostFolder) -> Result<Self> {
         let pem = SecretKey::new(files::read(&folder.authority())?.unwrap_or_default());
         Self::with(folder, pem, &[])
@@ -75,15 +77,15 @@ impl Admin {
             .into_iter()
             .flat_map(|replica| replica.register.hosts)
             .map(|host| host.spec);
-        let others = known.filter(|host| named.iter().all(|one| one.address != host.address));
+        let others = known.filter(|host| named.iter().all(|other| other.address != host.address));
         let hosts = others.chain(named.iter().cloned()).collect();
         Ok(Self { agents: Agents::new(&pem)?, folder, pem, hosts })
     }
 
-    /// Asks all agents, until the one answers that runs the engine.
+    /// Queries all agents concurrently until the leading agent responds.
     ///
     /// # Errors
-    /// When none answers, or none has a cluster.
+    /// Returns an error if no agent responds or no agent has a cluster.
     pub async fn survey(&self) -> Result<Survey> {
         let ask =
             |host: HostSpec| async move { (self.agents.ask::<Known>(&host, &Request::Known).await, host) };
@@ -96,9 +98,9 @@ impl Admin {
         {
             let Ok(known) = answer.map_err(|error| silent.push(error.to_string())) else { continue };
             let Some(replica) = known.replica else { continue };
-            // This folder may not know all hosts any more.
+            // The local list of hosts may be out of date.
             for HostEntry { spec, .. } in &replica.register.hosts {
-                if hosts.iter().all(|one| one.address != spec.address) {
+                if hosts.iter().all(|other| other.address != spec.address) {
                     hosts.push(spec.clone());
                     asked.push(ask(spec.clone()));
                 }
@@ -108,21 +110,22 @@ impl Admin {
         }
         let replica = newest.ok_or_else(|| match silent.is_empty() {
             true => {
-                HostsError::NotFound("no host has a cluster yet: make one with `quorate up -f FILE`".into())
+                HostsError::NotFound("no host has a cluster yet: create one with `quorate up -f FILE`".into())
             }
             false => HostsError::Failed(silent.join("\n")),
         })?;
         self.remember(&replica)?;
         let why = unelected.map(|why| format!(" ({why})")).unwrap_or_default();
-        Ok(Survey { replica, engine: engine.ok_or(format!("no agent runs the engine{why}")) })
+        Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{why}")) })
     }
 
-    /// The same for a command that waits anyway: hosts that start their members may all be too busy for a moment.
+    /// Like [`Self::survey`], but retries, for commands that wait anyway. All hosts may be briefly too busy
+    /// to respond while they start their members.
     ///
     /// # Errors
-    /// When none answers for a while.
+    /// Returns an error if no agent responds before the timeout, or if no agent has a cluster.
     pub async fn survey_patiently(&self) -> Result<Survey> {
-        let deadline = Instant::now() + ENGINE_TIMEOUT;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             match self.survey().await {
                 Err(HostsError::Failed(_)) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
@@ -131,7 +134,7 @@ impl Admin {
         }
     }
 
-    /// The hosts of the cluster; as this folder knew them last where no agent tells.
+    /// Returns the hosts of the cluster. Falls back to the last known hosts if no agent reports them.
     pub async fn hosts(&self) -> Vec<HostSpec> {
         match self.survey().await {
             Ok(survey) => survey.replica.register.hosts.into_iter().map(|host| host.spec).collect(),
@@ -139,7 +142,8 @@ impl Admin {
         }
     }
 
-    /// Keeps in an admin's folder where the hosts are, and a certificate for clients. The authorities' keys stay on the hosts.
+    /// Saves the host addresses, the agent CA, the admin credentials and a client certificate in an
+    /// administrator's directory. The keys of etcd's CAs stay on the hosts.
     fn remember(&self, replica: &Replica) -> Result<()> {
         if self.folder.is_of_agent() {
             return Ok(());
@@ -160,19 +164,20 @@ impl Admin {
         if !self.folder.authority().exists() {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
-        replica.password.iter().try_for_each(|password| keep_password(&self.folder, password))?;
-        Ok(keep_client_leaf(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
+        replica.password.iter().try_for_each(|password| store_password(&self.folder, password))?;
+        Ok(renew_client_leaf(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
-    /// Writes the files of all users into an admin's folder. An agent keeps its own.
+    /// Writes the credentials of all users to an administrator's directory. Does nothing in an agent's
+    /// directory, where the agent maintains them.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Returns an error if the files cannot be written.
     pub fn hand_out(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
         if self.folder.is_of_agent() {
             return Ok(());
         }
-        // The register follows the status a pass later.
+        // The cluster state lags one reconcile pass behind the status.
         let state = |name| match status.is(AUTH_READY) {
             true => UserState::Ready,
             false => replica.register.user_files.users.get(name).copied().unwrap_or(UserState::Pending),
@@ -181,34 +186,35 @@ impl Admin {
         let files = UserFiles {
             users,
             passwords: !observe::desired(&replica.register, &[])?.knows_clients(),
-            endpoints: status.members.iter().map(|one| one.client_url.clone()).collect(),
+            endpoints: status.members.iter().map(|member| member.client_url.clone()).collect(),
         };
         Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
-    /// One look at the hosts, which tells them nothing.
+    /// Observes the hosts once without changing anything on them.
     ///
     /// # Errors
-    /// When the register can't be used.
+    /// Returns an error if the cluster state is invalid.
     pub async fn glance(&self, replica: &Replica) -> Result<Observed> {
         let heard = self.agents.reports(&replica.register).await;
         let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
         observe::observed(replica, &heard, credentials, Timestamp::now())
     }
 
-    /// The same, with what the members say.
+    /// Like [`Self::glance`], but also queries the etcd members.
     ///
     /// # Errors
-    /// The same.
+    /// Returns an error if the cluster state is invalid.
     pub async fn world(&self, replica: &Replica) -> Result<World> {
         Ok(look(self.glance(replica).await?, &mut Clients::new(Arc::default()), Policy::default(), None)
             .await)
     }
 
-    /// The engine's status. There is no engine when people need a status most, and then it is that of a look from here.
+    /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
+    /// status by observing the cluster from this machine.
     ///
     /// # Errors
-    /// The same.
+    /// Returns an error if the cluster state is invalid.
     pub async fn status(&self, survey: &Survey) -> Result<ClusterStatus> {
         match &survey.engine {
             Ok((_, status)) => Ok(status.clone()),
@@ -225,17 +231,18 @@ impl Admin {
         }
     }
 
-    /// Has the engine write a wish into the register, and gives that.
+    /// Asks the leading agent to apply a request to the cluster state, and returns the updated state.
     ///
     /// # Errors
-    /// When it is refused, or there is no engine for a while.
+    /// Returns an error if the request is rejected, or if no agent leads before the timeout.
     pub async fn wish(&self, wish: Wish) -> Result<Register> {
-        let (request, deadline) = (Request::Wish(wish), Instant::now() + ENGINE_TIMEOUT);
+        let (request, deadline) = (Request::Wish(wish), Instant::now() + LEADER_TIMEOUT);
         loop {
             let answer = match self.survey().await?.engine {
                 Ok((host, _)) => self.agents.ask(&host, &request).await,
                 Err(why) => Err(HostsError::Failed(format!(
-                    "{why}, so nothing can be changed: see `quorate status`, and `quorate recover` if most hosts are gone for good"
+                    "{why}, so the cluster cannot be changed: check `quorate status`, and run \
+                     `quorate recover` if a majority of the hosts is permanently lost"
                 ))),
             };
             match answer {
@@ -247,56 +254,58 @@ impl Admin {
         }
     }
 
-    /// Gives a host the first register of a cluster, or of its next life. From then on the agents go on by themselves.
+    /// Sends the initial state of a new or restored cluster to the `first` host. The agents then continue on
+    /// their own.
     ///
     /// # Errors
-    /// When that host does not take it.
+    /// Returns an error if that host does not store the state.
     pub async fn found(&self, replica: &Replica, first: &HostEntry) -> Result<()> {
         self.remember(replica)?;
         let replica = &Replica { password: Some(ensure_password(&self.folder)?), ..replica.clone() };
         self.agents.order(first, replica, Order::Keep).await?;
-        // Members of a former life are to take no further write.
+        // Members from before a restore must not accept any more writes.
         self.agents.order_all(replica, Order::Follow).await;
         Ok(())
     }
 
-    /// Whether the agent of a host answers.
+    /// Returns whether the host's agent responds with the expected agent ID.
     pub async fn answers(&self, host: &HostEntry) -> bool {
         self.entry(&host.spec).await.is_ok_and(|found| found.agent == host.agent)
     }
 
-    /// The flags of a member, if its agent tells them.
+    /// Returns the etcd flags of a member, or `None` if its agent does not report them.
     pub async fn flags(&self, host: &HostEntry, name: &MemberName) -> Option<Vec<String>> {
         self.agents.ask(&host.spec, &Request::Flags(name.clone())).await.ok()?
     }
 
-    /// Has all hosts keep their members stopped, or run them again.
+    /// Tells all agents to keep their members stopped or, if `down` is false, to run them again.
     ///
     /// # Errors
-    /// Those that did not.
+    /// Returns an error that lists the hosts on which the request failed.
     pub async fn down(&self, register: &Register, down: bool) -> Result<()> {
-        self.tell_all(register, &Request::Down(down)).await
+        self.request_all(register, &Request::Down(down)).await
     }
 
-    /// Has all hosts delete their data and leave the cluster.
+    /// Tells all agents to delete their data and leave the cluster.
     ///
     /// # Errors
-    /// Those that did not.
+    /// Returns an error that lists the hosts on which the request failed.
     pub async fn wipe(&self, register: &Register) -> Result<()> {
-        self.tell_all(register, &Request::Wipe).await?;
+        self.request_all(register, &Request::Wipe).await?;
         files::remove_folder(&self.folder.tls())?;
         Ok([self.folder.authority(), self.folder.register()]
             .iter()
             .try_for_each(|path| files::remove(path))?)
     }
 
-    async fn tell_all(&self, register: &Register, request: &Request) -> Result<()> {
+    async fn request_all(&self, register: &Register, request: &Request) -> Result<()> {
         all(join_all(register.hosts.iter().map(|host| self.agents.ask::<()>(&host.spec, request))).await)
             .map(drop)
     }
 }
 
-/// What all hosts answered; or all that went wrong, so that a person mends it in one go.
+/// Collects the results of all hosts. The error lists every failure, so that the user can fix them all at
+/// once.
 fn all<T>(answers: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
     let mut failed = Vec::new();
     let done = answers

@@ -1,7 +1,9 @@
-//! Other data for a cluster over hosts. It needs no engine: there may be no quorum to elect one.
+//! Restore and disaster recovery for a multi-host cluster. Neither needs a leading agent, because there may
+//! be no quorum to elect one.
 //!
-//! One host makes the data of a first member beside what it has. Then it gets a register of the cluster's next life, which outranks
-//! all others and lists that member alone: each host that hears of it sets its old member aside.
+//! One host prepares the data of a seed member next to its existing data. That host then receives a cluster
+//! state with a higher [`Stamp::life`], which supersedes all other copies and lists only the seed member.
+//! Each host that receives this state moves its old member aside.
 
 use std::path::Path;
 
@@ -25,11 +27,12 @@ use crate::{
     process::state::Restore,
 };
 
-/// How many names are passed over: the former life may give out some more until it hears of this one.
+/// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
+/// restore.
 const NAMES_AHEAD: u64 = 1000;
 
 impl Admin {
-    /// Takes the agents of hosts that were wiped and installed again in the place of those that are gone.
+    /// Updates the agent IDs of hosts that were wiped and reinstalled.
     pub async fn renew_agents(&self, replica: &mut Replica) {
         let hosts = &mut replica.register.hosts;
         for found in futures::future::join_all(hosts.iter().map(|host| self.entry(&host.spec)))
@@ -46,10 +49,10 @@ impl Admin {
         }
     }
 
-    /// Sends a snapshot to a host, and gives that host.
+    /// Uploads a snapshot to one of the hosts, and returns that host.
     ///
     /// # Errors
-    /// When there is none, or it does not take the file.
+    /// Returns an error if no host is available or the upload fails.
     pub async fn send(
         &self,
         replica: &Replica,
@@ -69,7 +72,7 @@ impl Admin {
         Ok(host.clone())
     }
 
-    /// One that is well; else one that answers, since all disks may be new.
+    /// Picks a healthy host if possible, and otherwise any host that responds, because all disks may be new.
     async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
         let mut hosts = self.glance(replica).await?.hosts;
         hosts.sort_by_key(|host| host.trouble.is_some());
@@ -79,22 +82,24 @@ impl Admin {
                 return Ok(host);
             }
         }
-        Err(HostsError::Failed("no host can take the data: see `quorate host list`".into()))
+        Err(HostsError::Failed(
+            "no host is available to receive the snapshot: check `quorate host list`".into(),
+        ))
     }
 
-    /// Has a host make a snapshot of what its member has, and gives the revision.
+    /// Tells a host to create a snapshot from its member's data directory, and returns the revision.
     ///
     /// # Errors
-    /// When that data can't be used.
+    /// Returns an error if the data is unusable.
     pub async fn salvage(&self, host: &HostEntry, member: &MemberName) -> Result<i64> {
         self.agents.ask(&host.spec, &Request::Salvage(member.clone())).await
     }
 
-    /// Has a host make a first member from the snapshot that it has, and gives the register for [`Self::found`]. Revisions begin
-    /// beyond `seen`, and `notes` say where the data is from.
+    /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
+    /// [`Self::found`]. Revisions continue above `seen`. `notes` describe the source of the data.
     ///
     /// # Errors
-    /// When etcd does not take the data.
+    /// Returns an error if manually started members remain, or if etcd cannot restore the snapshot.
     pub async fn seed(
         &self,
         mut replica: Replica,
@@ -102,8 +107,9 @@ impl Admin {
         seen: Option<i64>,
         notes: Vec<(String, String)>,
     ) -> Result<(Replica, Restored)> {
-        if replica.register.takes_in() {
-            let why = "members that were started by hand would go on beside the new ones: stop them, `quorate down --wipe`, and restore with -f";
+        if replica.register.has_manual_members() {
+            let why = "cannot restore because manually started members would keep running next to the new \
+                       members: stop them, run `quorate down --wipe`, and restore with -f";
             return Err(HostsError::Refused(why.into()));
         }
         let recipe = first_recipe(&mut replica)?;
@@ -116,16 +122,16 @@ impl Admin {
             serial,
             host.spec.address,
         );
-        // A host that was to leave may have the only data, and has to run the engine then.
-        register.hosts.iter_mut().for_each(|one| one.leaving &= one.agent != host.agent);
+        // A host that was being removed may hold the only data, and its agent then has to lead.
+        register.hosts.iter_mut().for_each(|other| other.leaving &= other.agent != host.agent);
         register.drop_left_hosts();
         let order = SeedOrder {
             version: recipe.version,
             peer_url: register.ports(host.spec.address).endpoint(&recipe.transport).peer_url,
             token: format!("{}-{name}", register.cluster.uid),
-            // The term is a revision too.
+            // The term is an etcd revision too.
             seen: seen
-                .max(register.cluster.restored.as_ref().map(|one| one.revision))
+                .max(register.cluster.restored.as_ref().map(|restore| restore.revision))
                 .max(Some(register.stamp.term)),
             name,
         };
@@ -147,7 +153,8 @@ impl Admin {
     }
 }
 
-/// What the spec says, at once. A cluster keeps its authorities, so that its clients keep their certificates.
+/// Returns the template of the seed member, which matches the spec from the start. The cluster keeps its CAs,
+/// so client certificates stay valid.
 fn first_recipe(replica: &mut Replica) -> Result<Recipe> {
     let desired = desired(&replica.register, &[])?;
     let mut transport = Transport::default();

@@ -1,4 +1,4 @@
-//! Running `packaging/hosts/install.sh` on a host, as root. It is the person's own `ssh`, with their keys and `~/.ssh/config`.
+//! Runs `packaging/hosts/install.sh` on a host as root, using the user's own `ssh`, keys and `~/.ssh/config`.
 
 use std::process::Stdio;
 
@@ -9,10 +9,11 @@ use tokio::{io::AsyncRead, process::Command};
 use crate::hosts::error::{HostsError, Result};
 
 const SCRIPT: &str = include_str!("../../../../../packaging/hosts/install.sh");
-/// The exit code by which `ssh` says that it failed itself.
+/// The exit code of `ssh` when `ssh` itself fails, rather than the remote command.
 const NO_SESSION: i32 = 255;
 
-/// Gives what the script printed. What is secret goes by `input`: everybody on both machines sees the arguments.
+/// Runs the script and returns its standard output. Pass secrets in `input`, because all users of both
+/// machines can see the arguments.
 pub(super) async fn run(
     host: &HostSpec,
     arguments: &[&str],
@@ -29,19 +30,19 @@ pub(super) async fn run(
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| failed(format!("ssh can't be run: {error}")))?;
+        .map_err(|error| failed(format!("cannot run ssh: {error}")))?;
     let stdin = child.stdin.take();
-    // The script says why it took no more, and notices what was cut off.
+    // A failed write is ignored: the script reports why it stopped reading, and detects truncated input.
     let sent = async { tokio::io::copy(&mut input, &mut stdin?).await.ok() };
     let (_, output) = tokio::join!(sent, child.wait_with_output());
     let output = output.map_err(|error| failed(error.to_string()))?;
-    let said = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    let stderr = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
     match output.status.code() {
         Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Some(NO_SESSION) => Err(failed(format!(
-            "ssh does not get in ({said}); `ssh {destination} true` has to work without a question: `ssh-copy-id {destination}` \
-             puts your key there"
+            "cannot connect over SSH ({stderr}): `ssh {destination} true` must succeed without a prompt; \
+             install your key with `ssh-copy-id {destination}`"
         ))),
-        _ => Err(failed(said)),
+        _ => Err(failed(stderr)),
     }
 }

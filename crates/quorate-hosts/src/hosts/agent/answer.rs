@@ -1,4 +1,4 @@
-//! What an agent does when it is asked.
+//! The agent's request handlers.
 
 use jiff::Timestamp;
 use quorate_plan::Sides;
@@ -32,9 +32,9 @@ impl Agent {
                 unelected: self.unelected.borrow().clone(),
             }),
             Request::Order(agent, replica, order) => {
-                // The report tells the caller whom it has reached instead.
+                // If the order is for another agent, the report tells the caller which agent it reached.
                 if agent == self.id() {
-                    self.obey(*replica, order).await?;
+                    self.execute_order(*replica, order).await?;
                 }
                 to_value(self.report())
             }
@@ -49,12 +49,12 @@ impl Agent {
         }?)
     }
 
-    async fn obey(&self, replica: Replica, order: Order) -> Result<()> {
+    async fn execute_order(&self, replica: Replica, order: Order) -> Result<()> {
         if let Some(known) = self.replica() {
             let cluster = &known.register.cluster;
             if cluster.uid != replica.register.cluster.uid {
                 return Err(HostsError::Refused(format!(
-                    "a host belongs to another cluster, {}",
+                    "the host belongs to another cluster ({})",
                     cluster.name
                 )));
             }
@@ -62,7 +62,7 @@ impl Agent {
                 return Err(HostsError::NotLeading);
             }
         }
-        // Before there is an election, the first host need not wait for one that it hears.
+        // Before the first election (term 0), an order must not make the first host wait for another leader.
         self.heard.set((replica.register.stamp.term > 0).then(Instant::now));
         self.learn(replica);
         match order {
@@ -70,7 +70,7 @@ impl Agent {
             Order::Keep => self.save(),
             Order::Start(name) => {
                 self.to_start.replace(Some(name));
-                self.tend().await
+                self.reconcile_member().await
             }
             Order::Restart(name) => self.restart(&name, None).await,
             Order::Recreate(name, recipe) => self.restart(&name, Some(&recipe)).await,
@@ -80,7 +80,7 @@ impl Agent {
 
     fn report(&self) -> HostReport {
         let now = Timestamp::now();
-        // `up` installs them while the agent runs.
+        // Rescanned because `up` installs binaries while the agent runs.
         let binaries = Binaries::installed(&self.programs);
         let versions = binaries.versions().collect();
         *self.members.binaries.lock() = binaries;

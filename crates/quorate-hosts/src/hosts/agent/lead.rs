@@ -1,4 +1,4 @@
-//! Standing for election, and running the engine.
+//! Campaigns for leadership, and runs the reconciler while this agent leads.
 
 use std::{convert::Infallible, future::poll_fn, rc::Rc, sync::Arc, task::Poll, time::Duration};
 
@@ -20,20 +20,22 @@ use crate::hosts::{
     register::{Register, Replica},
 };
 
-/// How often an agent that hears no engine asks for the leader key.
+/// How often an agent tries to acquire the leader key while it receives no orders from a leading agent.
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(500);
-/// For how long no engine was heard before an agent stands in: no lease tells that the last stand-in is only busy.
+/// How long an agent must have received no orders before it becomes a stand-in leader. A stand-in has no
+/// lease that would show that it is merely busy.
 const STAND_IN_AFTER: Duration = Duration::from_secs(15);
-/// How long to rest after a look that failed.
+/// How long to wait after a failed reconcile pass.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Agent {
-    pub(super) async fn stand(&self, agents: &Rc<Agents>, beside: &impl Beside) -> Infallible {
+    pub(super) async fn campaign_loop(&self, agents: &Rc<Agents>, beside: &impl Beside) -> Infallible {
         let credentials = OperatorCredentials::default();
         loop {
             let mut failure = None;
-            if !self.hears_engine() {
-                // No engine tells a host that it was taken out.
+            if !self.has_live_leader() {
+                // A removed host gets no more orders, so it has to fetch the cluster state to learn of its
+                // removal.
                 let (elected, ()) =
                     tokio::join!(Box::pin(self.campaign(agents, &credentials)), self.catch_up(agents));
                 let led = match elected {
@@ -43,13 +45,14 @@ impl Agent {
                 failure = led.err().map(|error| error.to_string());
             }
             if let (None, Some(why)) = (self.unelected.replace(failure.clone()), failure) {
-                warn!("this agent hears no engine, and can't run one: {why}");
+                warn!(error = %why, "no leading agent is reachable, and this agent cannot take over");
             }
             sleep(CAMPAIGN_INTERVAL).await;
         }
     }
 
-    /// Whether this agent may run the engine of a register: not on a host that leaves, and only the first until there is an etcd.
+    /// Returns whether this agent may lead. The agent of a host that is being removed or is down never leads.
+    /// Until the cluster has formed, only the agent of the first host leads.
     fn may_lead(&self, register: &Register, elected: bool) -> bool {
         let candidates = register.hosts.iter().take(if elected { usize::MAX } else { 1 });
         elected == register.cluster.record.cluster_id.is_some()
@@ -68,7 +71,7 @@ impl Agent {
         let Some(host) = register.host_of(&own).filter(|_| self.may_lead(register, cluster.is_some())) else {
             return Ok(None);
         };
-        // Commands have to reach it where the register says.
+        // Commands must be able to reach the leading agent at the address in the cluster state.
         agents.hear(host, &Request::Report).await?;
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
@@ -88,12 +91,13 @@ impl Agent {
         Ok(Some(HostsPlatform::new(own, Rc::clone(agents), Replica::clone(&replica), elected)))
     }
 
-    /// Ending in the middle of a pass is like a crash between two steps: the next engine goes on.
+    /// Runs the reconciler until leadership is lost. Stopping in the middle of a pass is equivalent to a
+    /// crash between two steps: the next leading agent continues.
     async fn lead(&self, platform: HostsPlatform, beside: &impl Beside) -> Result<()> {
         let platform = Rc::new(platform);
         let work = async {
             platform.take_over().await?;
-            info!("this agent runs the engine");
+            info!("became the leading agent");
             self.leading.replace(Some(Rc::clone(&platform)));
             let (serves, generation) = watch::channel(None);
             tokio::join!(self.passes(&platform, serves), Box::pin(beside(generation, &platform.recording)));
@@ -106,7 +110,7 @@ impl Agent {
             }
         };
         let led = tokio::select! {
-            // Whenever anything wakes this up, the clock is asked before the engine goes on.
+            // On every wakeup, check the lease against the clock before the reconciler continues.
             biased;
             () = poll_fn(|_| if platform.leads() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
             () = held => Ok(()),
@@ -116,10 +120,10 @@ impl Agent {
         led
     }
 
-    /// Gives the engine up, if this agent ran it. Only once no pass runs any more.
+    /// Gives up leadership if this agent leads. Call this only when no reconcile pass is running.
     pub async fn resign(&self) {
         let Some(platform) = self.leading.take() else { return };
-        info!("this agent runs the engine no more");
+        info!("stepped down as the leading agent");
         *self.metrics.lock() = Arc::default();
         self.heard.take();
         if let Some((election, lease)) = &platform.elected {
@@ -145,16 +149,16 @@ impl Agent {
                 }
                 Err(error) => {
                     if complaint.is_new(&error.to_string()) {
-                        error!("{error}");
+                        error!(%error, "failed to reconcile the cluster");
                     }
-                    // It is only kept in memory, which can't fail.
+                    // The status is only stored in memory, which cannot fail.
                     let _ = engine.publish(engine.pass_failed(&error.to_string())).await;
                     RETRY_INTERVAL
                 }
             };
             engine.rest(rest).await;
         }
-        // No pass has brought it the register by which it may not lead.
+        // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {
             self.learn(Replica::clone(&platform.replica()));
         }

@@ -1,6 +1,8 @@
-//! The member of this host: made as the register says, kept running, and set aside when the register has it no more.
+//! Manages this host's member: creates it from the cluster state, keeps it running, and moves it aside when
+//! the cluster state no longer lists it.
 //!
-//! Only its first start takes the engine's word. When all hosts boot there is no engine before members serve.
+//! Only the first start needs an order from the leading agent. When all hosts boot, no agent can lead until
+//! the members are serving.
 
 use std::{convert::Infallible, fs, time::Duration};
 
@@ -20,19 +22,19 @@ use crate::{
     process::{ProcessError, ports, state::Ports},
 };
 
-/// How often the member is looked at while nothing tells of a change.
+/// How often the member is checked when nothing signals a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// etcd makes each file of its log at its full size, and ends when it can't.
-const ROOM: u64 = 64_000_000;
+/// The minimum free disk space in bytes. etcd preallocates each WAL file, and exits if it cannot.
+const MIN_FREE_BYTES: u64 = 64_000_000;
 
 impl Agent {
-    pub(super) async fn look_after_member(&self) -> Infallible {
+    pub(super) async fn manage_member(&self) -> Infallible {
         loop {
-            let trouble = self.tend().await.err().map(|error| error.to_string());
+            let trouble = self.reconcile_member().await.err().map(|error| error.to_string());
             if self.trouble.replace(trouble.clone()) != trouble
                 && let Some(trouble) = trouble
             {
-                warn!("{trouble}");
+                warn!(error = %trouble, "cannot manage the member on this host");
             }
             self.hand_out().await;
             tokio::select! {
@@ -43,7 +45,8 @@ impl Agent {
         }
     }
 
-    /// Keeps the folders of users; on another thread, since this one has to renew the engine's lease.
+    /// Updates the users' credential directories. Runs on another thread, because this thread has to renew
+    /// the leader lease.
     async fn hand_out(&self) {
         let _working = self.working.lock().await;
         if let Some(work) =
@@ -53,46 +56,49 @@ impl Agent {
         }
     }
 
-    /// Does what is due for the member.
-    pub(super) async fn tend(&self) -> Result<()> {
+    /// Brings the member in line with the cluster state.
+    pub(super) async fn reconcile_member(&self) -> Result<()> {
         let _working = self.working.lock().await;
         self.listeners.expire();
-        let Some(replica) = self.replica() else { return self.check_room() };
-        // A member whose own disk is well runs also when that of the agent is full.
+        let Some(replica) = self.replica() else { return self.check_disk_space() };
+        // The member keeps running on its own disk even if the agent's disk is full.
         let saved = self.save();
         let register = &replica.register;
-        self.members.name_as(&register.cluster.spec);
+        self.members.set_extra_names(&register.cluster.spec);
         let host = register.host_of(&self.id());
-        let wanted = host.and_then(|host| register.member_on(host)).filter(|one| one.by_hand.is_none());
-        // By their folders too: a disk may have come back with a member that was given up.
+        let wanted = host.and_then(|host| register.member_on(host)).filter(|member| member.by_hand.is_none());
+        // Check the directories too: a remounted disk may hold a member that has since been removed.
         let folders = files::names(&self.folder.members())?.into_iter();
         let folders = folders.filter(|name| MemberName::is_of(&register.cluster.name, name)).map(MemberName);
-        for name in
-            self.member().into_iter().chain(folders).filter(|name| wanted.is_none_or(|one| one.name != *name))
+        for name in self
+            .member()
+            .into_iter()
+            .chain(folders)
+            .filter(|name| wanted.is_none_or(|member| member.name != *name))
         {
-            self.set_aside(&name).await?;
+            self.move_aside(&name).await?;
         }
         let Some(host) = host else {
-            info!("this host was taken out of cluster {}; its keys are deleted", register.cluster.name);
+            info!(cluster = %register.cluster.name, "host was removed from the cluster; deleting its keys");
             return self.leave_cluster();
         };
         if let Some(member) = wanted {
             if self.member().is_none() {
-                self.make(member, register.ports(host.spec.address))?;
+                self.create_member(member, register.ports(host.spec.address))?;
             }
-            self.members.end_unheard().await?;
+            self.members.stop_stalled_joiners().await?;
             self.keep_running(member)?;
         }
-        self.members.keep_certificates();
-        saved.and(self.check_mounted()).and(self.check_room())
+        self.members.renew_certificates();
+        saved.and(self.check_mounted()).and(self.check_disk_space())
     }
 
-    /// The member whose folder this agent has made.
+    /// Returns the member whose directory this agent has created.
     pub fn member(&self) -> Option<MemberName> {
         self.file.borrow().member.clone()
     }
 
-    /// A name that a request brings, if it is that of the member.
+    /// Returns `name` if it names this host's member, and an error otherwise.
     pub(super) fn own<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
         let own = self.member().as_ref() == Some(name);
         own.then_some(name).ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
@@ -105,11 +111,12 @@ impl Agent {
         Ok(())
     }
 
-    /// Each part is done again after a crash, and nothing starts before the last one.
-    fn make(&self, member: &MemberEntry, ports: Ports) -> Result<()> {
+    /// Creates the member's directory. Every step can be repeated after a crash, and etcd does not start
+    /// before the last step is complete.
+    fn create_member(&self, member: &MemberEntry, ports: Ports) -> Result<()> {
         let (name, folder) = (&member.name, self.folder.member(&member.name));
         if !folder.root().exists() {
-            self.members.make_place(name, ports, &member.recipe)?;
+            self.members.create_member_dir(name, ports, &member.recipe)?;
         }
         if member.started {
             let restored = self.folder.seeds().join(&name.0).join("data");
@@ -123,15 +130,15 @@ impl Agent {
         self.record_member(Some(name.clone()))
     }
 
-    async fn set_aside(&self, name: &MemberName) -> Result<()> {
-        self.members.end_process(name).await?;
+    async fn move_aside(&self, name: &MemberName) -> Result<()> {
+        self.members.stop_process(name).await?;
         let (folder, removed) = (self.folder.member(name), self.folder.removed());
         if folder.data().exists() {
-            // Its certificates would let whoever gets the disk into the cluster.
+            // The certificates would give anyone who obtains the disk access to the cluster.
             files::remove_folder(&folder.root().join("tls"))?;
             fs::create_dir_all(&removed).map_err(|error| FileError::io("creating", &removed, error))?;
             files::rename(folder.root(), &removed.join(&name.0))?;
-            info!(member = %name, "it is no member any more; its data is in {}", removed.display());
+            info!(member = %name, path = %removed.display(), "moved the data of a removed member aside");
         }
         files::remove_folder(folder.root())?;
         if self.own(name).is_ok() { self.record_member(None) } else { Ok(()) }
@@ -139,7 +146,7 @@ impl Agent {
 
     fn keep_running(&self, member: &MemberEntry) -> Result<()> {
         let (name, now) = (&member.name, Timestamp::now());
-        // The report says what is wrong with its folder.
+        // The member report explains what is wrong with the directory.
         let Ok((_, mut file)) = self.members.member(name) else { return Ok(()) };
         if file.admission != member.admission {
             self.members.edit_member(name, |file| file.admission.clone_from(&member.admission))?;
@@ -151,21 +158,23 @@ impl Agent {
                 at > now || elapsed(at, now) >= Policy::default().restart_after(failures)
             }
         };
-        let told = file.started || self.to_start.borrow().as_ref() == Some(name);
-        if due && told && !self.ending.get() && !self.folder.down_request().exists() {
+        let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);
+        if due && may_start && !self.ending.get() && !self.folder.down_request().exists() {
             self.listeners.listen(false);
-            // etcd's initial check waits 7 s for each peer that does not serve, and where there is an engine most do.
-            if self.members.start(name, self.hears_engine()).is_ok() {
-                info!(member = %name, "it is started");
+            // etcd's initial corruption check waits 7 s for each peer that is not serving. If an agent leads,
+            // most peers are serving.
+            if self.members.start(name, self.has_live_leader()).is_ok() {
+                info!(member = %name, "started etcd");
             }
         }
         Ok(())
     }
 
-    /// Stops the member and starts it again, with another recipe at the address that its host has now.
+    /// Stops the member so that it is started again. If `recipe` is given, also applies that template and the
+    /// host's current address.
     pub(super) async fn restart(&self, name: &MemberName, recipe: Option<&Recipe>) -> Result<()> {
         let working = self.working.lock().await;
-        self.members.end_process(self.own(name)?).await?;
+        self.members.stop_process(self.own(name)?).await?;
         let address =
             self.replica().and_then(|replica| Some(replica.register.host_of(&self.id())?.spec.address));
         if let (Some(recipe), Some(address)) = (recipe, address) {
@@ -180,14 +189,14 @@ impl Agent {
     /// Stops the member.
     ///
     /// # Errors
-    /// When its process can't be ended.
+    /// Returns an error if the process cannot be stopped.
     pub async fn stop_member(&self) -> Result<()> {
         let _working = self.working.lock().await;
         let Some(name) = self.member() else { return Ok(()) };
-        Ok(self.members.end_process(&name).await?)
+        Ok(self.members.stop_process(&name).await?)
     }
 
-    /// Starts the member no more, and is ready once it does not run.
+    /// Disables restarts of the member, and waits until its process has exited.
     pub async fn member_ended(&self) {
         self.ending.set(true);
         while self.member().is_some_and(|name| self.members.running_since(&name, Timestamp::now()).is_some())
@@ -202,25 +211,26 @@ impl Agent {
         }
         let members = self.folder.members();
         Err(HostsError::Failed(format!(
-            "{} is not the disk that it was made on: mount that",
+            "{} is not on the disk that the member was created on: mount that disk",
             members.display()
         )))
     }
 
-    /// Whether a member could keep its data here.
-    pub(super) fn check_room(&self) -> Result<()> {
+    /// Checks that the members directory is writable and has enough free space.
+    pub(super) fn check_disk_space(&self) -> Result<()> {
         let members = self.folder.members();
         if rustix::fs::access(&members, Access::WRITE_OK) == Err(Errno::ACCESS) {
             return Err(HostsError::Failed(format!(
-                "the agent may not write to {0}, as to any new disk: `chown --reference={1} {0}`",
+                "the agent cannot write to {0}, which is usual for a new disk: run \
+                 `chown --reference={1} {0}`",
                 members.display(),
                 self.folder.root().display()
             )));
         }
         let disk = rustix::fs::statvfs(&members).or_else(|_| rustix::fs::statvfs(self.folder.root()));
-        match disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM) {
+        match disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES) {
             true => Err(HostsError::Failed(format!(
-                "the disk of {} is full: free some space, it goes on by itself then",
+                "the disk that holds {} is full: free some space, and the agent resumes automatically",
                 members.display()
             ))),
             false => Ok(()),
@@ -237,12 +247,12 @@ impl Agent {
         let ((process, data), file) = match read {
             Ok(read) => read,
             Err(error) => {
-                // Data is lost only where it is gone beside its mark.
+                // Missing data counts as lost only if the disk marker shows that the right disk is mounted.
                 let unmounted = self.check_mounted().err();
                 let gone = matches!(error, ProcessError::NoSuchMember(_))
                     && !self.folder.member(&name).data_present();
                 let why = unmounted.as_ref().map_or_else(|| error.to_string(), ToString::to_string);
-                let stopped = blocked(format!("{why}, or give the member up with `quorate replace {name}`"));
+                let stopped = blocked(format!("{why}, or replace the member with `quorate replace {name}`"));
                 let process = self
                     .members
                     .running_since(&name, now)
@@ -256,10 +266,10 @@ impl Agent {
             }
         };
         let process = match process {
-            // etcd hears of a new member only when that can listen.
+            // A new member is added to etcd only once its ports are free.
             Process::NotStarted => ports::check(&file).map_or_else(blocked, |()| Process::NotStarted),
             Process::Exited { .. } if self.folder.down_request().exists() => {
-                blocked("`quorate down` stopped it, and `quorate up` starts it".into())
+                blocked("it was stopped by `quorate down`; run `quorate up` to start it".into())
             }
             other => other,
         };

@@ -1,5 +1,5 @@
-//! `quorate host run`: the agent of a host. It answers on its port (`server`), keeps its member running (`member`), and runs the
-//! engine while it is elected (`lead`). All of that shares one thread.
+//! The host agent, `quorate host run`. It serves requests (`server`), keeps its member running (`member`),
+//! and runs the reconciler while it is the leading agent (`lead`). All of these share one thread.
 
 mod answer;
 mod lead;
@@ -42,23 +42,25 @@ use crate::process::{
     Members,
     binaries::Binaries,
     lock::{Lock, LockError},
-    tls::{keep_password, mirror_authorities},
+    tls::{mirror_authorities, store_password},
 };
 
-/// How often the agents' authority is read: `up` brings the first one, and `quorate host rekey` another.
+/// How often the agent CA file is reread. `up` installs the first CA, and `quorate host rekey` replaces it.
 const AUTHORITY_INTERVAL: Duration = Duration::from_secs(1);
-/// An engine asks every host at least this often.
-const ENGINE_INTERVAL: Duration = Duration::from_secs(3);
+/// The leading agent contacts every host at least this often.
+const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What runs beside the engine, and ends with it. It is sent the generation of the spec while the cluster serves.
+/// A task that runs alongside the reconciler and stops with it. It receives the generation of the spec while
+/// the cluster is available.
 pub trait Beside: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>) {}
 impl<F: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>)> Beside for F {}
 
-/// `agent.yaml`.
+/// The contents of `agent.yaml`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct AgentFile {
     id: AgentId,
-    /// The member whose folder was made last. That folder is never made again: without it, its data is lost or not mounted.
+    /// The member whose directory was created last. The directory is never recreated: if it is missing, the
+    /// data is lost or its disk is not mounted.
     member: Option<MemberName>,
 }
 
@@ -70,44 +72,46 @@ pub struct Agent {
     members: Members,
     _lock: Lock,
     file: RefCell<AgentFile>,
-    /// The newest that it saw.
+    /// The newest cluster state that this agent has seen.
     replica: RefCell<Option<Rc<Replica>>>,
-    /// Whether the disk has that too.
+    /// Whether `replica` has been written to disk.
     saved: Cell<bool>,
-    /// What went wrong when it looked after its member last.
+    /// The error from the last attempt to manage the member, if that attempt failed.
     trouble: RefCell<Option<String>>,
-    /// Held while the member's folder or process is changed.
+    /// Held while the member's directory or process is being changed.
     working: tokio::sync::Mutex<()>,
-    /// Told when there may be something to do for the member.
+    /// Notified when the member may need attention.
     wake: Notify,
-    /// The member that the engine said to start, until that has worked.
+    /// The member that the leading agent last ordered to start for the first time.
     to_start: RefCell<Option<MemberName>>,
-    /// Whether the member is left stopped, since the agent is about to end.
+    /// Whether the member stays stopped because the agent is shutting down.
     ending: Cell<bool>,
-    /// When an engine gave an order, last.
+    /// When the last order from a leading agent arrived.
     heard: Cell<Option<Instant>>,
     leading: RefCell<Option<Rc<HostsPlatform>>>,
     unelected: RefCell<Option<String>>,
     listeners: ports::Listeners,
-    /// The metrics of the engine; empty while another agent runs it.
+    /// The reconciler's metrics. They are empty while another agent leads.
     pub metrics: Arc<Mutex<Arc<Metrics>>>,
 }
 
 impl Agent {
-    /// Takes a folder, which is never made here: a missing one may be a disk that is not mounted. `programs` has `VERSION/etcd`.
+    /// Opens and locks the agent's directory. The directory is never created here, because a missing
+    /// directory may mean that a disk is not mounted. `programs` contains `VERSION/etcd` for each installed
+    /// version.
     ///
     /// # Errors
-    /// When the folder can't be used, or another agent has it.
+    /// Returns an error if the directory is unusable or locked by another agent.
     pub fn open(folder: HostFolder, programs: PathBuf) -> Result<Self> {
         if folder.record().exists() {
             return Err(HostsError::Refused(format!(
-                "{} is the folder of a cluster on one machine",
+                "{} is the directory of a local cluster: choose another directory with --dir",
                 folder.root().display()
             )));
         }
         let lock = Lock::take(&folder).map_err(|error| match error {
             LockError::Held { folder, holder } => {
-                HostsError::Failed(format!("another agent runs on {folder} (process {holder})"))
+                HostsError::Failed(format!("another agent is already running in {folder} (PID {holder})"))
             }
             other => other.into(),
         })?;
@@ -115,8 +119,11 @@ impl Agent {
             Some(file) => file,
             None => new_identity(&folder)?,
         };
-        // The engine brings it again.
-        let replica = folder.read_replica().inspect_err(|error| warn!("{error}")).unwrap_or_default();
+        // An unreadable copy is not fatal, because the leading agent sends the cluster state again.
+        let replica = folder
+            .read_replica()
+            .inspect_err(|error| warn!(%error, "failed to read the saved cluster state"))
+            .unwrap_or_default();
         Ok(Self {
             members: Members::new(folder.0.clone(), Binaries::installed(&programs)),
             folder,
@@ -138,28 +145,31 @@ impl Agent {
         })
     }
 
-    /// Works until it is dropped. Its member runs on then, and the next agent finds it.
+    /// Runs the agent until the future is dropped. The member keeps running, and the next agent adopts its
+    /// process.
     ///
     /// # Errors
-    /// When its port is taken.
+    /// Returns an error if the agent's port cannot be bound.
     pub async fn run(&self, beside: impl Beside) -> Result<Infallible> {
         let listener = TcpListener::bind(&everywhere(PORT)[..]).await;
-        let listener = listener.map_err(|error| HostsError::Failed(format!("port {PORT}: {error}")))?;
+        let listener =
+            listener.map_err(|error| HostsError::Failed(format!("cannot listen on port {PORT}: {error}")))?;
         let member = async {
-            // Its member may have been removed while the host was off. Silence holds up no boot.
+            // The member may have been removed while the host was down. Unreachable hosts do not block
+            // startup.
             if let Ok(agents) = Self::agents(self.authority().as_ref()) {
                 self.catch_up(&agents).await;
             }
-            self.look_after_member().await
+            self.manage_member().await
         };
         tokio::select! {
             never = Box::pin(member) => Ok(never),
-            never = Box::pin(self.take_part(&listener, beside)) => Ok(never),
+            never = Box::pin(self.serve_and_campaign(&listener, beside)) => Ok(never),
         }
     }
 
-    /// Answers and stands for election, under whichever authority its folder has.
-    async fn take_part(&self, listener: &TcpListener, beside: impl Beside) -> Infallible {
+    /// Serves requests and campaigns for leadership. Restarts both whenever the agent CA changes.
+    async fn serve_and_campaign(&self, listener: &TcpListener, beside: impl Beside) -> Infallible {
         loop {
             let pem = self.authority();
             let work = async {
@@ -167,10 +177,10 @@ impl Agent {
                     .and_then(|agents| Ok((agents.authority.server()?, Rc::new(agents))))
                 {
                     Ok((config, agents)) => {
-                        tokio::join!(self.serve(listener, config), self.stand(&agents, &beside)).0
+                        tokio::join!(self.serve(listener, config), self.campaign_loop(&agents, &beside)).0
                     }
                     Err(error) => {
-                        info!("{error}");
+                        info!(reason = %error, "waiting for a usable agent CA");
                         std::future::pending().await
                     }
                 }
@@ -192,7 +202,7 @@ impl Agent {
     }
 
     fn agents(pem: Option<&SecretKey>) -> Result<Agents> {
-        let none = "this host belongs to no cluster: `quorate up` or `quorate host add` takes it into one";
+        let none = "this host does not belong to a cluster: add it with `quorate up` or `quorate host add`";
         Agents::new(pem.ok_or_else(|| HostsError::NotFound(none.into()))?)
     }
 
@@ -204,21 +214,22 @@ impl Agent {
         self.replica.borrow().clone()
     }
 
-    fn hears_engine(&self) -> bool {
-        self.heard.get().is_some_and(|at| at.elapsed() < ENGINE_INTERVAL)
+    fn has_live_leader(&self) -> bool {
+        self.heard.get().is_some_and(|at| at.elapsed() < LEADER_CONTACT_INTERVAL)
     }
 
-    /// Asks the other hosts for a newer register.
+    /// Queries the other hosts for a newer cluster state.
     async fn catch_up(&self, agents: &Agents) {
         let Some(replica) = self.replica() else { return };
         let newest = agents.newest(Replica::clone(&replica)).await;
-        // Unless the host has left its cluster meanwhile.
+        // The host may have left the cluster in the meantime.
         if self.replica().is_some() {
             self.learn(newest);
         }
     }
 
-    /// Takes in a replica. It counts at once, also where the disk has no room for it.
+    /// Merges a copy of the cluster state into this agent's copy. The result takes effect immediately, even
+    /// if it cannot be saved because the disk is full.
     fn learn(&self, other: Replica) {
         let known = self.replica();
         let merged = known.as_deref().cloned().map_or(other.clone(), |known| known.merged(other));
@@ -229,7 +240,7 @@ impl Agent {
         }
     }
 
-    /// Gets the replica onto the disk, with the files that certificates are made from.
+    /// Writes the cluster state to disk, along with the CA files and the admin credentials.
     fn save(&self) -> Result<()> {
         let Some(replica) = self.replica().filter(|_| !self.saved.get()) else { return Ok(()) };
         if self.folder.read_replica().ok().flatten().as_ref() != Some(&replica) {
@@ -238,13 +249,13 @@ impl Agent {
         for side in Side::ALL {
             mirror_authorities(&self.folder, side, replica.entries(side))?;
         }
-        replica.password.iter().try_for_each(|password| keep_password(&self.folder, password))?;
-        self.members.keep_certificates();
+        replica.password.iter().try_for_each(|password| store_password(&self.folder, password))?;
+        self.members.renew_certificates();
         self.saved.set(true);
         Ok(())
     }
 
-    /// Deletes all keys, and becomes another agent, which any cluster can take in.
+    /// Deletes all keys and generates a new agent ID, so that the host can be added to any cluster.
     fn leave_cluster(&self) -> Result<()> {
         files::remove_folder(&self.folder.tls())?;
         files::remove_folder(&self.folder.login())?;

@@ -1,4 +1,4 @@
-//! Trying etcd's ports from host to host, before there is an etcd.
+//! Tests connectivity between hosts on etcd's ports before etcd runs.
 
 use std::{
     cell::RefCell,
@@ -12,17 +12,18 @@ use tokio::{net::TcpStream, time::timeout};
 
 use crate::hosts::register::PORTS;
 
-/// Long enough for TCP to try a second time.
+/// Long enough for one TCP retransmission.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How long ports are held for a command that was killed.
+/// How long the ports stay bound if the command that requested the test is killed.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Stand-ins for etcd: a port where nobody listens answers as a firewall does that rejects.
+/// Temporary listeners on etcd's ports. Without a listener, an open port looks the same as a port that a
+/// firewall rejects.
 #[derive(Debug, Default)]
 pub(super) struct Listeners(RefCell<Vec<(TcpListener, Instant)>>);
 
 impl Listeners {
-    /// Begins or ends to listen, and gives the ports that others have.
+    /// Starts or stops listening, and returns the ports that are already in use.
     pub fn listen(&self, on: bool) -> Vec<u16> {
         let mut listeners = self.0.borrow_mut();
         listeners.clear();

@@ -1,4 +1,5 @@
-//! Other data for a cluster, made beside the member of this host. It counts only once a register names it.
+//! Prepares restored data next to this host's member. The data takes effect only when the cluster state lists
+//! the seed member.
 
 use std::{io::SeekFrom, path::PathBuf};
 
@@ -31,7 +32,8 @@ impl Agent {
         )?)
     }
 
-    /// Takes a part of the snapshot. Each goes to the disk at once, so that the member's own writes wait behind little.
+    /// Stores one part of an uploaded snapshot. Each part is synced immediately, so that the member's own
+    /// writes do not queue behind a large flush.
     pub(super) async fn receive(&self, offset: u64, part: &[u8]) -> Result<()> {
         if offset == 0 {
             Work::begin(self.folder.seeds())?.keep();
@@ -45,16 +47,17 @@ impl Agent {
             file.sync_data().await
         };
         let written = written.await.map_err(|error| FileError::io("writing", &path, error).into());
-        // The room that it takes is the member's.
-        written.and(self.check_room()).inspect_err(|_| _ = files::remove(&path))
+        // The snapshot must not use up the disk space that the member needs.
+        written.and(self.check_disk_space()).inspect_err(|_| _ = files::remove(&path))
     }
 
-    /// Makes the snapshot from the member's data, and gives its revision. The member is stopped meanwhile.
+    /// Creates the snapshot from the member's data directory, and returns its revision. The member is stopped
+    /// during the operation.
     pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
         let _working = self.working.lock().await;
         let (folder, file) = self.members.member(self.own(name)?)?;
         let (programs, work) = (self.programs(file.version)?, Work::begin(self.folder.seeds())?);
-        self.members.end_process(name).await?;
+        self.members.stop_process(name).await?;
         let saved = backup::salvage(&programs, &folder.data(), work.folder(), &|_, _, _| {}).await?;
         files::rename(&saved.file, &self.snapshot())?;
         work.keep();

@@ -1,4 +1,4 @@
-//! The port of an agent.
+//! The agent's HTTPS server.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -25,9 +25,10 @@ use crate::hosts::{
     protocol::{BODY_LIMIT, PARTS, REQUESTS},
 };
 
-/// How long a caller has to show its certificate.
+/// How long a client has to complete the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many connections are open at the most: strangers must not take the file descriptors that the member's files need.
+/// The maximum number of open connections. Unauthenticated clients must not exhaust the file descriptors that
+/// the agent needs for the member's files.
 const CONNECTIONS: usize = 512;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -46,7 +47,7 @@ impl Agent {
         }
     }
 
-    /// Whatever goes wrong with a connection is for the caller to tell.
+    /// Serves one connection. Errors are not logged, because the client reports them.
     async fn connection(&self, acceptor: &TlsAcceptor, stream: TcpStream) {
         let _ = stream.set_nodelay(true);
         let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else { return };
@@ -54,7 +55,7 @@ impl Agent {
             let answer = Box::pin(self.route(request)).await;
             serde_json::to_vec(&answer).map(|json| Response::new(Full::<Bytes>::from(json)))
         });
-        // With a timer, hyper closes a connection on which nothing is asked for 30 s.
+        // With a timer, hyper closes a connection that has been idle for 30 s.
         let _ = http1::Builder::new()
             .timer(TokioTimer::new())
             .serve_connection(TokioIo::new(stream), service)
@@ -71,7 +72,9 @@ impl Agent {
         match serde_json::from_slice(&body) {
             Ok(request) if head.uri.path() == REQUESTS => self.answer(request).await,
             _ => Err(HostsError::Failed(
-                "an agent does not know this request: `quorate up` installs one version on all hosts".into(),
+                "the agent does not support this request: run `quorate up` to install the same version on \
+                 all hosts"
+                    .into(),
             )),
         }
     }

@@ -1,4 +1,4 @@
-//! The authorities of one side as files: each entry of [`Authorities`] is one, under its name.
+//! Stores the peer or client CAs on disk, with one file for each entry of [`Authorities`].
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,19 @@ use quorate_util::files::{self, FileError};
 use super::set;
 use crate::process::folder::Folder;
 
-/// How the name of a certificate ends.
+/// The file name suffix of certificates.
 const CERTIFICATE: &str = ".crt";
 
-/// Reads what is there. What can't be used is told as a problem, since the members that run need none of it.
+/// Reads the peer or client CAs. Unusable entries are reported as a problem in the result rather than as an
+/// error, because running members do not need them.
 pub fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, FileError> {
     let place = folder.authorities(side);
     let mut kept = BTreeMap::new();
     for name in files::names(&place)?.into_iter().filter(|name| Authorities::keeps(name)) {
         kept.extend(files::read(&place.join(&name))?.map(|text| (name, text)));
     }
-    // A key alone is what a crash left of the first one; what members trust tells one that is lost.
+    // A key without a certificate is left from a crash while the first CA was created. A lost CA is detected
+    // from the CAs that members trust.
     let none = !kept.keys().any(|name| name.ends_with(CERTIFICATE));
     Ok(if none {
         Authorities::default()
@@ -28,7 +30,7 @@ pub fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, File
     })
 }
 
-/// Makes the files the same as entries that are kept elsewhere.
+/// Makes the CA files match `wanted`, the entries from the cluster state.
 pub(crate) fn mirror_authorities(
     folder: &Folder,
     side: Side,
@@ -41,15 +43,16 @@ pub(crate) fn mirror_authorities(
     change_authorities(folder, side, &changes)
 }
 
-/// Writes and deletes what changed.
+/// Writes the entries that have a value, and deletes the others.
 pub(in crate::process) fn change_authorities(
     folder: &Folder,
     side: Side,
     entries: &Entries,
 ) -> Result<(), FileError> {
     let place = folder.authorities(side);
-    set::private_folder(&place).map_err(|error| FileError::io("creating", &place, error))?;
-    // Certificates last: from then on an authority is there, with its key and its place among the others.
+    set::create_private_dir(&place).map_err(|error| FileError::io("creating", &place, error))?;
+    // Certificates come last: a CA exists once its certificate does, and its key and role must be there by
+    // then.
     let (last, first): (Vec<_>, Vec<_>) = entries.iter().partition(|(name, _)| name.ends_with(CERTIFICATE));
     for (name, text) in first.into_iter().chain(last) {
         match text {
@@ -69,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn written_cas_are_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let folder = Folder::new(dir.path());
         let read = || read_authorities(&folder, Side::Peer).unwrap();

@@ -1,4 +1,4 @@
-//! The certificates that the authorities of a cluster signed: of its members, of people, and of `up` itself.
+//! The certificates that the cluster's CAs issue for members, for clients and for `up` itself.
 
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
@@ -21,10 +21,10 @@ use crate::process::{
     state::MemberFile,
 };
 
-/// The names by which members are reached on one machine.
+/// The names at which members are reached in local mode.
 const NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
 
-/// The certificate that is kept for a member on one side, as the plan sees it. `None` when it can't be used.
+/// Returns a member's peer or client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn leaf(
     member: &MemberFolder,
     name: &MemberName,
@@ -34,8 +34,8 @@ pub(in crate::process) fn leaf(
     Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], known)?, &name.0))
 }
 
-/// Makes it anew, if it is due and somebody can sign.
-pub(in crate::process) fn keep_leaf(
+/// Issues a member's peer or client certificate if it is due and a CA can sign it.
+pub(in crate::process) fn renew_leaf(
     member: &MemberFolder,
     file: &MemberFile,
     side: Side,
@@ -48,17 +48,17 @@ pub(in crate::process) fn keep_leaf(
     let mut names = BTreeSet::from(NAMES.map(str::to_owned));
     names.extend(extra_names.iter().filter(|_| side == Side::Client).cloned());
     if let Some(address) = file.ports.address {
-        // etcd refuses a peer whose connection comes from an address that its certificate does not name.
+        // etcd rejects a peer whose source address is not in its certificate.
         names.extend(addresses::of_this_host().iter().chain([&address]).map(ToString::to_string));
     }
     let request = Request { common_name: file.name.0.clone(), names: names.into_iter().collect() };
     let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
     set::write(&folder, &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())])?;
-    tracing::info!(member = %file.name, side = side.name(), "its certificate is made");
+    tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
     Ok(())
 }
 
-/// The same for the certificate of people and their programs.
+/// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn client_leaf(
     folder: &Folder,
     known: &Authorities,
@@ -66,26 +66,29 @@ pub(in crate::process) fn client_leaf(
     Ok(pki::in_use(&read(&folder.tls(), ["client.crt", "client.key"], known)?, CLIENT))
 }
 
-/// The same; beside it lies whom people are to trust, which may have changed alone.
-pub(crate) fn keep_client_leaf(folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
+/// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
+pub(crate) fn renew_client_leaf(
+    folder: &Folder,
+    known: &Authorities,
+    life: Duration,
+) -> Result<(), TlsError> {
     let place = folder.tls();
     let trust = known.bundle();
     let trusts_others = files::read(&place.join("ca.crt"))?.as_deref() != Some(&trust);
     let kept = match read(&place, ["client.crt", "client.key"], known)? {
-        Kept::Leaf(_) if trusts_others => {
-            Kept::Unreadable { why: "other authorities are to be trusted beside it".into() }
-        }
+        Kept::Leaf(_) if trusts_others => Kept::Unreadable { why: "the CA bundle has changed".into() },
         kept => kept,
     };
     let request = Request { common_name: CLIENT.into(), names: Vec::new() };
     let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
     let key = issued.key.reveal();
     set::write(&place, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
-    tracing::info!(path = %place.display(), "the certificate for clients is made");
+    tracing::info!(path = %place.display(), "issued client certificate");
     Ok(())
 }
 
-/// What `up` itself talks to members with. While nobody can sign for clients, the certificate for people serves.
+/// Returns the identities that `up` uses to connect to members. Falls back to the stored client certificate
+/// while no client CA can sign.
 pub(in crate::process) fn identities(
     folder: &Folder,
     known: Sides<Authorities>,
@@ -95,12 +98,12 @@ pub(in crate::process) fn identities(
         (None, Some(kept)) => OperatorIdentity::Kept(kept),
         (None, None) => OperatorIdentity::Nothing,
     };
-    let people = peoples(folder, &known.client)?;
-    Ok(Sides { peer: own(known.peer, None), client: own(known.client, people) })
+    let stored = stored_client_identity(folder, &known.client)?;
+    Ok(Sides { peer: own(known.peer, None), client: own(known.client, stored) })
 }
 
-/// The certificate for people, if it can be used.
-fn peoples(folder: &Folder, known: &Authorities) -> Result<Option<Identity>, FileError> {
+/// Returns the stored client certificate and key, if they are usable.
+fn stored_client_identity(folder: &Folder, known: &Authorities) -> Result<Option<Identity>, FileError> {
     let place = folder.tls();
     if !matches!(read(&place, ["client.crt", "client.key"], known)?, Kept::Leaf(_)) {
         return Ok(None);
@@ -117,7 +120,7 @@ fn read(folder: &Path, [certificate, key]: [&str; 2], known: &Authorities) -> Re
     Ok(pki::kept(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
 }
 
-/// Another certificate, if the one that is kept is due and somebody can sign.
+/// Returns a new certificate if the stored one is due for renewal and a CA can sign.
 fn renewed(
     kept: &Kept,
     request: &Request,
@@ -127,14 +130,14 @@ fn renewed(
     let now = Timestamp::now();
     let Some(issuer) = known.issuer() else { return Ok(None) };
     let Some(why) = issuer.renews(kept, request, now) else { return Ok(None) };
-    tracing::debug!(holder = request.common_name, why, "a certificate is due");
+    tracing::debug!(subject = %request.common_name, reason = why, "certificate is due for renewal");
     Ok(Some(issuer.issue(request, now, life)?))
 }
 
-/// Writes down whom a member's process is to trust when it starts.
+/// Writes the CA bundle that a member's process loads at startup.
 ///
 /// # Errors
-/// When an authority that it shall trust is not there.
+/// Returns an error if the certificate of a trusted CA is missing.
 pub(in crate::process) fn write_trust(
     member: &MemberFolder,
     side: Side,
@@ -146,17 +149,17 @@ pub(in crate::process) fn write_trust(
     let bundle = bundle.ok_or_else(|| {
         let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
         TlsError::Authority(format!(
-            "a certificate of the {side} authorities {} is missing; restore it from a copy",
+            "the certificate of a trusted {side} CA is missing (trusted CAs: {}); restore it from a copy",
             ids.join(", ")
         ))
     })?;
     let path = member.trust(side);
     let folder = path.parent().unwrap_or(&path);
-    set::private_folder(folder).map_err(|error| FileError::io("creating", folder, error))?;
+    set::create_private_dir(folder).map_err(|error| FileError::io("creating", folder, error))?;
     Ok(files::write(&path, &bundle)?)
 }
 
-/// Where the certificates of a member lie, for the sides that listen under TLS.
+/// Returns the paths of a member's peer and client TLS files, where TLS is enabled.
 pub(in crate::process) fn certificate_files(
     member: &MemberFolder,
     file: &MemberFile,

@@ -1,5 +1,5 @@
-//! Several small files that change together or not at all, by the same means as the kubelet's for Secrets: each name is a
-//! link into a folder, and the one link to that folder is exchanged.
+//! Updates a set of small files atomically, as the kubelet does for Secret volumes. Each file is a symlink
+//! through a directory symlink, and only that directory symlink is swapped.
 
 use std::{
     fs::{self, File},
@@ -10,58 +10,58 @@ use std::{
 
 use quorate_util::files::FileError;
 
-/// The link that is exchanged.
+/// The symlink to the directory with the current contents.
 const CURRENT: &str = "..data";
 
-/// Writes the files of a folder, so that a reader who opens them one after the other sees all of them old or all of them
-/// new. Only their owner may read them.
-pub(super) fn write(folder: &Path, files: &[(&str, &str)]) -> Result<(), FileError> {
-    write_out(folder, files).map_err(|error| FileError::io("writing", folder, error))
+/// Replaces the files in a directory so that they all change at the same instant. Only the owner can read
+/// them.
+pub(super) fn write(dir: &Path, files: &[(&str, &str)]) -> Result<(), FileError> {
+    write_out(dir, files).map_err(|error| FileError::io("writing", dir, error))
 }
 
-fn write_out(folder: &Path, files: &[(&str, &str)]) -> io::Result<()> {
-    private_folder(folder)?;
-    let stale: Vec<_> = versions(folder)?;
+fn write_out(dir: &Path, files: &[(&str, &str)]) -> io::Result<()> {
+    create_private_dir(dir)?;
+    let stale: Vec<_> = versions(dir)?;
     let fresh = format!("..{}", stale.iter().map(|(number, _)| number + 1).max().unwrap_or_default());
-    private_folder(&folder.join(&fresh))?;
+    create_private_dir(&dir.join(&fresh))?;
     for (name, text) in files {
         let mut file = File::options()
             .write(true)
             .create(true)
             .truncate(true)
             .mode(0o400)
-            .open(folder.join(&fresh).join(name))?;
+            .open(dir.join(&fresh).join(name))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
     }
-    let swap = folder.join("..swap");
+    let swap = dir.join("..swap");
     let _ = fs::remove_file(&swap);
     symlink(&fresh, &swap)?;
-    fs::rename(&swap, folder.join(CURRENT))?;
+    fs::rename(&swap, dir.join(CURRENT))?;
     for (name, _) in files {
-        let link = folder.join(name);
+        let link = dir.join(name);
         if !link.is_symlink() {
-            // Somebody put a file of their own there, or nothing is there.
+            // The link does not exist yet, or a user replaced it with a regular file.
             let _ = fs::remove_file(&link);
             symlink(Path::new(CURRENT).join(name), link)?;
         }
     }
-    File::open(folder)?.sync_all()?;
+    File::open(dir)?.sync_all()?;
     for (_, old) in stale {
-        // What nobody reads any more does no harm if it stays.
-        let _ = fs::remove_dir_all(folder.join(old));
+        // An old version that cannot be deleted does no harm.
+        let _ = fs::remove_dir_all(dir.join(old));
     }
     Ok(())
 }
 
-/// The folders that were made for former contents, with their numbers.
-fn versions(folder: &Path) -> io::Result<Vec<(u64, String)>> {
-    let names = fs::read_dir(folder)?.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+/// Returns the version directories, each with its number.
+fn versions(dir: &Path) -> io::Result<Vec<(u64, String)>> {
+    let names = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
     Ok(names.filter_map(|name| Some((name.strip_prefix("..")?.parse().ok()?, name))).collect())
 }
 
-/// A folder that only its owner may look into.
-pub(super) fn private_folder(path: &Path) -> io::Result<()> {
+/// Creates a directory that only its owner can access.
+pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 

@@ -1,4 +1,4 @@
-//! The folder of each user.
+//! The credential directory of each etcd user.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{TlsError, read_password, set};
 use crate::process::folder::Folder;
 
-/// What the folders of users are made from, beside the authorities and the administrator's password.
+/// The input for the users' directories, apart from the CAs and the admin password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UserFiles {
     pub users: BTreeMap<String, UserState>,
@@ -27,23 +27,22 @@ pub(crate) struct UserFiles {
 }
 
 impl UserFiles {
-    /// By one look.
+    /// Derives the input from an observation.
     pub fn of(store: &AuthStore, world: &World) -> Self {
         let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
             return Self::default();
         };
-        let voters = world
-            .incarnations
-            .iter()
-            .filter(|one| one.data.started && one.report.as_ref().is_none_or(|report| !report.learner));
+        let voters = world.incarnations.iter().filter(|member| {
+            member.data.started && member.report.as_ref().is_none_or(|report| !report.learner)
+        });
         Self {
             users: users.iter().map(|(name, wanted)| (name.clone(), store.state(name, wanted))).collect(),
-            endpoints: voters.map(|one| one.client_url.clone()).collect(),
+            endpoints: voters.map(|member| member.client_url.clone()).collect(),
             passwords: store.password_role.is_some(),
         }
     }
 
-    /// Writes what is due for the users that are ready, and deletes the folders of those that are gone.
+    /// Updates the files of the users that are ready, and deletes the directories of removed users.
     pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
             (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
@@ -66,7 +65,7 @@ impl UserFiles {
     }
 }
 
-/// Deletes the folders of users. What people keep beside them is theirs.
+/// Deletes the directories of the users that `which` selects. Entries that Quorate did not create are kept.
 pub(in crate::process) fn remove_users(
     folder: &Folder,
     which: impl Fn(&str) -> bool,
