@@ -1,10 +1,11 @@
 #!/bin/sh
-# What `quorate up` and `quorate host add` run on a host, by ssh and as root. Each part may be run again.
+# `quorate up` and `quorate host add` run this script on a host, over SSH and as root. Every command is
+# idempotent.
 #
-#   inspect           prints what is there, and changes nothing
-#   put PATH SUM      installs the program that comes on standard input, of which `cksum` has to say SUM
-#   start UNIT        keeps the agents' authority that comes on standard input, and has the agent run now and after each boot
-#   withdraw          deletes that authority again, unless the host belongs to a cluster
+#   inspect           prints the state of the host without changing anything
+#   put PATH SUM      installs the binary from standard input if its `cksum` output is SUM
+#   start UNIT        stores the agent CA from standard input, and starts the agent now and at every boot
+#   withdraw          deletes the agent CA, unless the host belongs to a cluster
 set -eu
 umask 022
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -12,13 +13,13 @@ program=/usr/local/bin/quorate lib=/usr/local/lib/quorate dir=/var/lib/quorate u
 
 die() { echo "$*" >&2; exit 1; }
 runs() { [ -e $dir/lock ] && ! flock -sn $dir/lock true; }
-# Whether a process runs a program that was replaced since.
+# Succeeds if the binary of a running process has been replaced since it started.
 outdated() { [ "$(readlink "/proc/$1/exe")" = "$program (deleted)" ]; }
 
 inspect() {
   echo "processor $(uname -m)"
   cksum $program $lib/etcd/*/* 2>/dev/null | sed 's/^/program /'
-  # Without a register it is what an `up` left that formed nothing.
+  # Without a cluster state, agents.pem is left over from an `up` that did not create a cluster.
   if [ -e $dir/register.json ] && [ -e $dir/agents.pem ]; then sed 's/^/authority /' $dir/agents.pem; fi
   for data in "$dir"/members/*/data; do [ ! -d "$data" ] || echo "data $data"; done
   echo "time $(date +%s)"
@@ -30,15 +31,15 @@ put() {
   mkdir -p "${1%/*}"
   cat >"$new"
   chmod 755 "$new"
-  [ "$(cksum <"$new")" = "$2" ] || die "$1 did not arrive whole"
-  "$new" --help >/dev/null 2>&1 || die "$1 does not run here: use a static build, as those of the packages are"
+  [ "$(cksum <"$new")" = "$2" ] || die "cannot install $1: checksum mismatch after the upload"
+  "$new" --help >/dev/null 2>&1 || die "cannot run $1 on this host: use a static build, such as the one in the packages"
   sync "$new"
   mv "$new" "$1"
 }
 
 start() {
-  [ ! -e $dir/record.yaml ] || die "$dir is the folder of a cluster on one machine"
-  # An agent that a person runs, as in a container, has a folder already, and is left to that person.
+  [ ! -e $dir/record.yaml ] || die "cannot start the agent: $dir is the directory of a local cluster"
+  # An agent that is run some other way, such as in a container, already has a directory. Only its CA is set.
   if [ -e $unit ] || [ -e $lib/agent ] || [ ! -e $dir/agent.yaml ]; then ours=yes; else ours=; fi
   if [ -n "$ours" ]; then
     id quorate >/dev/null 2>&1 || useradd --system --user-group --home-dir $dir --shell /usr/sbin/nologin quorate
@@ -47,7 +48,7 @@ start() {
     chown -h quorate: $dir
     [ ! -e $dir/members ] || chown -h quorate: $dir/members
   fi
-  # As the folder's owner: root follows no link that another user can put there.
+  # Write as the directory's owner, so that root never follows a symlink that another user could create.
   setpriv --reuid "$(stat -c %u $dir)" --regid "$(stat -c %g $dir)" --clear-groups sh -ec \
     "umask 077; cd $dir; cat >agents.new; grep -q 'END PRIVATE KEY' agents.new; sync agents.new; mv agents.new agents.pem"
   if [ -z "$ours" ]; then return; elif [ -d /run/systemd/system ]; then by_systemd "$1"; else by_rc_local; fi
@@ -71,7 +72,7 @@ by_rc_local() {
   mkdir -p $lib
   cat >$lib/agent.new <<AGENT
 #!/bin/sh
-# Keeps the agent of Quorate running on a host without systemd.
+# Keeps the Quorate agent running on a host without systemd.
 exec </dev/null >>/var/log/quorate.log 2>&1 9>/run/quorate-agent.lock
 flock -n 9 || exit 0
 cd /
