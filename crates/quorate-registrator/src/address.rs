@@ -1,41 +1,41 @@
-//! Which ports of a container others reach, and at which address.
+//! Determines which ports of a container clients can reach, and at which address. Does no I/O.
 //!
-//! Pure. Published ports are at the host; a port that is only exposed is reached where the container's network is the
-//! outside world itself: the host's (`--net=host`), a network of the LAN (macvlan, ipvlan), or, with `-internal`, any.
+//! A published port is reached at the host's address. A port that is only exposed is reachable if the
+//! container uses the host network (`--net=host`) or a LAN network (macvlan, ipvlan). With `-internal`, every
+//! network counts as reachable.
 
 use core::net::IpAddr;
 
 use super::{
-    container::{Binding, Container, Network, Owner, Port, short, shown},
+    container::{Binding, Container, Network, Owner, Port, quoted, short},
     ignored::Ignored,
     rules::{Host, Rules},
 };
 
-/// How one port is reached.
+/// The location and port number at which clients reach a container port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Reach {
-    /// Where.
     pub place: Place,
-    /// The port there, as text.
     pub port: String,
 }
 
-/// Where a port is reached, before `-ip` and labels are looked at.
+/// The location of a port, before `-ip` and `-useIpFromLabel` are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
-    /// At an address of the host; empty, `0.0.0.0` and `::` mean all of them.
+    /// An address of the host. An empty string, `0.0.0.0` and `::` mean all addresses.
     Host(String),
-    /// At an address of the container, which neither `-ip` nor the host's address replaces.
+    /// An address of the container. Neither `-ip` nor the host's address replaces it.
     Own(String),
 }
 
-/// Networks of Swarm that carry no traffic of clients to one container. The first publishes ports at every node.
-const PLUMBING: [&str; 2] = ["ingress", "docker_gwbridge"];
+/// Swarm networks that carry no client traffic to a specific container. `ingress` is the routing mesh, which
+/// publishes ports on every node.
+const SWARM_NETWORKS: [&str; 2] = ["ingress", "docker_gwbridge"];
 
-/// How a port of a container is reached by others.
+/// Returns how clients reach a port of a container.
 ///
 /// # Errors
-/// When it is not: why.
+/// Returns the reason if the port is not reachable.
 pub(super) fn reach(
     container: &Container,
     port: &Port,
@@ -43,14 +43,14 @@ pub(super) fn reach(
     rules: &Rules,
     host: &Host,
 ) -> Result<Reach, Ignored> {
-    // A port of a container in the network of another one is reached as if it were that one's.
+    // A container that shares another container's network is reached through that container.
     let container = match (container.network_owner(), owner) {
         (None, _) => container,
         (Some(_), Owner::Known(owner)) => owner,
         (Some(name), _) => {
             let (port, name) = (&port.number, short(name));
-            let why = format!("port {port}: the container {name}, whose network it uses, can't be inspected");
-            return Err(Ignored::loud(why));
+            let why = format!("port {port}: cannot inspect the container {name}, whose network it shares");
+            return Err(Ignored::warning(why));
         }
     };
     let at = |place| Ok(Reach { place, port: port.number.clone() });
@@ -58,24 +58,24 @@ pub(super) fn reach(
         return at(Place::Host(String::new()));
     }
     if rules.internal {
-        return at(Place::Own(inside(container, rules)));
+        return at(Place::Own(internal_address(container, rules)));
     }
     if let Some(bindings) = container.ports.get(port)
         && let Some(reach) = published(bindings, port, rules, host)?
     {
         return Ok(reach);
     }
-    if let Some(ip) = in_the_lan(container, port) {
+    if let Some(ip) = lan_address(container, port) {
         return at(Place::Own(ip));
     }
-    let hint = match container.networks.contains_key(PLUMBING[0]) {
-        true => ": a service of Swarm is registered if its ports are published with mode=host",
+    let hint = match container.networks.contains_key(SWARM_NETWORKS[0]) {
+        true => ": to register a Swarm service, publish its ports with mode=host",
         false => "",
     };
-    Err(Ignored::quiet(format!("port {} not published on host{hint}", port.number)))
+    Err(Ignored::info(format!("port {} not published on host{hint}", port.number)))
 }
 
-/// At the host, if a port is published there.
+/// Selects the best host binding of a port. Returns `None` if the port is not published.
 fn published(
     bindings: &[Binding],
     port: &Port,
@@ -88,43 +88,43 @@ fn published(
     };
     let loopback = |binding: &Binding| binding.ip.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let all = if v6 { "::" } else { "0.0.0.0" };
-    // Whether -ip leads past it.
+    // Whether the binding is limited to an address other than that of `-ip`.
     let elsewhere = |binding: &Binding| {
         let at_all = binding.ip.is_empty() || binding.ip == all;
         !at_all && rules.ip.as_ref().is_some_and(|ip| *ip != binding.ip)
     };
-    // A port is open at its own address only, others don't reach the loopback, and the engine may give another port for
-    // each family: the first that fits best.
-    let misfit = |binding: &&Binding| (elsewhere(binding), loopback(binding), binding.ip.contains(':') != v6);
+    // Prefer a binding that `-ip` reaches, then one that is not on loopback, then one of the right address
+    // family, because Docker may assign a different port to each family. The first binding wins a tie.
+    let rank = |binding: &&Binding| (elsewhere(binding), loopback(binding), binding.ip.contains(':') != v6);
     let usable = bindings.iter().filter(|binding| !binding.port.is_empty());
-    let Some(binding) = usable.min_by_key(misfit) else { return Ok(None) };
+    let Some(binding) = usable.min_by_key(rank) else { return Ok(None) };
     if loopback(binding) && elsewhere(binding) {
-        let words = "is published on the loopback address only, where -ip does not lead";
-        return Err(Ignored::loud(format!("port {} {words}", port.number)));
+        let message = "is published only on a loopback address, so it is not reachable at the -ip address";
+        return Err(Ignored::warning(format!("port {} {message}", port.number)));
     }
     Ok(Some(Reach { place: Place::Host(binding.ip.clone()), port: binding.port.clone() }))
 }
 
-/// The address clients use for a port.
+/// Returns the address that clients use for a port.
 ///
 /// # Errors
-/// When there is none: why, and what helps.
+/// Returns a message with the cause and the fix if there is no usable address.
 pub(super) fn at(container: &Container, reach: &Reach, rules: &Rules, host: &Host) -> Result<String, String> {
     let label = rules.ip_label.as_ref().and_then(|label| container.labels.get_key_value(label));
     if let Some((label, value)) = label.filter(|(_, value)| !value.is_empty()) {
         // A value such as 10.50.0.7/24 is cut at its last slash.
         let place = value.rsplit_once('/').map_or(value.as_str(), |(place, _)| place);
-        // Anything else would make a value that no client can read.
-        return match is_place(place) {
+        // Reject anything else, because clients could not parse the registered value.
+        return match is_ip_or_host_name(place) {
             true => Ok(place.to_owned()),
-            false => Err(format!("the label {label} is {}, no address and no name of a host", shown(value))),
+            false => Err(format!("the label {label} is not an IP address or host name: {}", quoted(value))),
         };
     }
     let ip = match (&reach.place, &rules.ip) {
         (Place::Own(ip), _) if ip.is_empty() => {
             let network = rules.network.as_ref().map(|name| format!(" in the network {name}"));
             return Err(format!(
-                "the container has no address of its own{}, as -internal needs it; give one with -useIpFromLabel",
+                "the container has no IP address{}, which -internal requires; set one with -useIpFromLabel",
                 network.unwrap_or_default()
             ));
         }
@@ -135,13 +135,13 @@ pub(super) fn at(container: &Container, reach: &Reach, rules: &Rules, host: &Hos
             _ => Some(bound),
         },
     };
-    ip.cloned().ok_or_else(|| "there is no address that others reach it at; give one with -ip".to_owned())
+    ip.cloned().ok_or_else(|| "cannot determine the host's address; set it with -ip".to_owned())
 }
 
-/// The address of a container that is in the LAN itself, by macvlan or ipvlan.
-fn in_the_lan(container: &Container, port: &Port) -> Option<String> {
+/// Returns the container's address on a macvlan or ipvlan network, if it is attached to one.
+fn lan_address(container: &Container, port: &Port) -> Option<String> {
     let is_in_lan = |(name, network): &(&String, &Network)| {
-        // Of a container behind a bridge the engine says which ports are not published.
+        // If the network's driver is unknown, infer it: Docker lists unpublished ports only behind a bridge.
         let behind_bridge = *name == "bridge" || container.ports.contains_key(port);
         network.in_lan.unwrap_or(!behind_bridge && container.was_started_in(name, network))
     };
@@ -149,8 +149,9 @@ fn in_the_lan(container: &Container, port: &Port) -> Option<String> {
     Some(any_address(network)).filter(|ip| !ip.is_empty())
 }
 
-/// Whether a text is an address or the name of a host. A name that ends in a number is a mistyped address.
-pub(super) fn is_place(text: &str) -> bool {
+/// Returns whether `text` is an IP address or a host name. A name whose last label is a number is rejected as
+/// a mistyped address.
+pub(super) fn is_ip_or_host_name(text: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(fits);
     let last = text.rsplit('.').next().unwrap_or_default();
@@ -158,17 +159,17 @@ pub(super) fn is_place(text: &str) -> bool {
     text.parse::<IpAddr>().is_ok() || is_name && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The address of a container in its own network, or empty.
+/// Returns the container's address for `-internal`, or an empty string if it has none.
 ///
-/// Which network: the one asked for, the one it was started in, then the one that leads out, then by name.
-fn inside(container: &Container, rules: &Rules) -> String {
+/// Uses the network of `-network` if that is set. Otherwise prefers the network that the container was
+/// started in, then the highest gateway priority, then the first name in alphabetical order.
+fn internal_address(container: &Container, rules: &Rules) -> String {
     if let Some(name) = &rules.network {
         return container.networks.get(name).map(any_address).unwrap_or_default();
     }
-    let candidates = container
-        .networks
-        .iter()
-        .filter(|(name, network)| !PLUMBING.contains(&name.as_str()) && !any_address(network).is_empty());
+    let candidates = container.networks.iter().filter(|(name, network)| {
+        !SWARM_NETWORKS.contains(&name.as_str()) && !any_address(network).is_empty()
+    });
     let first = candidates.min_by_key(|(name, network)| {
         (!container.was_started_in(name, network), -network.gateway_priority, *name)
     });

@@ -1,23 +1,23 @@
-//! A container as deciding sees it: what `docker inspect` says, cut down to what names, ports and addresses follow from.
+//! The parts of `docker inspect` that determine a container's service names, ports and addresses.
 //!
-//! Pure. Values of environment variables that do not begin with `SERVICE_` never get here.
+//! Environment variables other than `SERVICE_*` never reach these types. Does no I/O.
 
 use std::collections::BTreeMap;
 
-/// A container of this host.
+/// A container on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Container {
-    /// Its ID, 64 hexadecimal digits.
+    /// The full ID of 64 hexadecimal digits.
     pub id: String,
-    /// Its name without the leading slash.
+    /// The name, without the leading slash.
     pub name: String,
-    /// The image as it was asked for, with registry, tag or digest.
+    /// The image reference that the container was created with, including any registry, tag or digest.
     pub image: String,
-    /// Whether it lives, and how well.
+    /// The run state and health.
     pub state: State,
-    /// Environment variables that begin with `SERVICE_`, `KEY=VALUE`, in their order.
+    /// The `SERVICE_*` environment variables as `KEY=VALUE`, in their original order.
     pub env: Vec<String>,
-    /// Labels that are looked at: those that begin with `SERVICE_`, and the few that settings name.
+    /// The `SERVICE_*` labels, the Compose service label, and the label that `-useIpFromLabel` names.
     pub labels: BTreeMap<String, String>,
     /// `Config.ExposedPorts`.
     pub exposed: Vec<Port>,
@@ -27,33 +27,33 @@ pub struct Container {
     pub network_mode: String,
     /// `NetworkSettings.Networks` by name.
     pub networks: BTreeMap<String, Network>,
-    /// The tags of `-tags`, rendered for this container, before they are split.
+    /// The `-tags` template rendered for this container, not yet split at commas.
     pub extra_tags: String,
 }
 
-/// Whether a container lives, and how well.
+/// The run state and health of a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
-    /// Its process runs, perhaps paused.
+    /// Whether the container is running. A paused container counts as running.
     pub running: bool,
-    /// Its process is frozen.
+    /// Whether the container is paused.
     pub paused: bool,
-    /// What its health check says, if it has one.
+    /// The health status, or `None` if the container has no health check.
     pub health: Option<Health>,
-    /// How its process ended, once it did.
+    /// The exit code, once the container has exited.
     pub exit_code: i64,
-    /// When its process began, as the engine writes it; tells one life from the next.
+    /// The start time as Docker reports it. It distinguishes one run of the container from the next.
     pub started_at: String,
-    /// The number of the signal that asks it to stop.
+    /// The number of the stop signal.
     pub stop_signal: i64,
-    /// How long it gets between that signal and SIGKILL, in seconds.
+    /// The grace period between the stop signal and SIGKILL, in seconds.
     pub stop_timeout: i64,
 }
 
-/// The verdict of a health check.
+/// The status of a container's health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
-    /// There was none yet.
+    /// The check has no result yet.
     Starting,
     /// The last check passed.
     Healthy,
@@ -64,14 +64,14 @@ pub enum Health {
 /// A port of a container.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Port {
-    /// Its number, as text: `8080`.
+    /// The port number as a string, such as `8080`.
     pub number: String,
     /// `tcp`, `udp` or `sctp`.
     pub protocol: String,
 }
 
 impl Port {
-    /// Reads `80/tcp`; a port without a protocol is TCP.
+    /// Parses a port such as `80/tcp`. The protocol defaults to TCP.
     pub fn parse(text: &str) -> Self {
         let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         Self { number: number.to_owned(), protocol: protocol.to_owned() }
@@ -81,50 +81,50 @@ impl Port {
 /// Where a port of a container is published on the host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Binding {
-    /// The address; empty means all of them.
+    /// The host address. An empty string means all addresses.
     pub ip: String,
-    /// The port; empty while there is none.
+    /// The host port, or an empty string if none is assigned yet.
     pub port: String,
 }
 
-/// What a container is in one network.
+/// A container's attachment to one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Network {
     /// The ID of the network.
     pub id: String,
-    /// Whether the network is a part of the LAN (macvlan, ipvlan), if the engine says so.
+    /// Whether the network is part of the LAN (macvlan, ipvlan), or `None` if its driver is unknown.
     pub in_lan: Option<bool>,
-    /// Its IPv4 address, or empty.
+    /// The container's IPv4 address, or an empty string.
     pub ip: String,
-    /// Its IPv6 address, or empty.
+    /// The container's IPv6 address, or an empty string.
     pub ip6: String,
-    /// Which network is the gateway to the outside: the highest.
+    /// The gateway priority. The network with the highest priority provides the default route.
     pub gateway_priority: i64,
 }
 
-/// The container whose network another one uses (`--network container:…`).
+/// The container whose network another container shares (`--network container:…`).
 #[derive(Debug, Clone, Copy)]
 pub enum Owner<'a> {
-    /// The container has a network of its own.
+    /// The container has its own network.
     None,
-    /// This one's.
+    /// The container shares the network of this owner.
     Known(&'a Container),
-    /// One that could not be inspected.
+    /// The owner could not be inspected.
     Missing,
 }
 
 impl Container {
-    /// The ID or name of the container whose network this one uses.
+    /// Returns the ID or name of the container whose network this container shares.
     pub fn network_owner(&self) -> Option<&str> {
         self.network_mode.strip_prefix("container:")
     }
 
-    /// Whether it runs with a port that the engine publishes nowhere.
+    /// Returns whether the container is running and exposes a port that is not published.
     pub(super) fn has_unpublished_ports(&self) -> bool {
         self.state.running && self.exposed.iter().any(|port| self.ports.get(port).is_none_or(Vec::is_empty))
     }
 
-    /// Whether it was started in a network, which may be given by its ID.
+    /// Returns whether the container was started in a network. The network mode may hold a name or an ID.
     pub(super) fn was_started_in(&self, name: &str, network: &Network) -> bool {
         match self.network_mode.as_str() {
             "" | "default" => name == "bridge",
@@ -132,36 +132,37 @@ impl Container {
         }
     }
 
-    /// Whether it only holds the network of a pod: Podman gives it the pod's published ports.
-    pub(super) fn holds_a_pod(&self) -> bool {
+    /// Returns whether this is a pod's infra container. It only holds the network, but Podman lists the pod's
+    /// published ports on it.
+    pub(super) fn is_pod_infra(&self) -> bool {
         let named_by_podman = self.name.strip_suffix("-infra").is_some_and(is_short_id);
         named_by_podman || ["pause", "podman-pause"].contains(&self.image_name())
     }
 
-    /// The last part of the image's name, without tag and digest.
+    /// Returns the last component of the image name, without tag and digest.
     pub(super) fn image_name(&self) -> &str {
         let last = self.image.rsplit('/').next().unwrap_or_default();
         last.split(['@', ':']).next().unwrap_or_default()
     }
 
-    /// The first twelve digits of the ID, as people know them.
+    /// Returns the first 12 digits of the ID, as `docker ps` shows them.
     pub fn short_id(&self) -> &str {
         short(&self.id)
     }
 }
 
-/// Whether a text is what people know a container by that has no other name.
+/// Returns whether `text` looks like a short container ID.
 pub(super) fn is_short_id(text: &str) -> bool {
     text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The first twelve digits of an ID, as people know them.
+/// Returns the first 12 digits of an ID, as `docker ps` shows them.
 pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
-/// A text of somebody else, for a message: quoted, without control characters, and not longer than a line.
-pub(super) fn shown(text: &str) -> String {
+/// Quotes untrusted text for a message. Escapes control characters and truncates to 60 characters.
+pub(super) fn quoted(text: &str) -> String {
     let cut: String = text.chars().take(60).collect();
     let more = if cut.len() < text.len() { "…" } else { "" };
     format!("{cut:?}{more}")

@@ -1,86 +1,87 @@
-//! What has to be written so that etcd holds what it should: the difference, in guarded transactions.
+//! Computes the transactions that bring etcd to the desired state. Does no I/O.
 //!
-//! Pure. Every operation carries what it expects to find. etcd carries a transaction out as a whole or not at all, so a
-//! key that somebody else wrote meanwhile is never overwritten and never deleted by mistake.
+//! Every operation is guarded by the revision at which its key was last observed. Transactions are atomic,
+//! so a key that another client wrote in the meantime is never overwritten or deleted by mistake.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What should be at a key.
+/// The desired state of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
-    /// The value.
+    /// The value to store.
     pub value: Arc<str>,
-    /// The container and the service, as people read them in the log.
+    /// The short container ID and the service ID, for log messages.
     pub service: Arc<str>,
 }
 
-/// Keys that should be in etcd.
+/// The keys that should be in etcd.
 pub type Entries = BTreeMap<Arc<str>, Wanted>;
 
-/// A key as it was last seen in etcd.
+/// The last observed state of a key in etcd.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    /// Its value.
+    /// The stored value.
     pub value: Arc<str>,
-    /// The revision it was last written at.
+    /// The key's modification revision.
     pub revision: i64,
-    /// Whose it is.
+    /// The host that the key belongs to.
     pub owner: Owner,
 }
 
-/// Whose a key is.
+/// The ownership of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Owner {
-    /// This host's, on its lease as it should be.
+    /// The key belongs to this host and has the expected lease.
     Mine,
-    /// This host's, but on no lease or on a former one: it has to be written again, even with the same value.
+    /// The key belongs to this host but has no lease or an old one. It must be rewritten even if its value is
+    /// correct.
     Left,
-    /// Somebody else's.
+    /// The key belongs to another writer.
     Foreign,
 }
 
-/// Keys as they were last seen; those that are not there are absent.
+/// The last observed state of the relevant keys. A key that does not exist has no entry.
 pub type Mirror = BTreeMap<Arc<str>, Seen>;
 
-/// What to do about a key that somebody else holds.
+/// How to handle a desired key that another writer owns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum OnConflict {
-    /// Leave it, and say so.
+    /// Leave the key unchanged and report the conflict.
     #[default]
     Keep,
-    /// Overwrite it, as the original does.
+    /// Overwrite the key, as gliderlabs/registrator does.
     Take,
 }
 
-/// One operation with its guard.
+/// A put or delete, with its guard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// The key.
+    /// The key to put or delete.
     pub key: Arc<str>,
-    /// What to write; nothing means to delete it.
+    /// The value to put, or `None` to delete the key.
     pub value: Option<Arc<str>>,
-    /// The revision the key must have been written at; 0 means that it must not be there.
+    /// The modification revision that the key must have. 0 means that the key must not exist.
     pub expects: i64,
 }
 
-/// What has to be written.
+/// The changes that bring etcd to the desired state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// Transactions, to be carried out in order.
+    /// The transactions, to be committed in order.
     pub batches: Vec<Vec<Operation>>,
-    /// Keys that should be written, but are somebody else's.
+    /// The desired keys that another writer owns.
     pub conflicts: Vec<Arc<str>>,
 }
 
-/// etcd refuses a transaction with more operations (`--max-txn-ops`).
+/// The maximum number of operations in a transaction: the default of etcd's `--max-txn-ops`.
 pub const MOST_OPERATIONS: usize = 128;
 
-/// A third of the largest request that etcd takes.
-const MOST_BYTES: usize = 512 * 1024;
+/// The size limit of a batch: a third of etcd's default request size limit.
+const MAX_BATCH_BYTES: usize = 512 * 1024;
 
-/// The difference between what should be and what was seen.
+/// Compares the desired keys with the observed keys.
 ///
-/// What is to be written stands before what is to be deleted: a service that changes its key is never absent.
+/// Puts come before deletes, so a service whose key changes is always registered.
 pub fn difference(desired: &Entries, seen: &Mirror, on_conflict: OnConflict) -> Difference {
     let mut found = Difference::default();
     let mut operations = Vec::new();
@@ -88,16 +89,16 @@ pub fn difference(desired: &Entries, seen: &Mirror, on_conflict: OnConflict) -> 
         let put = |expects| Operation { key: key.clone(), value: Some(value.clone()), expects };
         match seen.get(key) {
             None => operations.push(put(0)),
-            Some(one) if one.owner == Owner::Mine && one.value == *value => {}
-            Some(one) if one.owner == Owner::Foreign && on_conflict == OnConflict::Keep => {
+            Some(current) if current.owner == Owner::Mine && current.value == *value => {}
+            Some(current) if current.owner == Owner::Foreign && on_conflict == OnConflict::Keep => {
                 found.conflicts.push(key.clone());
             }
-            Some(one) => operations.push(put(one.revision)),
+            Some(current) => operations.push(put(current.revision)),
         }
     }
-    for (key, one) in seen {
-        if one.owner != Owner::Foreign && !desired.contains_key(key) {
-            operations.push(Operation { key: key.clone(), value: None, expects: one.revision });
+    for (key, current) in seen {
+        if current.owner != Owner::Foreign && !desired.contains_key(key) {
+            operations.push(Operation { key: key.clone(), value: None, expects: current.revision });
         }
     }
     found.batches = batches(operations);
@@ -109,9 +110,9 @@ fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
     let mut batch: Vec<Operation> = Vec::new();
     let mut bytes = 0;
     for operation in operations {
-        // The key stands in the guard, the operation, and the reading that follows a guard that did not hold.
+        // The key appears three times: in the guard, the operation, and the read that runs if a guard fails.
         let size = 3 * operation.key.len() + operation.value.as_ref().map_or(0, |value| value.len());
-        if batch.len() == MOST_OPERATIONS || (bytes + size > MOST_BYTES && !batch.is_empty()) {
+        if batch.len() == MOST_OPERATIONS || (bytes + size > MAX_BATCH_BYTES && !batch.is_empty()) {
             all.push(std::mem::take(&mut batch));
             bytes = 0;
         }
@@ -124,13 +125,13 @@ fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
     all
 }
 
-/// Takes a transaction that was carried out into what was seen.
+/// Updates the observed keys after a transaction has been committed.
 pub fn applied(seen: &mut Mirror, batch: &[Operation], revision: i64) {
     for operation in batch {
         match &operation.value {
             Some(value) => {
-                let one = Seen { value: value.clone(), revision, owner: Owner::Mine };
-                seen.insert(operation.key.clone(), one);
+                let current = Seen { value: value.clone(), revision, owner: Owner::Mine };
+                seen.insert(operation.key.clone(), current);
             }
             None => {
                 seen.remove(&operation.key);
@@ -139,7 +140,7 @@ pub fn applied(seen: &mut Mirror, batch: &[Operation], revision: i64) {
     }
 }
 
-/// Whether this host was seen to have a value at a key.
+/// Returns whether `key` was last observed with `value` and belongs to this host.
 pub fn holds(seen: &Mirror, key: &str, value: &str) -> bool {
-    seen.get(key).is_some_and(|one| one.owner == Owner::Mine && *one.value == *value)
+    seen.get(key).is_some_and(|current| current.owner == Owner::Mine && *current.value == *value)
 }

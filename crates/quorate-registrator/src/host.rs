@@ -1,5 +1,7 @@
-//! What this host is called and where others reach it. Its name is looked up at the start, and again when the address is not
-//! the host's any more: the original asks DNS for every port, which made a first look at 100 containers take 15 s.
+//! Determines this host's name and the addresses at which clients reach it.
+//!
+//! The name is resolved at startup, and again when the host loses its address. gliderlabs/registrator queries
+//! DNS for every port, and took 15 s for an initial sync of 100 containers.
 
 use std::{
     fs,
@@ -13,32 +15,30 @@ use super::{
     rules::{Host, Rules},
 };
 
-/// Why the host can't be known.
+/// An error determining the host's address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
-    /// Nobody could reach what would be registered.
-    #[error(
-        "no address is known that others reach this host at: its name {0:?} leads to none; give one with -ip"
-    )]
+    /// The host has no address that clients can reach.
+    #[error("cannot determine the address of host {0:?}; set it with -ip")]
     NoAddress(String),
-    /// The registrator runs in a network of its own.
+    /// The registrator runs in a container with its own network.
     #[error(
-        "{0} is the address of a container, where nobody reaches the ports of this host: give the host's address with -ip, \
-         and start the registrator with --net=host"
+        "the detected address {0} belongs to a container, so clients cannot reach this host's ports there; \
+         set the host's address with -ip, and run the registrator with --net=host"
     )]
     OfContainer(String),
 }
 
-/// The name that was asked for, or that of the system, as Go's `os.Hostname` reads it.
+/// Returns the value of `-host-name`, or the system's host name as Go's `os.Hostname` reads it.
 pub(super) fn name(settings: &Settings) -> String {
     let of_system = || fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
     settings.host_name.clone().unwrap_or_else(of_system)
 }
 
-/// Finds out the addresses of a host that has these containers.
+/// Determines the host's addresses. An address of one of the `containers` is never accepted.
 ///
 /// # Errors
-/// When published ports could not be registered for want of an address.
+/// Returns an error if published ports need a host address and none is found.
 pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<Host, HostError> {
     let mut host = Host { name: name(settings), ..Host::default() };
     if settings.rules.ip.is_some() {
@@ -49,16 +49,16 @@ pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<H
         Err(_) => Vec::new(),
     };
     let text = |found: Option<&IpAddr>| found.map(IpAddr::to_string);
-    // Debian maps a host's own name to 127.0.1.1: then the address that leads out of the host is taken.
+    // Debian resolves the host's own name to 127.0.1.1. Fall back to the source address of the default route.
     host.ip4 = text(resolved.iter().find(|ip| ip.is_ipv4())).or_else(|| source("0.0.0.0:0", "192.0.2.1:9"));
     host.ip6 = text(resolved.iter().find(|ip| ip.is_ipv6())).or_else(|| source("[::]:0", "[2001:db8::1]:9"));
-    // Without --net=host both are those of the registrator's own container.
-    let of_container = |ip: &&String| containers.iter().any(|one| one.addresses.contains(ip));
+    // Without --net=host, both addresses belong to the registrator's own container.
+    let of_container = |ip: &&String| containers.iter().any(|container| container.addresses.contains(ip));
     let taken = host.ip4.iter().chain(&host.ip6).find(of_container).cloned();
     if taken.is_some() {
         (host.ip4, host.ip6) = (None, None);
     }
-    // Without ports at the host's address, or where labels give others, it can do without.
+    // With -internal or -useIpFromLabel, services can be registered without a host address.
     let is_needed = !settings.rules.internal && settings.rules.ip_label.is_none();
     match taken {
         _ if !is_needed || host.address().is_some() => Ok(host),
@@ -67,20 +67,20 @@ pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<H
     }
 }
 
-/// Whether the addresses of a host are those of this machine.
-pub(super) fn is_here(host: &Host) -> bool {
-    host.ip4.iter().chain(&host.ip6).all(|ip| is_of_this_machine(ip))
+/// Returns whether all addresses of `host` are assigned to this machine.
+pub(super) fn is_local(host: &Host) -> bool {
+    host.ip4.iter().chain(&host.ip6).all(|ip| is_local_ip(ip))
 }
 
-/// Whether a value leads to another machine. Addresses of containers don't tell.
-pub(super) fn leads_elsewhere(value: &str, rules: &Rules) -> bool {
-    let is_elsewhere = |ip: String| {
-        rules.ip.as_ref() != Some(&ip) && ip.parse::<IpAddr>().is_ok() && !is_of_this_machine(&ip)
-    };
+/// Returns whether a value holds the IP address of another machine. Always returns `false` with `-internal`
+/// or `-useIpFromLabel`, because a container's address does not identify its host.
+pub(super) fn points_elsewhere(value: &str, rules: &Rules) -> bool {
+    let is_elsewhere =
+        |ip: String| rules.ip.as_ref() != Some(&ip) && ip.parse::<IpAddr>().is_ok() && !is_local_ip(&ip);
     !rules.internal && rules.ip_label.is_none() && address_in(value).is_some_and(is_elsewhere)
 }
 
-fn is_of_this_machine(ip: &str) -> bool {
+fn is_local_ip(ip: &str) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
@@ -88,7 +88,8 @@ fn usable(ip: &IpAddr) -> bool {
     !ip.is_loopback() && !ip.is_unspecified()
 }
 
-/// The address that packets to the outside would come from. Nothing is sent: connecting a UDP socket only chooses a route.
+/// Returns the source address of packets to `to`. Nothing is sent: connecting a UDP socket only selects a
+/// route.
 fn source(from: &str, to: &str) -> Option<String> {
     let to: SocketAddr = to.parse().ok()?;
     let socket = UdpSocket::bind(from).ok()?;

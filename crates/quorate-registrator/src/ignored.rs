@@ -1,20 +1,21 @@
-//! What is not registered.
+//! The reasons why ports and containers are not registered.
 
-/// A port, or a whole container, that is not registered, and why.
+/// The reason why a port or a whole container is not registered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ignored {
-    /// What, in the words of the original: `no published ports`, `port 80 not published on host`, ….
+    /// The text that follows `ignored: ID` in the log. Where gliderlabs/registrator has the same case, the
+    /// wording is the same, such as `no published ports`.
     pub what: String,
-    /// Whether a person should hear of it: what they asked for can't be done.
+    /// Whether to log a warning, because the user probably expects the port to be registered.
     pub warn: bool,
 }
 
 impl Ignored {
-    pub(super) fn quiet(what: impl Into<String>) -> Self {
+    pub(super) fn info(what: impl Into<String>) -> Self {
         Self { what: what.into(), warn: false }
     }
 
-    pub(super) fn loud(what: impl Into<String>) -> Self {
+    pub(super) fn warning(what: impl Into<String>) -> Self {
         Self { what: what.into(), warn: true }
     }
 }

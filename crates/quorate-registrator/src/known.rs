@@ -1,6 +1,6 @@
-//! The containers that are known, and the keys that follow from them.
+//! Tracks the host's containers and derives the desired keys from them.
 //!
-//! Pure: the time comes in as milliseconds since some beginning.
+//! Does no I/O. The caller passes the time as milliseconds since an arbitrary origin.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -16,85 +16,86 @@ use super::{
     service,
 };
 
-/// What was decided before any container was seen.
+/// The configuration that determines how containers map to keys.
 #[derive(Debug, Clone, Default)]
 pub struct Frame {
-    /// Which services there are.
+    /// The options that determine which services are registered.
     pub rules: Rules,
-    /// This host.
+    /// This host's name and addresses.
     pub host: Host,
-    /// What is written for each service.
+    /// The outputs that each service is written to.
     pub outputs: Vec<Output>,
-    /// How long keys of containers that failed stay, in milliseconds (`-deregister=on-success`).
+    /// How long to keep the keys of a failed container, in milliseconds (`-deregister=on-success`).
     pub corpses: Option<u64>,
 }
 
-/// The containers of the host.
+/// The tracked containers of this host.
 #[derive(Debug, Default)]
 pub struct Known {
     frame: Frame,
-    held: BTreeMap<String, Held>,
-    /// Containers that were asked to stop, and until when they are believed to follow.
+    tracked: BTreeMap<String, Tracked>,
+    /// The containers that received their stop signal, each with the time by which it should have exited.
     stopping: BTreeMap<String, u64>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct Tracked {
     container: Container,
     entries: Vec<(Arc<str>, Wanted)>,
-    /// How many names and IDs made no key.
+    /// The number of entries that were rejected for an invalid key or value.
     refused: usize,
-    /// The container has ended; its keys stay until then.
+    /// If the container has failed, the time until which its keys are kept.
     until: Option<u64>,
 }
 
-/// What a look at a container brought.
+/// The result of updating a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct News {
     /// Whether keys may have changed.
     pub changed: bool,
     /// Ports that are not registered, and why.
     pub ignored: Vec<Ignored>,
-    /// Names and IDs that make no key.
+    /// The error messages for entries with an invalid key or value.
     pub refused: Vec<String>,
 }
 
-/// All keys, and those that two containers want.
+/// The desired keys of all containers.
 #[derive(Debug, Clone, Default)]
 pub struct Wish {
-    /// What should be in etcd.
+    /// The keys that should be in etcd.
     pub entries: Entries,
-    /// `KEY: OTHER and SERVICE`, for keys that two services of this host have.
+    /// `KEY: WINNER and LOSER` for each key that two services of this host map to.
     pub duplicates: Vec<String>,
 }
 
 impl Known {
-    /// Nothing is known yet.
+    /// Creates an empty set of containers.
     pub fn new(frame: Frame) -> Self {
-        Self { frame, held: BTreeMap::new(), stopping: BTreeMap::new() }
+        Self { frame, tracked: BTreeMap::new(), stopping: BTreeMap::new() }
     }
 
-    /// Takes in what a container is now.
+    /// Records the current state of a container.
     pub fn put(&mut self, container: Container, now: u64) -> News {
         let id = container.id.clone();
         if !container.state.running {
             let code = container.state.exit_code;
-            // 128 and more mean a signal, and so somebody who wanted it to end; -1 and 255 count too, as in the original.
+            // As in gliderlabs/registrator, an exit code with bit 7 set means a signal and thus a deliberate
+            // stop. That includes -1 and 255.
             let failed = code != 0 && code & 128 == 0;
-            return match (self.frame.corpses.filter(|_| failed), self.held.get_mut(&id)) {
-                (Some(time), Some(held)) => {
-                    held.until.get_or_insert(now.saturating_add(time));
+            return match (self.frame.corpses.filter(|_| failed), self.tracked.get_mut(&id)) {
+                (Some(time), Some(tracked)) => {
+                    tracked.until.get_or_insert(now.saturating_add(time));
                     News::default()
                 }
                 (None, _) | (_, None) => News { changed: self.remove(&id), ..News::default() },
             };
         }
-        let mut news = self.hold(container);
-        news.changed |= self.hold_dependents(&id);
+        let mut news = self.track(container);
+        news.changed |= self.track_dependents(&id);
         news
     }
 
-    fn hold(&mut self, container: Container) -> News {
+    fn track(&mut self, container: Container) -> News {
         let owner = match container.network_owner() {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
@@ -102,10 +103,10 @@ impl Known {
         let found = service::services(&container, owner, &self.frame.rules, &self.frame.host);
         let mut news = News { ignored: found.ignored, ..News::default() };
         let mut entries = Vec::new();
-        for one in &found.services {
-            let label: Arc<str> = format!("{} {}", container.short_id(), one.id).into();
+        for service in &found.services {
+            let label: Arc<str> = format!("{} {}", container.short_id(), service.id).into();
             for output in &self.frame.outputs {
-                match output.entry(one) {
+                match output.entry(service) {
                     Ok(None) => {}
                     Ok(Some((key, value))) => {
                         entries.push((key.into(), Wanted { value: value.into(), service: label.clone() }));
@@ -114,27 +115,27 @@ impl Known {
                 }
             }
         }
-        news.changed = match self.held.get(&container.id) {
+        news.changed = match self.tracked.get(&container.id) {
             Some(before) => before.until.is_some() || before.entries != entries,
             None => !entries.is_empty(),
         };
         let refused = news.refused.len();
-        self.held.insert(container.id.clone(), Held { container, entries, refused, until: None });
+        self.tracked.insert(container.id.clone(), Tracked { container, entries, refused, until: None });
         news
     }
 
-    /// Takes in that a container is gone. Whether keys may have changed.
+    /// Removes a container. Returns whether keys may have changed.
     pub fn remove(&mut self, id: &str) -> bool {
         self.stopping.remove(id);
-        let held = self.held.remove(id);
-        held.is_some_and(|held| self.hold_dependents(id) || !held.entries.is_empty())
+        let tracked = self.tracked.remove(id);
+        tracked.is_some_and(|tracked| self.track_dependents(id) || !tracked.entries.is_empty())
     }
 
-    /// Forgets all containers that are not listed any more; those that failed stay until their time is over. Whether keys
-    /// may have changed.
+    /// Removes the containers that are no longer listed, except failed containers whose keys are being kept.
+    /// Returns whether keys may have changed.
     pub fn keep_only(&mut self, listed: impl Fn(&str) -> bool) -> bool {
-        let is_gone = |(id, held): &(&String, &Held)| held.until.is_none() && !listed(id);
-        let gone: Vec<String> = self.held.iter().filter(is_gone).map(|(id, _)| id.clone()).collect();
+        let is_gone = |(id, tracked): &(&String, &Tracked)| tracked.until.is_none() && !listed(id);
+        let gone: Vec<String> = self.tracked.iter().filter(is_gone).map(|(id, _)| id.clone()).collect();
         let mut changed = false;
         for id in gone {
             changed |= self.remove(&id);
@@ -142,24 +143,25 @@ impl Known {
         changed
     }
 
-    /// The host, as others know it.
+    /// Returns this host's name and addresses.
     pub fn host(&self) -> &Host {
         &self.frame.host
     }
 
-    /// Takes in that others reach this host elsewhere now.
+    /// Updates the host's addresses, and recomputes the keys of the running containers.
     pub fn move_to(&mut self, host: Host) {
         self.frame.host = host;
-        let living = self.held.values().filter(|held| held.until.is_none());
-        for container in living.map(|held| held.container.clone()).collect::<Vec<_>>() {
-            self.hold(container);
+        let running = self.tracked.values().filter(|tracked| tracked.until.is_none());
+        for container in running.map(|tracked| tracked.container.clone()).collect::<Vec<_>>() {
+            self.track(container);
         }
     }
 
-    /// Takes in that a container was sent the signal that asks it to stop.
+    /// Withdraws a container's keys for its stop timeout if `signal` is its stop signal. Returns whether it
+    /// is.
     pub fn asked_to_stop(&mut self, id: &str, signal: i64, now: u64) -> bool {
-        let Some(held) = self.held.get(id) else { return false };
-        let state = &held.container.state;
+        let Some(tracked) = self.tracked.get(id) else { return false };
+        let state = &tracked.container.state;
         if state.stop_signal != signal {
             return false;
         }
@@ -168,49 +170,51 @@ impl Known {
         true
     }
 
-    /// Takes in that a container began a new life, so that nobody waits for its end.
+    /// Records that a container has started, which cancels a pending stop.
     pub fn began(&mut self, id: &str) {
         self.stopping.remove(id);
     }
 
-    /// Lets go what has had its time. Whether keys may have changed.
+    /// Drops failed containers and pending stops whose time is up. Returns whether keys may have changed.
     pub fn expire(&mut self, now: u64) -> bool {
-        let before = self.held.len() + self.stopping.len();
-        self.held.retain(|_, held| held.until.is_none_or(|until| until > now));
+        let before = self.tracked.len() + self.stopping.len();
+        self.tracked.retain(|_, tracked| tracked.until.is_none_or(|until| until > now));
         self.stopping.retain(|_, until| *until > now);
-        before != self.held.len() + self.stopping.len()
+        before != self.tracked.len() + self.stopping.len()
     }
 
-    /// When something will have had its time, if anything will.
+    /// Returns the next time at which [`Self::expire`] has something to drop.
     pub fn next_expiry(&self) -> Option<u64> {
-        let all = self.held.values().filter_map(|held| held.until).chain(self.stopping.values().copied());
-        // The largest number means never.
+        let all =
+            self.tracked.values().filter_map(|tracked| tracked.until).chain(self.stopping.values().copied());
+        // `u64::MAX` means never.
         all.filter(|until| *until < u64::MAX).min()
     }
 
-    /// Containers whose network is used by others, and that are not known.
+    /// Returns the untracked containers whose network a tracked container shares.
     pub fn missing_owners(&self) -> BTreeSet<String> {
-        let owners = self.held.values().filter_map(|held| held.container.network_owner());
+        let owners = self.tracked.values().filter_map(|tracked| tracked.container.network_owner());
         owners.filter(|owner| self.find(owner).is_none()).map(str::to_owned).collect()
     }
 
-    /// A known container, unless it has ended.
+    /// Returns a tracked container, unless it has exited.
     pub fn container(&self, id: &str) -> Option<&Container> {
-        self.held.get(id).filter(|held| held.until.is_none()).map(|held| &held.container)
+        self.tracked.get(id).filter(|tracked| tracked.until.is_none()).map(|tracked| &tracked.container)
     }
 
-    /// How many containers are known, and how many of their names and IDs made no key.
+    /// Returns the number of tracked containers and the number of rejected entries.
     pub fn counts(&self) -> (usize, usize) {
-        (self.held.len(), self.held.values().map(|held| held.refused).sum())
+        (self.tracked.len(), self.tracked.values().map(|tracked| tracked.refused).sum())
     }
 
-    /// All keys and values. Of two containers with one key, the one that began first has it.
+    /// Returns the desired keys. If two containers map to the same key, the container that started first
+    /// wins.
     pub fn wish(&self) -> Wish {
         let mut wish = Wish::default();
-        let serves = |held: &&Held| !self.stopping.contains_key(&held.container.id);
-        let mut order: Vec<&Held> = self.held.values().filter(serves).collect();
-        order.sort_by_key(|held| &held.container.state.started_at);
-        for (key, wanted) in order.into_iter().flat_map(|held| &held.entries) {
+        let serves = |tracked: &&Tracked| !self.stopping.contains_key(&tracked.container.id);
+        let mut order: Vec<&Tracked> = self.tracked.values().filter(serves).collect();
+        order.sort_by_key(|tracked| &tracked.container.state.started_at);
+        for (key, wanted) in order.into_iter().flat_map(|tracked| &tracked.entries) {
             match wish.entries.entry(key.clone()) {
                 Entry::Vacant(free) => _ = free.insert(wanted.clone()),
                 Entry::Occupied(taken) => {
@@ -222,24 +226,25 @@ impl Known {
         wish
     }
 
-    /// A container by its ID or name.
+    /// Finds a container by ID or name.
     fn find(&self, owner: &str) -> Option<&Container> {
-        let by_name = || self.held.values().find(|held| held.container.name == owner);
-        self.held.get(owner).or_else(by_name).map(|held| &held.container)
+        let by_name = || self.tracked.values().find(|tracked| tracked.container.name == owner);
+        self.tracked.get(owner).or_else(by_name).map(|tracked| &tracked.container)
     }
 
-    /// Looks anew at the living containers that use the network of this one. Whether keys may have changed.
-    fn hold_dependents(&mut self, id: &str) -> bool {
-        let name = self.held.get(id).map(|held| held.container.name.as_str());
-        let depends = |held: &&Held| {
-            let owner = held.container.network_owner();
-            held.until.is_none() && owner.is_some_and(|owner| owner == id || Some(owner) == name)
+    /// Recomputes the keys of the running containers that share the network of container `id`. Returns
+    /// whether keys may have changed.
+    fn track_dependents(&mut self, id: &str) -> bool {
+        let name = self.tracked.get(id).map(|tracked| tracked.container.name.as_str());
+        let depends = |tracked: &&Tracked| {
+            let owner = tracked.container.network_owner();
+            tracked.until.is_none() && owner.is_some_and(|owner| owner == id || Some(owner) == name)
         };
         let all: Vec<Container> =
-            self.held.values().filter(depends).map(|held| held.container.clone()).collect();
+            self.tracked.values().filter(depends).map(|tracked| tracked.container.clone()).collect();
         let mut changed = false;
-        for one in all {
-            changed |= self.hold(one).changed;
+        for container in all {
+            changed |= self.track(container).changed;
         }
         changed
     }

@@ -4,8 +4,9 @@
 //! Docker event ──► list and inspect ──► containers to keys ──► diff ──► etcd, on one lease
 //! ```
 //!
-//! The decisions are pure: [`service`] turns a container into services, [`layout`] turns services into keys, and [`diff`]
-//! compares the keys with etcd's. Only [`docker`] and [`etcd`] talk to other systems. This crate does not depend on kube.
+//! The decisions are pure: [`service`] turns a container into services, [`layout`] turns services into keys,
+//! and [`diff`] compares the keys with etcd's. [`docker`] and [`etcd`] hold the clients of those systems.
+//! This crate does not depend on kube.
 //!
 //! ```
 //! use quorate_registrator::layout::Prefix;
@@ -29,12 +30,12 @@ pub mod ignored;
 pub mod known;
 pub mod layout;
 mod listen;
-mod look;
 mod metadata;
 pub mod metrics;
 pub mod rules;
 pub mod run;
 pub mod service;
+mod sync;
 pub mod tags;
 pub mod template;
 mod unread;

@@ -1,4 +1,4 @@
-//! Listens to the engine's events, and begins again whenever the stream breaks.
+//! Subscribes to Docker events, and resubscribes whenever the stream breaks.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ use super::{
     metrics::Metrics,
 };
 
-/// What was heard.
+/// A notification for the sync loop.
 pub(super) enum Event {
-    /// An event.
+    /// A container event.
     Heard(Heard),
-    /// The stream is new: anything may have happened before it.
+    /// A new subscription has started, so earlier events may have been missed.
     Subscribed,
 }
 
-/// Listens for as long as there is an engine to come back, and answers why there is none. A stream that ends is subscribed to
-/// again, after a pause that grows while nothing comes of it.
+/// Forwards events to the sync loop, and resubscribes with exponential backoff when the stream ends. Returns
+/// only if the Docker socket is stale, because no retry can succeed then.
 pub(super) async fn listen(
     engine: Engine,
-    tell: mpsc::UnboundedSender<Event>,
+    sender: mpsc::UnboundedSender<Event>,
     metrics: Metrics,
 ) -> EngineError {
     let mut pause = Duration::from_millis(100);
@@ -34,17 +34,17 @@ pub(super) async fn listen(
         let began = Instant::now();
         let mut events = engine.events();
         metrics.listening(true);
-        // Who is told ends together with this function.
-        let _ = tell.send(Event::Subscribed);
+        // The receiver is only dropped together with this future, so a failed send needs no handling.
+        let _ = sender.send(Event::Subscribed);
         let mut heard_any = false;
         let why = loop {
             match events.next().await {
                 Ok(Some(heard)) => {
                     heard_any = true;
                     metrics.heard();
-                    let _ = tell.send(Event::Heard(heard));
+                    let _ = sender.send(Event::Heard(heard));
                 }
-                Ok(None) => break "it ended".to_owned(),
+                Ok(None) => break "the server closed the stream".to_owned(),
                 Err(error @ EngineError::OldSocket(_)) => return error,
                 Err(error) => {
                     metrics.docker_error();
@@ -56,9 +56,9 @@ pub(super) async fn listen(
         if began.elapsed() > Duration::from_secs(10) {
             pause = Duration::from_millis(100);
         }
-        // An engine that is away for an hour is not worth a line for each try.
+        // During a long Docker outage, log each distinct error once instead of on every retry.
         if complaint.is_new(&why) || heard_any {
-            tracing::warn!("the stream of events broke: {why}; subscribing again until it works");
+            tracing::warn!(error = %why, "lost the Docker event stream; reconnecting");
         }
         sleep(pause).await;
         pause = (pause * 2).min(Duration::from_secs(5));

@@ -1,13 +1,14 @@
-//! `SERVICE_*`: what a container says about its services in environment variables and labels.
+//! Parses the `SERVICE_*` environment variables and labels of a container. Does no I/O.
 //!
-//! Pure. What names a port and its protocol wins over what names the port, that over what names a range of ports, and that
-//! over what names none. Among equals labels win over variables, and the later entry wins.
+//! The most specific entry wins: a single port, then a port range, then an entry for all ports. For the same
+//! ports, an entry that names the protocol wins. Among equally specific entries, labels override environment
+//! variables, and later entries override earlier ones.
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use super::container::{Container, Port};
 
-/// What is said about one port of a container. Keys are in lower case and without `SERVICE_`.
+/// The metadata of one container port. Keys are lowercase and have no `SERVICE_` prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Metadata {
     values: BTreeMap<String, Value>,
@@ -16,23 +17,23 @@ pub(super) struct Metadata {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Value {
     text: String,
-    numbers: Numbers,
+    scope: Scope,
     names_protocol: bool,
 }
 
-/// Which ports an entry is about, from the widest to the narrowest.
+/// The ports that an entry applies to, from the least to the most specific.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Numbers {
+enum Scope {
     All,
     Range,
     One,
 }
 
-/// Keys with a meaning of their own; all others are attributes of the service.
+/// The keys with a special meaning. All other keys are attributes of the service.
 const RESERVED: [&str; 3] = ["name", "id", "tags"];
 
 impl Metadata {
-    /// Gathers what is said about one port of a container.
+    /// Collects the entries that apply to one port of a container.
     pub(super) fn of(container: &Container, port: &Port) -> Self {
         let mut metadata = Self::default();
         for (key, text) in container.env.iter().filter_map(|entry| entry.split_once('=')) {
@@ -48,64 +49,63 @@ impl Metadata {
         let Some(rest) = key.strip_prefix("SERVICE_") else { return };
         let rest = rest.to_lowercase();
         let (first, behind) = rest.split_once('_').unwrap_or((&rest, ""));
-        let (numbers, is_meant, key) = match range(first) {
-            // As text, like the original: 080 is not 80.
-            None if is_integer(first) && !behind.is_empty() => (Numbers::One, first == port.number, behind),
+        let (scope, applies, key) = match range(first) {
+            // Compare as strings, like gliderlabs/registrator: 080 does not match 80.
+            None if is_integer(first) && !behind.is_empty() => (Scope::One, first == port.number, behind),
             Some(range) if !behind.is_empty() => {
-                (Numbers::Range, port.number.parse().is_ok_and(|number| range.contains(&number)), behind)
+                (Scope::Range, port.number.parse().is_ok_and(|number| range.contains(&number)), behind)
             }
-            _ => (Numbers::All, true, rest.as_str()),
+            _ => (Scope::All, true, rest.as_str()),
         };
         let (protocol, key) = match key.split_once('_') {
-            Some((protocol @ ("tcp" | "udp" | "sctp"), key)) if numbers > Numbers::All => {
-                (Some(protocol), key)
-            }
+            Some((protocol @ ("tcp" | "udp" | "sctp"), key)) if scope > Scope::All => (Some(protocol), key),
             _ => (None, key),
         };
-        if !is_meant || protocol.is_some_and(|protocol| protocol != port.protocol) {
+        if !applies || protocol.is_some_and(|protocol| protocol != port.protocol) {
             return;
         }
-        // An empty name for a port would hide the name for all and take the suffix away: it counts as not given.
-        if key == "name" && text.is_empty() && numbers > Numbers::All {
+        // Ignore an empty port-specific name. It would hide `SERVICE_NAME` and suppress the port suffix.
+        if key == "name" && text.is_empty() && scope > Scope::All {
             return;
         }
-        let value = Value { text: text.to_owned(), numbers, names_protocol: protocol.is_some() };
-        let rank = |value: &Value| (value.numbers, value.names_protocol);
+        let value = Value { text: text.to_owned(), scope, names_protocol: protocol.is_some() };
+        let rank = |value: &Value| (value.scope, value.names_protocol);
         if self.values.get(key).is_none_or(|known| rank(known) <= rank(&value)) {
             self.values.insert(key.to_owned(), value);
         }
     }
 
-    /// The value of a key, unless it is empty.
+    /// Returns the value of a key, unless it is empty.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(|value| value.text.as_str()).filter(|text| !text.is_empty())
     }
 
-    /// Whether the port is not to be registered.
+    /// Returns whether `SERVICE_IGNORE` excludes the port.
     pub(super) fn ignores(&self) -> bool {
-        let says_no = |text: &str| ["false", "no", "0"].iter().any(|no| text.eq_ignore_ascii_case(no));
-        self.get("ignore").is_some_and(|text| !says_no(text))
+        let is_false = |text: &str| ["false", "no", "0"].iter().any(|no| text.eq_ignore_ascii_case(no));
+        self.get("ignore").is_some_and(|text| !is_false(text))
     }
 
-    /// Whether the name was given for this very port, so that it needs no suffix to be told from others.
-    pub(super) fn names_the_port(&self) -> bool {
-        self.values.get("name").is_some_and(|value| value.numbers == Numbers::One)
+    /// Returns whether the name was set for this port alone, in which case it needs no port suffix.
+    pub(super) fn has_port_specific_name(&self) -> bool {
+        self.values.get("name").is_some_and(|value| value.scope == Scope::One)
     }
 
-    /// All that has no meaning of its own. An `ignore` that ignores nothing stays, as in the original.
+    /// Returns all entries that are not reserved. As in gliderlabs/registrator, this includes an `ignore`
+    /// entry that does not exclude the port.
     pub(super) fn attributes(&self) -> BTreeMap<String, String> {
         let own = self.values.iter().filter(|(key, _)| !RESERVED.contains(&key.as_str()));
         own.map(|(key, value)| (key.clone(), value.text.clone())).collect()
     }
 }
 
-/// What Go's `strconv.Atoi` reads.
+/// Returns whether `text` has the syntax that Go's `strconv.Atoi` accepts.
 fn is_integer(text: &str) -> bool {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// `8000-8010`.
+/// Parses a port range such as `8000-8010`.
 fn range(text: &str) -> Option<RangeInclusive<u16>> {
     let (low, high) = text.split_once('-')?;
     Some(low.parse().ok()?..=high.parse().ok()?)

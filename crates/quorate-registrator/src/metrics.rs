@@ -1,4 +1,4 @@
-//! What the registrator tells of itself in numbers, and whether it works.
+//! The registrator's Prometheus metrics, and its liveness and readiness checks.
 
 use std::{
     fmt,
@@ -18,7 +18,7 @@ use quorate_telemetry::{Register, http::Program};
 /// The name of a label and its value.
 type Label = [(&'static str, &'static str); 1];
 
-/// All metrics. A copy counts into the same.
+/// The registrator's metrics. Clones share the same values.
 #[derive(Debug, Clone)]
 pub struct Metrics {
     registry: Arc<Registry>,
@@ -36,11 +36,11 @@ pub struct Metrics {
     full_pass: Gauge,
     in_step: Gauge,
     twins: Gauge,
-    seen: Arc<Mutex<Seen>>,
+    health: Arc<Mutex<Health>>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct Health {
     lease_until: Option<Instant>,
     full_pass: bool,
     pass_began: Option<Instant>,
@@ -48,28 +48,28 @@ struct Seen {
     writing: bool,
 }
 
-/// A pass takes seconds at the most, even when the engine hangs; one that takes this long is stuck.
-const PASS_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time after which a sync counts as stuck. A sync normally takes seconds, even if Docker hangs.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(180);
 
 impl Default for Metrics {
     fn default() -> Self {
         let mut all = Registry::with_prefix("registrator");
         Self {
-            services: all.add("services", "Keys of this host by state"),
-            containers: all.add("containers", "Containers that run"),
-            events: all.add("events", "Events of the engine that were looked at"),
-            streams: all.add("event_streams", "How often events were subscribed to"),
-            passes: all.add("passes", "Passes by kind: events or full"),
-            pass_times: all.add_durations("pass_duration_seconds", "Duration of a pass", 14),
-            writes: all.add("writes", "Keys written and deleted"),
-            docker_errors: all.add("docker_errors", "Questions that the engine did not answer"),
-            etcd_errors: all.add("etcd_errors", "Calls to etcd that failed, by what it means"),
-            lease: all.add("lease_ttl_seconds", "How long the lease lives without a sign"),
-            lost_leases: all.add("leases_lost", "How often the lease was gone"),
-            full_pass: all.add("last_full_pass_timestamp_seconds", "When everything was looked at last"),
-            in_step: all.add("in_step", "1 while etcd holds every key as it should"),
-            twins: all.add("twins", "1 while another registrator runs for this host"),
-            seen: Arc::default(),
+            services: all.add("services", "Number of this host's service keys, by state"),
+            containers: all.add("containers", "Number of containers that the registrator tracks"),
+            events: all.add("events", "Container events received from Docker"),
+            streams: all.add("event_streams", "Attempts to subscribe to Docker events"),
+            passes: all.add("passes", "Container syncs, by kind: events or full"),
+            pass_times: all.add_durations("pass_duration_seconds", "Duration of a container sync", 14),
+            writes: all.add("writes", "Keys changed in etcd, by kind: put or delete"),
+            docker_errors: all.add("docker_errors", "Failed Docker API requests"),
+            etcd_errors: all.add("etcd_errors", "Failed etcd requests, by kind of error"),
+            lease: all.add("lease_ttl_seconds", "Time until the lease expires unless it is renewed"),
+            lost_leases: all.add("leases_lost", "Times that the lease expired or was revoked unexpectedly"),
+            full_pass: all.add("last_full_pass_timestamp_seconds", "Unix time of the last full sync"),
+            in_step: all.add("in_step", "1 if this host's keys in etcd are in sync, otherwise 0"),
+            twins: all.add("twins", "1 if another registrator is running for this host, otherwise 0"),
+            health: Arc::default(),
             registry: Arc::new(all),
         }
     }
@@ -77,17 +77,17 @@ impl Default for Metrics {
 
 impl Metrics {
     fn services(&self, state: &'static str, count: usize) {
-        self.services.get_or_create(&[("state", state)]).set(whole(count));
+        self.services.get_or_create(&[("state", state)]).set(gauge_value(count));
     }
 
-    /// How many keys are wanted by two services of this host, and how many names and IDs make none.
+    /// Sets the numbers of tracked containers, duplicate keys and rejected keys.
     pub fn decided(&self, containers: usize, duplicates: usize, refused: usize) {
-        self.containers.set(whole(containers));
+        self.containers.set(gauge_value(containers));
         self.services("duplicate", duplicates);
         self.services("refused", refused);
     }
 
-    /// How many keys are in etcd as they should, and how many are somebody else's.
+    /// Sets the numbers of registered keys and of keys that another writer owns.
     pub fn written(&self, registered: usize, conflicts: usize) {
         self.services("registered", registered);
         self.services("conflict", conflicts);
@@ -98,29 +98,29 @@ impl Metrics {
         self.events.inc();
     }
 
-    /// Whether events are heard.
+    /// Records whether the Docker event stream is connected.
     pub fn listening(&self, listening: bool) {
         if listening {
             self.streams.inc();
         }
-        self.seen.lock().listening = listening;
+        self.health.lock().listening = listening;
     }
 
-    /// A pass begins.
+    /// Records the start of a sync.
     pub fn pass_begins(&self) {
-        self.seen.lock().pass_began = Some(Instant::now());
+        self.health.lock().pass_began = Some(Instant::now());
     }
 
-    /// A pass has ended.
+    /// Records the end of a sync. `full` is whether it listed all containers.
     pub fn passed(&self, full: bool) {
-        let mut seen = self.seen.lock();
-        if let Some(began) = seen.pass_began.take() {
+        let mut health = self.health.lock();
+        if let Some(began) = health.pass_began.take() {
             self.pass_times.observe(began.elapsed().as_secs_f64());
         }
         let kind = if full { "full" } else { "events" };
         self.passes.get_or_create(&[("kind", kind)]).inc();
         if full {
-            seen.full_pass = true;
+            health.full_pass = true;
             self.full_pass.set(Timestamp::now().as_second());
         }
     }
@@ -132,45 +132,46 @@ impl Metrics {
         }
     }
 
-    /// Whether all keys are in etcd as they should be.
+    /// Records whether this host's keys in etcd are in sync.
     pub fn writing(&self, works: bool) {
         self.in_step.set(i64::from(works));
-        self.seen.lock().writing = works;
+        self.health.lock().writing = works;
     }
 
-    /// Counts a question that the engine did not answer.
+    /// Counts a failed Docker API request.
     pub fn docker_error(&self) {
         self.docker_errors.inc();
     }
 
-    /// Counts a call to etcd that failed, by what that means.
+    /// Counts a failed etcd request.
     pub fn etcd_error(&self, kind: &'static str) {
         self.etcd_errors.get_or_create(&[("kind", kind)]).inc();
     }
 
-    /// The lease was kept alive, for this many seconds.
+    /// Records that the lease was renewed for `seconds`.
     pub fn lease_ttl(&self, seconds: i64) {
         let time = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-        self.seen.lock().lease_until = Instant::now().checked_add(time);
+        self.health.lock().lease_until = Instant::now().checked_add(time);
     }
 
-    /// The lease was gone.
+    /// Records that the lease expired or was revoked.
     pub fn lease_lost(&self) {
         self.lost_leases.inc();
-        self.seen.lock().lease_until = None;
+        self.health.lock().lease_until = None;
     }
 
-    /// Whether another registrator runs for this host.
+    /// Records whether another registrator is running for this host.
     pub fn twin(&self, is_there: bool) {
         self.twins.set(i64::from(is_there));
     }
 
-    /// All of it in the text format of Prometheus.
+    /// Encodes all metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// When a metric can't be written as text.
+    /// Returns an error if a metric cannot be encoded.
     pub fn render(&self) -> Result<String, fmt::Error> {
-        let left = self.seen.lock().lease_until.map(|until| until.saturating_duration_since(Instant::now()));
+        let left =
+            self.health.lock().lease_until.map(|until| until.saturating_duration_since(Instant::now()));
         let left = left.map_or(0, |left| left.as_secs());
         self.lease.set(i64::try_from(left).unwrap_or(i64::MAX));
         let mut text = String::new();
@@ -179,33 +180,33 @@ impl Metrics {
     }
 }
 
-/// It works while passes come to an end. It does its part once etcd holds what it should: events are heard, everything was
-/// looked at, and it was written.
+/// The registrator is healthy unless a sync is stuck. It is ready once a full sync has finished, while the
+/// event stream is connected and the keys in etcd are in sync.
 impl Program for Metrics {
     fn metrics(&self) -> Result<String, fmt::Error> {
         self.render()
     }
 
     fn healthy(&self) -> Result<(), String> {
-        match self.seen.lock().pass_began {
-            Some(began) if began.elapsed() > PASS_TIMEOUT => {
-                Err(format!("the pass that began {} s ago hangs", began.elapsed().as_secs()))
+        match self.health.lock().pass_began {
+            Some(began) if began.elapsed() > SYNC_TIMEOUT => {
+                Err(format!("the current sync has been stuck for {} s", began.elapsed().as_secs()))
             }
             _ => Ok(()),
         }
     }
 
     fn ready(&self) -> Result<(), String> {
-        let seen = self.seen.lock();
-        match (seen.full_pass, seen.listening, seen.writing) {
-            (false, ..) => Err("the containers were not looked at yet".into()),
-            (_, false, _) => Err("the engine's events are not heard".into()),
-            (.., false) => Err("not everything could be written to etcd yet".into()),
+        let health = self.health.lock();
+        match (health.full_pass, health.listening, health.writing) {
+            (false, ..) => Err("the initial container sync has not finished".into()),
+            (_, false, _) => Err("the Docker event stream is not connected".into()),
+            (.., false) => Err("the keys in etcd are not in sync".into()),
             _ => Ok(()),
         }
     }
 }
 
-fn whole(count: usize) -> i64 {
+fn gauge_value(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }

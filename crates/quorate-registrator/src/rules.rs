@@ -1,39 +1,37 @@
-//! What decides about services beside the containers: what a person asked for, and how others know this host.
-//!
-//! Pure.
+//! The inputs besides the containers that determine the services: options and the host's identity.
 
-/// What a person asked for, as far as it decides about services.
+/// The command-line options that determine which services are registered, and at which address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rules {
     /// `-ip`: the address of every published port.
     pub ip: Option<String>,
-    /// `-internal`: exposed ports at the container's own address.
+    /// `-internal`: register exposed ports at the container's own address.
     pub internal: bool,
-    /// `-explicit`: only ports with a name of their own.
+    /// `-explicit`: register only ports that have an explicit service name.
     pub explicit: bool,
     /// `-useIpFromLabel`: the label whose value is the address.
     pub ip_label: Option<String>,
-    /// `-network`: whose address `-internal` takes.
+    /// `-network`: the network whose address `-internal` uses.
     pub network: Option<String>,
-    /// `-health`: only while the health check passes.
+    /// `-health`: register a container only while its health check passes.
     pub healthy_only: bool,
-    /// `-pause=remove`: not while the container is paused.
+    /// `-pause=remove`: deregister a container while it is paused.
     pub unless_paused: bool,
 }
 
-/// The host, as it is known to others.
+/// The name and addresses of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Host {
-    /// Its name, the first part of IDs.
+    /// The host name, which is the first part of default service IDs.
     pub name: String,
-    /// The IPv4 address that others reach it at, if there is one.
+    /// The IPv4 address at which clients reach the host.
     pub ip4: Option<String>,
-    /// The IPv6 address that others reach it at, if there is one.
+    /// The IPv6 address at which clients reach the host.
     pub ip6: Option<String>,
 }
 
 impl Host {
-    /// An address that others reach it at, if there is one.
+    /// Returns the IPv4 address, or the IPv6 address if there is none.
     pub(super) fn address(&self) -> Option<&str> {
         self.ip4.as_deref().or(self.ip6.as_deref())
     }

@@ -1,7 +1,7 @@
-//! Container to services: which ports of a container are registered, under which name and ID.
+//! Converts a container into services: which ports are registered, and under which name and ID. Does no I/O.
 //!
-//! Pure. The rules are those of gliderlabs/registrator (`bridge/bridge.go`), told in docs/registrator.md; where they
-//! lead to a key that no client can use, the rule that can be used stands here, with its reason.
+//! The rules follow gliderlabs/registrator (`bridge/bridge.go`) and are described in docs/registrator.md.
+//! They deviate only where that project writes a key that no client can use, and a comment gives the reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,53 +17,53 @@ use super::{
 /// One registered port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
-    /// Its name.
+    /// The service name.
     pub name: String,
-    /// Its ID, alike on no other host: `HOST:CONTAINER:PORT` unless the container gives another.
+    /// The service ID, which must be unique across hosts. Defaults to `HOST:CONTAINER:PORT`.
     pub id: String,
-    /// The address clients reach it at.
+    /// The address that clients connect to.
     pub ip: String,
-    /// The port clients reach it at.
+    /// The port that clients connect to.
     pub port: u16,
     /// The port inside the container.
     pub exposed_port: u16,
     /// `tcp`, `udp` or `sctp`.
     pub protocol: String,
-    /// Its tags, in the order of the original.
+    /// The tags, in the same order as in gliderlabs/registrator.
     pub tags: Vec<String>,
-    /// What else the container says of it.
+    /// The remaining `SERVICE_*` metadata.
     pub attributes: BTreeMap<String, String>,
-    /// The container.
+    /// The container's full ID.
     pub container_id: String,
     /// The container's name.
     pub container_name: String,
 }
 
-/// All services of a container, and what of it is not registered.
+/// The services of a container, and the reasons for its unregistered ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Services {
-    /// To be registered.
+    /// The services to register.
     pub services: Vec<Service>,
-    /// Not to be registered.
+    /// The reasons why ports are not registered.
     pub ignored: Vec<Ignored>,
 }
 
-/// The services of a container.
+/// Returns the services of a container.
 pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &Host) -> Services {
     let mut found = Services::default();
     let why = match &container.state {
-        // What has ended serves nobody, whatever ports its image declares.
+        // An exited container serves nothing, whatever ports its image declares.
         state if !state.running => Some("container is not running"),
         state if rules.unless_paused && state.paused => Some("container is paused"),
         state if rules.healthy_only && !matches!(state.health, None | Some(Health::Healthy)) => {
             Some("container is not healthy")
         }
-        _ if container.holds_a_pod() => Some("its ports are those of the other containers of its pod"),
+        _ if container.is_pod_infra() => Some("infra container of a pod"),
         _ => None,
     };
     let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
     if let Some(why) = why.or(ports.is_empty().then_some("no published ports")) {
-        found.ignored.push(Ignored::quiet(why));
+        found.ignored.push(Ignored::info(why));
         return found;
     }
     let mut reached = Vec::new();
@@ -81,7 +81,7 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
             Err(why) => found.ignored.push(why),
         }
     }
-    separate(&mut found);
+    deduplicate_ids(&mut found);
     found
 }
 
@@ -95,24 +95,21 @@ fn service(
 ) -> Result<Service, Ignored> {
     let metadata = Metadata::of(container, port);
     if metadata.ignores() {
-        return Err(Ignored::quiet(format!("service on port {}", port.number)));
+        return Err(Ignored::info(format!("service on port {}", port.number)));
     }
     let given = metadata.get("name");
     if given.is_none() && rules.explicit {
-        return Err(Ignored::quiet(format!("service on port {}: no name is given", port.number)));
+        return Err(Ignored::info(format!("service on port {}: -explicit requires a name", port.number)));
     }
     let mut name = given.map_or_else(|| default_name(container), str::to_owned);
-    if group && !metadata.names_the_port() {
+    if group && !metadata.has_port_specific_name() {
         name = format!("{name}-{}", port.number);
     }
     let ip = address::at(container, reach, rules, host)
-        .map_err(|why| Ignored::loud(format!("port {}: {why}", port.number)))?;
+        .map_err(|why| Ignored::warning(format!("port {}: {why}", port.number)))?;
     let number = |text: &str| text.parse().ok().filter(|number| *number > 0_u16);
     let (Some(exposed_port), Some(public)) = (number(&port.number), number(&reach.port)) else {
-        return Err(Ignored::loud(format!(
-            "port {}: {:?} is not the number of a port",
-            port.number, reach.port
-        )));
+        return Err(Ignored::warning(format!("port {}: invalid port number {:?}", port.number, reach.port)));
     };
     let udp = port.protocol == "udp";
     let id = metadata.get("id").map_or_else(
@@ -139,10 +136,10 @@ fn service(
     })
 }
 
-/// The name of a service whose container gives none: that of its image.
+/// Returns the default service name, which is the name of the container's image.
 fn default_name(container: &Container) -> String {
     let (image, name) = (&container.image, container.image_name());
-    // An image given by its ID has no name; the original calls all of them "sha256".
+    // An image that is referenced by ID has no name. gliderlabs/registrator calls all such services "sha256".
     let is_id = image.len() >= 12 && image.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_id || name.is_empty() || image.starts_with("sha256:") {
         let compose = container.labels.get("com.docker.compose.service");
@@ -151,11 +148,12 @@ fn default_name(container: &Container) -> String {
     name.to_owned()
 }
 
-/// Gives services of one container that would share a key IDs of their own: TCP keeps the plain one.
+/// Appends the protocol to the IDs of a container's services that would share a key. TCP keeps the plain ID.
 ///
-/// Two protocols may listen on one port number, and `SERVICE_ID` replaces the part that tells them apart. The original
-/// writes both to one key, and the order of a map decides who is seen.
-fn separate(found: &mut Services) {
+/// Two protocols may use the same port number, and `SERVICE_ID` replaces the part of the ID that
+/// distinguishes them. gliderlabs/registrator writes both to one key, and map iteration order decides which
+/// one is kept.
+fn deduplicate_ids(found: &mut Services) {
     found.services.sort_by_key(|service| (service.protocol != "tcp", service.exposed_port));
     let mut taken = BTreeSet::new();
     for mut service in std::mem::take(&mut found.services) {
@@ -164,8 +162,8 @@ fn separate(found: &mut Services) {
         }
         match taken.insert((service.name.clone(), service.id.clone())) {
             true => found.services.push(service),
-            false => found.ignored.push(Ignored::loud(format!(
-                "port {}: another port of this container has the ID {:?} too; give each its own with SERVICE_{}_ID",
+            false => found.ignored.push(Ignored::warning(format!(
+                "port {}: another port of this container has the same ID {:?}; set a unique SERVICE_{}_ID",
                 service.exposed_port, service.id, service.exposed_port
             ))),
         }

@@ -1,9 +1,8 @@
-//! How lists of tags are split.
+//! Splits tag lists exactly as gliderlabs/registrator does (`bridge/util.go`). Does no I/O.
 //!
-//! Pure. The original splits at commas that have no backslash in front, drops empty parts, trims nothing, and puts the
-//! tag that stands first last (`bridge/util.go`); consumers have seen that order for ten years.
+//! Empty tags are dropped, whitespace is kept, and the order is reversed. Consumers may depend on that order.
 
-/// Splits at commas; `\,` is a comma inside a tag.
+/// Splits `text` at commas and returns the tags in reverse order. `\,` is a literal comma.
 pub fn split(text: &str) -> Vec<String> {
     let mut parts = Vec::new();
     let mut part = String::new();

@@ -1,31 +1,31 @@
-//! Containers that could not be inspected, and when they are asked for again.
+//! Tracks the containers whose inspection failed, and schedules the retries.
 //!
-//! Pure: the time comes in as milliseconds since some beginning.
+//! Does no I/O. The caller passes the time as milliseconds since an arbitrary origin.
 
 use std::collections::BTreeMap;
 
-/// Containers that could not be inspected; each stays until the engine answers for it.
+/// The containers whose inspection failed. Each stays in the set until an inspection succeeds.
 #[derive(Debug, Default)]
 pub(super) struct Unread {
-    /// What the engine said last, by ID.
+    /// The last error message, by container ID.
     why: BTreeMap<String, String>,
-    /// How often they were put off since there were none.
+    /// The number of retries scheduled since the set was last empty.
     tries: u32,
-    /// When they are asked for again; nothing while they are being asked for.
+    /// The time of the next retry, or `None` while a retry is in progress.
     due: Option<u64>,
 }
 
-/// How often containers are asked for at the start before the others are enough.
-const FIRST_TRIES: u32 = 3;
+/// The number of attempts after which the initial sync completes without the failing containers.
+const INITIAL_ATTEMPTS: u32 = 3;
 
 impl Unread {
-    /// Takes in that a container could not be inspected. Whether that is news.
+    /// Records a failed inspection. Returns whether the error is new for this container.
     pub(super) fn insert(&mut self, id: String, why: String) -> bool {
         let last = self.why.insert(id, why.clone());
         last != Some(why)
     }
 
-    /// Takes in that the engine answered for a container.
+    /// Records a successful inspection.
     pub(super) fn remove(&mut self, id: &str) {
         self.why.remove(id);
     }
@@ -38,12 +38,12 @@ impl Unread {
         self.why.len()
     }
 
-    /// When they are to be asked for again.
+    /// Returns the time of the next retry.
     pub(super) fn due(&self) -> Option<u64> {
         self.due
     }
 
-    /// Those to ask for now: all of them, once their pause is over.
+    /// Returns all containers in the set if their retry is due, and otherwise none.
     pub(super) fn take_due(&mut self, now: u64) -> Vec<String> {
         match self.due.take_if(|due| *due <= now) {
             Some(_) => self.why.keys().cloned().collect(),
@@ -51,15 +51,17 @@ impl Unread {
         }
     }
 
-    /// Whether the first look may end with so many containers known; to be asked before [`Self::plan`].
+    /// Returns whether the initial sync may complete with `known` containers inspected. Call this before
+    /// [`Self::plan`].
     ///
-    /// While none is known, the engine may answer for nobody, and the keys of all would go. When the first one is, the
-    /// others are asked for once more.
+    /// The sync never completes while every inspection fails, because that would delete all keys. After the
+    /// first success, the failing containers are retried once more.
     pub(super) fn is_enough(&self, known: usize) -> bool {
-        self.why.is_empty() || (self.due.is_none() && self.tries + 1 >= FIRST_TRIES && known > 0)
+        self.why.is_empty() || (self.due.is_none() && self.tries + 1 >= INITIAL_ATTEMPTS && known > 0)
     }
 
-    /// Plans the next try after a look. Pauses grow up to half a minute: everybody waits for a question that hangs.
+    /// Schedules the next retry after a sync. The delay doubles up to 32 s, because an inspection that hangs
+    /// delays all other containers.
     pub(super) fn plan(&mut self, now: u64) {
         if self.why.is_empty() {
             *self = Self::default();
@@ -75,13 +77,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_until_the_engine_answers() {
+    fn retry_delay_grows_until_an_inspection_succeeds() {
         let mut unread = Unread::default();
         let mut now = 0;
         for pause in [1, 2, 4, 8, 16, 32, 32] {
             unread.insert("a".into(), "it hangs".into());
             unread.plan(now);
-            // Looks at others in between change nothing.
+            // Syncs of other containers do not move the retry.
             unread.plan(now + 10);
             now += pause * 1000;
             assert_eq!(unread.due(), Some(now), "a pause of {pause} s");
@@ -94,12 +96,12 @@ mod tests {
         assert_eq!(unread.due(), None);
         unread.insert("b".into(), "it hangs".into());
         unread.plan(now);
-        assert_eq!(unread.due(), Some(now + 1000), "the next one begins with a short pause");
+        assert_eq!(unread.due(), Some(now + 1000), "the backoff is reset");
     }
 
     #[test]
-    fn the_others_are_enough_after_three_tries_if_there_are_others() {
-        // Tries, containers known, and whether that is enough.
+    fn initial_sync_completes_after_three_tries_if_any_container_is_known() {
+        // Columns: attempts, known containers, and whether the initial sync may complete.
         for (tries, known, enough) in
             [(0, 0, true), (1, 5, false), (2, 5, false), (3, 5, true), (9, 0, false)]
         {
@@ -111,12 +113,12 @@ mod tests {
             }
             assert_eq!(unread.is_enough(known), enough, "{tries} tries, {known} known");
             unread.plan(0);
-            assert!(tries == 0 || !unread.is_enough(1), "one that came meanwhile is no reason");
+            assert!(tries == 0 || !unread.is_enough(1), "a pending retry must run first");
         }
     }
 
     #[test]
-    fn each_reason_is_news_once() {
+    fn each_error_is_reported_once() {
         let mut unread = Unread::default();
         let mut news = |id: &str, why: &str| unread.insert(id.into(), why.into());
         assert!(news("a", "it hangs"));

@@ -1,57 +1,57 @@
-//! Flags as Go's `flag` package reads them: `-x`, `--x`, `-x=v`, `-x v`; integers with base prefixes; parsing stops at the
-//! first argument that is no flag. Scripts that start the original pass such command lines.
+//! Parses flags like Go's `flag` package, so that existing gliderlabs/registrator command lines work.
 //!
-//! Pure.
+//! The forms `-x`, `--x`, `-x=v` and `-x v` are accepted, and integers may have a base prefix. Parsing stops
+//! at the first argument that is not a flag. Does no I/O.
 
 use std::{collections::BTreeMap, fmt::Write};
 
-/// What a flag takes.
+/// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A text.
+    /// A string.
     Text,
-    /// A whole number.
+    /// A signed integer.
     Integer,
-    /// Nothing, or `=true` and `=false`.
+    /// A boolean, which takes a value only in the form `-x=true` or `-x=false`.
     Switch,
 }
 
-/// A flag that is known.
+/// The definition of a flag.
 #[derive(Debug, Clone, Copy)]
 pub struct Flag {
-    /// Its name, without hyphens.
+    /// The name, without leading hyphens.
     pub name: &'static str,
-    /// What it takes.
+    /// The type of the value.
     pub kind: Kind,
-    /// What it holds when it is not given, as text.
+    /// The default that `-help` shows, or an empty string to show none. Parsing does not apply it.
     pub default: &'static str,
-    /// What it is for, in one sentence.
+    /// The one-line description that `-help` shows.
     pub help: &'static str,
 }
 
-/// What was given, in its order; and the arguments behind the flags.
+/// A parsed command line: the values of each flag in order, and the positional arguments.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Given {
     values: BTreeMap<&'static str, Vec<String>>,
-    /// The arguments behind the flags.
+    /// The positional arguments that follow the flags.
     pub arguments: Vec<String>,
 }
 
-/// Why the arguments can't be read.
+/// The reason why parsing stopped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FlagError {
-    /// `-h` or `-help`: no error, but nothing to run either.
-    #[error("help was asked for")]
+    /// `-h` or `-help` was given. The caller prints the help and exits successfully.
+    #[error("help requested")]
     Help,
-    /// The words of Go's `flag`.
+    /// A usage error, worded as in Go's `flag` package.
     #[error("{0}")]
     Wrong(String),
 }
 
-/// Reads arguments.
+/// Parses `arguments` against the `known` flags.
 ///
 /// # Errors
-/// For a flag that is not known, lacks its value or has a wrong one, in the words of Go's `flag`.
+/// Returns an error if a flag is unknown, its value is missing or invalid, or help was requested.
 pub fn parse(known: &[Flag], arguments: &[String]) -> Result<Given, FlagError> {
     let wrong = |message: String| Err(FlagError::Wrong(message));
     let mut given = Given::default();
@@ -105,33 +105,34 @@ pub fn parse(known: &[Flag], arguments: &[String]) -> Result<Given, FlagError> {
 }
 
 impl Given {
-    /// The last text that was given.
+    /// Returns the last value of a flag.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)
     }
 
-    /// The last text that was given, unless it is empty; without what a file of variables leaves around it.
+    /// Returns the last value of a flag without surrounding whitespace, which env files can leave behind.
+    /// Returns `None` if the result is empty.
     pub fn filled(&self, name: &str) -> Option<String> {
         self.text(name).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned)
     }
 
-    /// All texts that were given.
+    /// Returns all values of a repeatable flag.
     pub fn all(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// The last number that was given.
+    /// Returns the last value of an integer flag.
     pub fn integer(&self, name: &str) -> Option<i64> {
         integer(self.text(name)?)
     }
 
-    /// Whether a switch is on.
+    /// Returns whether a boolean flag is set to true.
     pub fn switch(&self, name: &str) -> bool {
         self.text(name).and_then(boolean).unwrap_or(false)
     }
 }
 
-/// What Go's `strconv.ParseBool` reads.
+/// Parses a boolean like Go's `strconv.ParseBool`.
 fn boolean(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -140,7 +141,8 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// What Go's `strconv.ParseInt` reads with base 0: prefixes, octal by a leading zero, underscores between digits.
+/// Parses an integer like Go's `strconv.ParseInt` with base 0: base prefixes, a leading zero for octal, and
+/// underscores between digits.
 fn integer(text: &str) -> Option<i64> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),
@@ -165,7 +167,7 @@ fn integer(text: &str) -> Option<i64> {
     }
 }
 
-/// The flags as `-help` shows them.
+/// Formats the list of flags for `-help`.
 pub fn describe(known: &[Flag]) -> String {
     let mut text = String::new();
     for flag in known {
@@ -179,7 +181,7 @@ pub fn describe(known: &[Flag]) -> String {
             value if flag.kind == Kind::Text => format!(" (default {value:?})"),
             value => format!(" (default {value})"),
         };
-        // Writing to a text can't fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "  -{}{takes}\n    \t{}{default}", flag.name, flag.help);
     }
     text

@@ -1,6 +1,6 @@
-//! The command line: the flags of gliderlabs/registrator with their meaning, and those that are new.
+//! Turns the command line and the environment into [`Settings`]. Does no I/O.
 //!
-//! Pure: arguments and a look into the environment in, settings or the words of a refusal out.
+//! The flags are a superset of those of gliderlabs/registrator, and the shared flags have the same meaning.
 
 pub mod flags;
 mod table;
@@ -13,71 +13,71 @@ use flags::{FlagError, Given};
 use quorate_telemetry::logs::LogFormat;
 
 use super::{
-    address::is_place,
-    container::shown,
+    address::is_ip_or_host_name,
+    container::quoted,
     diff::OnConflict,
     layout::{Format, Output, Prefix},
     rules::Rules,
     template::Template,
 };
 
-/// All that was asked for.
+/// The registrator's configuration.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The URI, without a password.
+    /// The registry URI, with the password redacted.
     pub uri: String,
-    /// What decides about services.
+    /// The options that determine which services are registered.
     pub rules: Rules,
     /// The template of `-tags`.
     pub tags: Template,
-    /// Formats with the prefixes that were asked for; the first is that of the URI.
+    /// The format and prefix of each output. The first output is that of the registry URI.
     pub outputs: Vec<(Format, Prefix)>,
-    /// How to reach etcd.
+    /// The etcd connection settings.
     pub etcd: Access,
-    /// How long keys live without a sign of this process, in seconds; nothing means without a lease.
+    /// The lease TTL in seconds, or `None` to write keys without a lease.
     pub lease_ttl: Option<i64>,
-    /// How often the lease is kept alive.
+    /// The interval between lease renewals.
     pub refresh: Duration,
-    /// How often everything is looked at anew.
+    /// The interval between full syncs.
     pub resync: Duration,
-    /// `-deregister=on-success`: keys of containers that failed stay until their time is over.
+    /// `-deregister=on-success`: keep the keys of a failed container for one lease TTL.
     pub on_success: bool,
-    /// `-deregister-on-stop`: keys go when a container is asked to stop, before it ends.
+    /// `-deregister-on-stop`: remove keys when a container receives its stop signal, before it exits.
     pub on_stop: bool,
-    /// Whether keys go when this process is told to end.
+    /// `-deregister-on-exit`: remove this host's keys when the registrator shuts down.
     pub on_exit: bool,
-    /// What to do about keys of others.
+    /// How to handle keys that another writer owns.
     pub on_conflict: OnConflict,
-    /// How many tries follow the first before the program ends; nothing means no end.
+    /// The number of connection retries at startup, or `None` to retry forever.
     pub retry_attempts: Option<u64>,
-    /// How long to wait before the next try at the start.
+    /// The delay between connection attempts at startup.
     pub retry_interval: Duration,
-    /// Where metrics and health are served.
+    /// The address of the metrics and health endpoints.
     pub listen: Option<SocketAddr>,
-    /// How log lines look.
+    /// `-log-format`: text or JSON.
     pub log_format: LogFormat,
-    /// `-host-name`.
+    /// `-host-name`: overrides the system's host name.
     pub host_name: Option<String>,
-    /// Only print what would be written.
+    /// `-dry-run`: print the keys and exit without writing to etcd.
     pub dry_run: bool,
-    /// Which engine to listen to.
+    /// The Docker connection settings.
     pub docker: DockerAccess,
 }
 
-/// How to reach etcd.
+/// The etcd connection settings.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Access {
-    /// URLs of the endpoints.
+    /// The endpoint URLs.
     pub endpoints: Vec<String>,
-    /// User and password.
+    /// The user name and password.
     pub credentials: Option<(String, String)>,
-    /// File with the certificates that etcd's is checked against.
+    /// The path of the CA bundle that verifies etcd's certificate.
     pub ca_file: Option<String>,
-    /// File with this program's certificate.
+    /// The path of the client certificate.
     pub cert_file: Option<String>,
-    /// File with its key.
+    /// The path of the client key.
     pub key_file: Option<String>,
-    /// File with the password, when it is in one; it is read at every login.
+    /// The path of a file that holds the password. The file is read again for every new connection.
     pub password_file: Option<String>,
 }
 
@@ -91,36 +91,35 @@ impl fmt::Debug for Access {
     }
 }
 
-/// Which engine to listen to.
+/// The Docker connection settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DockerAccess {
     /// `DOCKER_HOST`, if it is set.
     pub host: Option<String>,
-    /// Whether it is spoken to with TLS: `DOCKER_TLS_VERIFY`.
+    /// Whether to use TLS (`DOCKER_TLS_VERIFY`).
     pub tls: bool,
-    /// The folder with `ca.pem`, `cert.pem` and `key.pem`: `DOCKER_CERT_PATH`, or where the docker command has them.
+    /// The directory with `ca.pem`, `cert.pem` and `key.pem`: `DOCKER_CERT_PATH`, or `~/.docker` by default.
     pub certificates: String,
-    /// `XDG_RUNTIME_DIR`, where sockets of engines without root are.
+    /// `XDG_RUNTIME_DIR`, which holds the sockets of rootless Docker and Podman.
     pub runtime_dir: Option<String>,
 }
 
-/// Why the program does not start.
+/// The result of a command line that does not start the registrator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The exit code: 2 for a wrong command line, 1 for values that don't fit, 0 when help was asked for.
+    /// The exit code: 2 for a usage error, 1 for an invalid value, and 0 for `-help`.
     pub code: u8,
-    /// What to say on stderr.
+    /// The text to print to stderr.
     pub message: String,
 }
 
 impl Refusal {
+    fn help() -> Self {
+        Self { code: 0, message: format!("{}\n\n{}\n{}", table::ABOUT, usage(), table::EXAMPLES) }
+    }
+
     fn usage(message: &str) -> Self {
-        let usage = format!(
-            "Usage of registrator:\n  registrator [options] <registry URI>\n\n{}",
-            flags::describe(table::FLAGS)
-        );
-        let message = if message.is_empty() { usage } else { format!("{message}\n\n{usage}") };
-        Self { code: 2, message }
+        Self { code: 2, message: format!("{message}\n\n{}", usage()) }
     }
 
     fn value(message: impl ToString) -> Self {
@@ -128,31 +127,37 @@ impl Refusal {
     }
 }
 
-/// What the command line asks for.
+fn usage() -> String {
+    let options = flags::describe(table::FLAGS);
+    format!("Usage:\n  quorate-registrator [options] <registry URI>\n\nOptions:\n{options}")
+}
+
+/// The action that the command line requests.
 #[derive(Debug)]
 pub enum Asked {
     /// Print the version.
     Version,
-    /// Run.
+    /// Run the registrator.
     Run(Box<Settings>),
 }
 
-/// How long keys live when nobody says otherwise, in seconds.
+/// The default lease TTL, in seconds.
 pub(super) const LEASE_TTL: i64 = 30;
 
-/// How often everything is looked at anew, when nobody says otherwise.
+/// The default interval between full syncs.
 const RESYNC: Duration = Duration::from_secs(60);
 
-/// Reads the arguments behind the program's name.
+/// Parses the arguments that follow the binary's name.
 ///
 /// # Errors
-/// With the exit code and the words of the original.
+/// Returns the exit code and the text to print for `-help` or an invalid command line. Errors that
+/// gliderlabs/registrator also reports have the same wording.
 pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>) -> Result<Asked, Refusal> {
     if matches!(arguments, [only] if only == "--version") {
         return Ok(Asked::Version);
     }
     let given = flags::parse(table::FLAGS, arguments).map_err(|error| match error {
-        FlagError::Help => Refusal { code: 0, ..Refusal::usage("") },
+        FlagError::Help => Refusal::help(),
         FlagError::Wrong(message) => Refusal::usage(&message),
     })?;
     let uri = match given.arguments.as_slice() {
@@ -165,7 +170,7 @@ pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>)
             )));
         }
     };
-    // A variable that is empty counts as not set. Windows ends the lines of a file of variables with a carriage return.
+    // An empty variable counts as unset. An env file written on Windows leaves a trailing carriage return.
     let set = |name: &str| {
         environment(name)
             .map(|value| value.trim_end_matches('\r').to_owned())
@@ -175,7 +180,7 @@ pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>)
 }
 
 fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Refusal> {
-    // Whether the second of two words was given; the first is the default.
+    // Returns whether a flag has the second of its two allowed values. The first value is the default.
     let choice = |name: &str, [first, second]: [&str; 2]| match given.text(name).unwrap_or(first) {
         value if value == first => Ok(false),
         value if value == second => Ok(true),
@@ -188,11 +193,8 @@ fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> R
         return Err(Refusal::value("-retry-interval must be greater than 0"));
     }
     let ip = given.filled("ip");
-    if let Some(ip) = ip.as_ref().filter(|ip| !is_place(ip)) {
-        return Err(Refusal::value(format!(
-            "-ip must be an address or the name of a host, and is {}",
-            shown(ip)
-        )));
+    if let Some(ip) = ip.as_ref().filter(|ip| !is_ip_or_host_name(ip)) {
+        return Err(Refusal::value(format!("-ip must be an IP address or a host name, got {}", quoted(ip))));
     }
     let registry = uri::parse(uri).map_err(Refusal::value)?;
     let outputs = outputs(given, &registry)?;
@@ -242,7 +244,7 @@ fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> R
     })
 }
 
-/// `-ttl` and `-ttl-refresh` of the original, or `-lease-ttl`.
+/// Returns the lease TTL and the renewal interval, from `-ttl`, `-ttl-refresh` and `-lease-ttl`.
 fn lease(given: &Given) -> Result<(Option<i64>, Duration), Refusal> {
     let ttl = given.integer("ttl").unwrap_or(0);
     let refresh = given.integer("ttl-refresh").unwrap_or(0);
@@ -252,15 +254,15 @@ fn lease(given: &Given) -> Result<(Option<i64>, Duration), Refusal> {
     if ttl > 0 && ttl <= refresh {
         return Err(Refusal::value("-ttl must be greater than -ttl-refresh"));
     }
-    // Keys that outlive their host are what this program is there to prevent, so a 0 has to be said in so many words.
-    let asked = given.integer("lease-ttl").or(given.integer("ttl")).unwrap_or(LEASE_TTL);
-    let asked = Some(asked).filter(|ttl| *ttl != 0);
-    if asked.is_some_and(|ttl| !(2..=9_000_000_000).contains(&ttl)) {
+    // Keys without a lease outlive a dead host, so only an explicit 0 disables the lease.
+    let lease_ttl = given.integer("lease-ttl").or(given.integer("ttl")).unwrap_or(LEASE_TTL);
+    let lease_ttl = Some(lease_ttl).filter(|ttl| *ttl != 0);
+    if lease_ttl.is_some_and(|ttl| !(2..=9_000_000_000).contains(&ttl)) {
         return Err(Refusal::value("-ttl and -lease-ttl must be 0 or between 2 and 9000000000 seconds"));
     }
-    let third = asked.unwrap_or(LEASE_TTL) * 1000 / 3;
+    let third = lease_ttl.unwrap_or(LEASE_TTL) * 1000 / 3;
     let millis = if refresh > 0 { third.min(refresh * 1000) } else { third };
-    Ok((asked, Duration::from_millis(millis.unsigned_abs())))
+    Ok((lease_ttl, Duration::from_millis(millis.unsigned_abs())))
 }
 
 fn outputs(given: &Given, registry: &uri::Registry) -> Result<Vec<(Format, Prefix)>, Refusal> {
@@ -271,19 +273,21 @@ fn outputs(given: &Given, registry: &uri::Registry) -> Result<Vec<(Format, Prefi
     let mut outputs = vec![output(format, &registry.path)];
     for text in given.all("output") {
         let Some((format, prefix)) = text.split_once('=') else {
-            let words = "-output must be FORMAT=PREFIX, for instance skydns=/skydns/local/cluster";
-            return Err(Refusal::value(words));
+            let message = "-output must be FORMAT=PREFIX, such as skydns=/skydns/local/cluster";
+            return Err(Refusal::value(message));
         };
         let format = format.parse().map_err(|error| Refusal::value(format!("-output: {error}")))?;
         outputs.push(output(format, prefix));
     }
-    // CoreDNS fails a whole answer for one value below its path that is not its own, and Traefik refuses the update.
+    // Prefixes must not overlap. One value in another format makes CoreDNS fail the whole response, and makes
+    // Traefik reject the whole update.
     for (at, (format, prefix)) in outputs.iter().enumerate() {
         for (other, elsewhere) in outputs.iter().skip(at + 1) {
             let (a, b) = (prefix.as_str(), elsewhere.as_str());
             if a.starts_with(b) || b.starts_with(a) {
                 return Err(Refusal::value(format!(
-                    "the outputs {format} and {other} share the prefix {prefix}: give each its own"
+                    "the outputs {format} and {other} overlap at the prefix {prefix}; use a separate prefix \
+                     for each"
                 )));
             }
         }
@@ -291,13 +295,14 @@ fn outputs(given: &Given, registry: &uri::Registry) -> Result<Vec<(Format, Prefi
     Ok(outputs)
 }
 
-/// Keys begin with a slash, except where the consumer wants none.
+/// Normalizes the prefix of an output. Keys start with a slash, except for gRPC and Traefik, which expect
+/// none.
 fn output(format: Format, prefix: &str) -> (Format, Prefix) {
     (format, Prefix::new(prefix, !matches!(format, Format::Grpc | Format::Traefik)))
 }
 
 impl Settings {
-    /// The outputs for a host.
+    /// Returns the outputs for the host named `host`.
     pub fn outputs_of(&self, host: &str) -> Vec<Output> {
         let ttl = self.lease_ttl.unwrap_or(LEASE_TTL);
         let output = |(format, prefix): &(Format, Prefix)| Output {
@@ -322,7 +327,9 @@ fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Resu
         false => format!("{scheme}://{}", uri::with_port(host, 2379)),
     };
     let endpoints = match set("ETCD_ENDPOINTS") {
-        Some(list) => list.split(',').map(str::trim).filter(|one| !one.is_empty()).map(url).collect(),
+        Some(list) => {
+            list.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(url).collect()
+        }
         None => registry.hosts.iter().map(|host| url(host)).collect(),
     };
     let password_file = set("ETCD_PASSWORD_FILE");
@@ -333,10 +340,10 @@ fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Resu
     Ok(Access { endpoints, credentials, ca_file, cert_file, key_file, password_file })
 }
 
-/// `:9100` means all addresses, as in Go.
+/// Parses the value of `-listen`. As in Go, `:9100` means all addresses.
 fn address_of(text: &str) -> Result<SocketAddr, Refusal> {
     let whole = if text.starts_with(':') { format!("[::]{text}") } else { text.to_owned() };
     whole
         .parse()
-        .map_err(|_| Refusal::value(format!("-listen: {text:?} is no address and port, such as :9100")))
+        .map_err(|_| Refusal::value(format!("-listen must be IP:PORT or :PORT, such as :9100, got {text:?}")))
 }

@@ -1,4 +1,4 @@
-//! The flags.
+//! The flag definitions and the text of `-help`.
 
 use super::flags::{Flag, Kind};
 
@@ -14,37 +14,60 @@ const fn switch(name: &'static str, default: &'static str, help: &'static str) -
     Flag { name, kind: Kind::Switch, default, help }
 }
 
-/// All flags, by name as Go lists them.
+/// The first line of `-help`.
+pub(super) const ABOUT: &str = "Register the published ports of this host's containers in etcd";
+
+/// The last section of `-help`.
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  # Register published ports under /registrator, at this host's address
+  quorate-registrator -ip=10.0.0.5 etcd://10.0.0.1:2379/registrator
+
+  # Preview the keys without writing to etcd
+  quorate-registrator -dry-run etcd://10.0.0.1:2379/registrator
+
+  # Also write CoreDNS records, and serve metrics on port 9100
+  quorate-registrator -output skydns=/skydns/local/cluster -listen :9100 etcd://10.0.0.1:2379/registrator
+
+  # Connect to two etcd members with a client certificate
+  export ETCD_CA_CERT_FILE=ca.crt ETCD_CERT_FILE=tls.crt ETCD_KEY_FILE=tls.key
+  quorate-registrator etcds://10.0.0.1:2379,10.0.0.2:2379/registrator";
+
+/// All flags, sorted by name as in Go's help output.
 pub(super) const FLAGS: &[Flag] = &[
-    switch("allow-http-get", "", "Let the template of -tags ask other servers with httpGet"),
-    switch("cleanup", "", "Remove dangling services; always done, accepted for old command lines"),
-    text("deregister", "always", "Deregister exited services \"always\" or \"on-success\""),
-    switch("deregister-on-exit", "true", "Remove the keys of this host when the registrator is told to end"),
-    switch("deregister-on-stop", "", "Remove keys when a container is asked to stop, before it ends"),
-    switch("dry-run", "", "Print what would be written, then exit"),
-    switch("explicit", "", "Only register containers which have SERVICE_NAME label set"),
-    text("format", "plain", "Format of values below the URI's prefix: plain, json, skydns, grpc or traefik"),
-    switch("health", "", "Register containers with a health check only while it passes"),
-    text("host-name", "", "Name of this host in service IDs, instead of the system's"),
-    switch("internal", "", "Use internal ports instead of published ones"),
-    text("ip", "", "IP for ports mapped to the host"),
-    switch("ip-from-container", "", "The same as -internal, accepted for old command lines"),
-    integer("lease-ttl", "30", "Seconds that keys live without a sign of this registrator (0: for ever)"),
-    text("listen", "", "Serve /metrics, /healthz and /readyz at this address, such as :9100"),
-    text("log-format", "text", "Log lines as \"text\" or \"json\""),
-    text("network", "", "Whose address -internal takes for containers in several networks"),
-    text("on-conflict", "keep", "Keys that somebody else wrote: \"keep\" them or \"take\" them over"),
-    text("output", "", "A further FORMAT=PREFIX to write; may be given several times"),
-    text("pause", "keep", "Keys of paused containers: \"keep\" or \"remove\""),
-    integer("resync", "60", "Frequency with which services are resynchronized, in seconds"),
+    switch("allow-http-get", "", "Allow the -tags template to fetch URLs with httpGet"),
+    switch("cleanup", "", "Accepted for compatibility; stale keys are always removed"),
+    text("deregister", "always", "When to deregister an exited container: \"always\" or \"on-success\""),
+    switch("deregister-on-exit", "true", "Remove this host's keys when the registrator shuts down"),
+    switch("deregister-on-stop", "", "Deregister a container as soon as it receives its stop signal"),
+    switch("dry-run", "", "Print the keys and values, and exit without writing to etcd"),
+    switch("explicit", "", "Register only ports that have a SERVICE_NAME or SERVICE_<port>_NAME"),
+    text(
+        "format",
+        "plain",
+        "Format of the keys under the URI's prefix: plain, json, skydns, grpc or traefik",
+    ),
+    switch("health", "", "Register a container that has a health check only while it is healthy"),
+    text("host-name", "", "Host name to use in service IDs instead of the system's host name"),
+    switch("internal", "", "Register exposed ports at the container's address instead of published ports"),
+    text("ip", "", "IP address or host name to register for published ports"),
+    switch("ip-from-container", "", "Alias of -internal, accepted for compatibility"),
+    integer("lease-ttl", "30", "Lease TTL in seconds; 0 writes keys that never expire"),
+    text("listen", "", "Serve /metrics, /healthz and /readyz on this address, such as :9100"),
+    text("log-format", "text", "Log format: \"text\" or \"json\""),
+    text("network", "", "Docker network whose address -internal registers"),
+    text("on-conflict", "keep", "How to handle another writer's key: \"keep\" it or \"take\" it over"),
+    text("output", "", "Additional output as FORMAT=PREFIX; repeatable"),
+    text("pause", "keep", "How to handle the keys of a paused container: \"keep\" or \"remove\""),
+    integer("resync", "60", "Seconds between full syncs of all containers"),
     integer(
         "retry-attempts",
         "0",
-        "Max retry attempts to reach etcd and Docker at the start. Use -1 for infinite retries",
+        "Number of retries to reach etcd and Docker at startup; -1 retries forever",
     ),
-    integer("retry-interval", "2000", "Interval (in millisecond) between retry-attempts."),
-    text("tags", "", "Append tags for all registered services (supports Go template)"),
-    integer("ttl", "0", "TTL for services (given as 0: keys without a lease)"),
-    integer("ttl-refresh", "0", "Frequency with which service TTLs are refreshed"),
-    text("useIpFromLabel", "", "Use IP which is stored in a label assigned to the container"),
+    integer("retry-interval", "2000", "Milliseconds between retries at startup"),
+    text("tags", "", "Comma-separated tags to add to every service; supports Go templates"),
+    integer("ttl", "", "Like -lease-ttl, but requires -ttl-refresh unless it is 0"),
+    integer("ttl-refresh", "", "Maximum number of seconds between lease renewals; requires -ttl"),
+    text("useIpFromLabel", "", "Container label that holds the address to register"),
 ];

@@ -1,55 +1,55 @@
-//! The registry URI: `etcd://[user:password@]host:port[,host:port…]/prefix`.
-//!
-//! Pure.
+//! Parses the registry URI, `etcd://[user:password@]host:port[,host:port…]/prefix`. Does no I/O.
 
 use percent_encoding::percent_decode_str;
 
 use crate::layout::Format;
 
-/// A registry URI that was read.
+/// A parsed registry URI.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Registry {
-    /// Each endpoint, with its port if it was given one.
+    /// The endpoints, each with its port if the URI has one.
     pub hosts: Vec<String>,
-    /// Whether the endpoints are spoken to with TLS.
+    /// Whether to connect with TLS.
     pub tls: bool,
-    /// User and password, when the URI has them.
+    /// The user name and password, if the URI has them.
     pub credentials: Option<(String, String)>,
-    /// What all keys begin with, as it was written.
+    /// The key prefix, not yet normalized.
     pub path: String,
-    /// The format that the scheme stands for.
+    /// The format that the scheme selects.
     pub format: Format,
 }
 
-/// Why a URI can't be used. Passwords are in none of the messages.
+/// An invalid registry URI. The messages never include the password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UriError {
-    /// The words of the original, and what to use instead of a scheme of its forks.
+    /// The scheme is unknown. Holds the redacted URI, and a hint if the scheme belongs to a known fork. The
+    /// wording is that of gliderlabs/registrator.
     #[error("unrecognized adapter: {0}{1}")]
     Unknown(String, &'static str),
-    /// A backend of the original that is not here.
+    /// The scheme selects a gliderlabs/registrator backend other than etcd.
     #[error("{scheme}:// is not supported: {instead}")]
     Elsewhere {
-        /// Its scheme.
+        /// The unsupported scheme.
         scheme: String,
-        /// What to use.
+        /// The suggested alternative.
         instead: &'static str,
     },
-    /// What was meant for a password would be taken for hosts and prefix, and shown.
+    /// An `@` follows the authority. Part of a password would be parsed as the host and prefix, and logged.
     #[error(
-        "the registry URI has an @ behind its first /, ? or #: write these in user and password as %2F, %3F and %23, \
-         and an @ in the prefix as %40"
+        "the registry URI has an @ after its first /, ? or #; percent-encode these characters in the user \
+         name and password (%2F, %3F, %23), and write an @ in the prefix as %40"
     )]
     LateAt,
-    /// The words of the original.
+    /// A `skydns2://` URI has no domain. The wording is that of gliderlabs/registrator.
     #[error("skydns2: dns domain required e.g.: skydns2://<host>/<domain>")]
     DomainRequired,
 }
 
-/// Reads a registry URI.
+/// Parses a registry URI.
 ///
 /// # Errors
-/// When its scheme is not one of etcd, its domain is missing, or an `@` stands where no password is read.
+/// Returns an error if the scheme is not supported, a `skydns2://` URI has no domain, or an `@` follows the
+/// authority.
 pub fn parse(uri: &str) -> Result<Registry, UriError> {
     let unknown = |instead| UriError::Unknown(without_password(uri), instead);
     let (scheme, rest) = uri.split_once("://").ok_or_else(|| unknown(""))?;
@@ -61,7 +61,7 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
         "etcds" => (Format::Plain, true),
         "skydns2" => (Format::Skydns, false),
         "etcd2" | "etcd-legacy" => {
-            return Err(unknown("; etcd has no v2 API since 3.6: use etcd://, which is for v3"));
+            return Err(unknown("; etcd 3.6 removed the v2 API, so use etcd://, which writes to the v3 API"));
         }
         "coredns" => return Err(unknown("; use skydns2://, as in skydns2://127.0.0.1:2379/cluster.local")),
         _ => return Err(elsewhere(scheme).unwrap_or_else(|| unknown(""))),
@@ -94,30 +94,31 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
     Ok(Registry { hosts, tls, credentials, path, format })
 }
 
-/// What to use instead of a backend of the original.
+/// Returns the error for a gliderlabs/registrator backend other than etcd, with a suggested alternative.
 fn elsewhere(scheme: &str) -> Option<UriError> {
     let instead = match scheme {
         "consul" | "consul-unix" | "consul-tls" | "consulkv" | "consulkv-unix" => {
-            "this registrator writes to etcd v3 only; stay with gliderlabs/registrator for Consul, or use etcd://"
+            "this registrator writes only to etcd v3; use etcd://, or keep gliderlabs/registrator for Consul"
         }
-        "zookeeper" => "this registrator writes to etcd v3 only; use etcd:// with -format json",
+        "zookeeper" => "this registrator writes only to etcd v3; use etcd:// with -format json",
         _ => return None,
     };
     Some(UriError::Elsewhere { scheme: scheme.to_owned(), instead })
 }
 
-/// An address with this port unless it has one. An IPv6 address has to stand in brackets.
+/// Appends `port` to an address that has no port. An IPv6 address must be in brackets.
 pub(crate) fn with_port(host: &str, port: u16) -> String {
     let after_brackets = host.rsplit_once(']').map_or(host, |(_, rest)| rest);
     if after_brackets.contains(':') { host.to_owned() } else { format!("{host}:{port}") }
 }
 
-/// Takes percent-encoding away; what is none stays as it is.
+/// Decodes percent-encoding. Invalid escapes are left unchanged.
 fn unescape(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// A URI as it may be shown. All before the last `@` may be a password, also in a URI that is none.
+/// Redacts the password of a URI. The URI may be malformed, so everything between the user name and the last
+/// `@` counts as the password.
 pub fn without_password(uri: &str) -> String {
     let Some((before, rest)) = uri.rsplit_once('@') else { return uri.to_owned() };
     let (scheme, account) = before.split_at(before.find("://").map_or(0, |at| at + 3));

@@ -1,8 +1,8 @@
 //! The client of the container engine: Docker, or Podman through its Docker-compatible API.
 //!
-//! The registrator sends only `GET` requests: `/version`, `/events`, `/containers/json`, `/containers/ID/json` and
-//! `/networks/ID`. A socket proxy may refuse the last one. The paths carry no API version, because no single version is
-//! accepted by both Docker 20 and Docker 29.
+//! The registrator sends only `GET` requests: `/version`, `/events`, `/containers/json`,
+//! `/containers/ID/json` and `/networks/ID`. A socket proxy may deny the last request. The paths carry no API
+//! version, because no single version is accepted by both Docker 20 and Docker 29.
 
 mod normalize;
 mod read;
@@ -31,7 +31,7 @@ use quorate_etcd::chain;
 use tokio::time::timeout;
 
 use super::{
-    container::{Container, short, shown},
+    container::{Container, quoted, short},
     template::Template,
 };
 use crate::cli::DockerAccess;
@@ -49,50 +49,52 @@ pub struct Engine {
     in_lan: Arc<Mutex<BTreeMap<String, bool>>>,
 }
 
-/// Why the engine gave no answer.
+/// An error communicating with the container engine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
-    /// No socket is there.
-    #[error("there is no Docker socket: none of {0} exists; mount one there, or set DOCKER_HOST")]
-    NoSocket(String),
-    /// The socket was mounted into this container, and deleted where it came from.
+    /// None of the default sockets exists.
     #[error(
-        "the Docker socket {0} is not the engine's any more, which makes it anew outside of this container: start the \
-         container again, or mount the socket's folder instead"
+        "cannot find a Docker socket (tried {0}); mount the socket at one of these paths, or set DOCKER_HOST"
+    )]
+    NoSocket(String),
+    /// The socket is bind-mounted into this container and was deleted on the host.
+    #[error(
+        "the Docker socket {0} is stale because it was deleted or recreated on the host; restart this \
+         container, or mount the socket's directory instead"
     )]
     OldSocket(String),
-    /// `DOCKER_HOST` is no address.
-    #[error("DOCKER_HOST {0:?} is no unix://, tcp:// or http:// address")]
+    /// `DOCKER_HOST` has an unsupported scheme.
+    #[error("invalid DOCKER_HOST {0:?}: use a unix://, tcp://, http:// or https:// address")]
     Host(String),
-    /// TLS was asked for, and can't be spoken.
-    #[error("cannot speak TLS to the Docker engine: {0}")]
+    /// The TLS certificates cannot be loaded.
+    #[error("cannot set up TLS for Docker: {0}")]
     Certificates(String),
-    /// The engine can't be asked, or said no.
-    #[error("the Docker engine at {engine} does not answer: cannot {question}: {why}")]
+    /// A request failed or was rejected.
+    #[error("cannot {question} (Docker at {engine}): {why}")]
     Failed {
-        /// What was asked.
+        /// The failed action, worded to follow "cannot".
         question: String,
-        /// Where.
+        /// The address of the container engine.
         engine: String,
-        /// What it said.
+        /// The cause.
         why: String,
     },
 }
 
-/// How long the engine may take for an answer. One that is starting hundreds of containers takes several seconds.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The request timeout. Docker takes several seconds to respond while it starts hundreds of containers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long the engine may take to inspect a container: those that changed meanwhile wait for it.
+/// The timeout of an inspection. It is short because it delays every container that changes in the meantime.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What is said of an answer that only somebody else would give.
-const NO_ENGINE: &str = "whoever answers there is no Docker engine, or lets nobody ask it";
+/// The cause that is reported when an endpoint that every container engine has is not found.
+const NO_ENGINE: &str = "not found; the server is not a Docker API, or a proxy blocks the request";
 
 impl Engine {
-    /// Prepares a connection; nothing is asked yet.
+    /// Creates a client without connecting.
     ///
     /// # Errors
-    /// When there is no socket, `DOCKER_HOST` is no address, or a certificate can't be used.
+    /// Returns an error if no socket exists, `DOCKER_HOST` is invalid, or a certificate cannot be loaded.
     pub fn new(access: &DockerAccess, tags: Template, ip_label: Option<String>) -> Result<Self, EngineError> {
         Ok(Self {
             connection: socket::find(access)?,
@@ -102,39 +104,39 @@ impl Engine {
         })
     }
 
-    /// What kind of engine it is, and its version, as it says itself.
+    /// Returns the product name and the version of the container engine.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the request fails.
     pub async fn version(&self) -> Result<(String, String), EngineError> {
-        let action = "ask the version";
+        let action = "get the version";
         let client = self.connection.client(normalize::version);
-        let version = self.call(action, ANSWER_TIMEOUT, async { client?.version().await }).await?;
+        let version = self.call(action, REQUEST_TIMEOUT, async { client?.version().await }).await?;
         let version = version.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
-        // Podman gives its own name there.
+        // Podman reports its own name as the first component.
         let kind = version.components.into_iter().flatten().next().map(|component| component.name);
         let kind = kind.filter(|name| !["", "Engine"].contains(&name.as_str()));
         Ok((kind.unwrap_or_else(|| "Docker Engine".to_owned()), version.version.unwrap_or_default()))
     }
 
-    /// The containers that run, also those that are paused: Podman leaves them out unless it is asked for them.
+    /// Lists the running and paused containers. Podman omits paused containers unless the filter names them.
     ///
     /// # Errors
-    /// When the engine does not answer.
+    /// Returns an error if the request fails.
     pub async fn list(&self) -> Result<Vec<Listed>, EngineError> {
         let action = "list the containers";
         let filters = HashMap::from([("status", vec!["running", "paused"])]);
         let options = ListContainersOptionsBuilder::new().filters(&filters).build();
         let client = self.connection.client(normalize::list);
-        let all = self.call(action, ANSWER_TIMEOUT, async { client?.list_containers(Some(options)).await });
+        let all = self.call(action, REQUEST_TIMEOUT, async { client?.list_containers(Some(options)).await });
         let all = all.await?.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
         Ok(all.into_iter().map(Listed::from).collect())
     }
 
-    /// A container as it is now; nothing when there is none of this ID.
+    /// Inspects a container. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// When the engine does not answer.
+    /// Returns an error if the request fails.
     pub async fn inspect(&self, id: &str) -> Result<Option<Container>, EngineError> {
         // Templates may name any field of the reply, including those that bollard's model lacks.
         let document = Arc::new(OnceLock::new());
@@ -158,7 +160,7 @@ impl Engine {
         Ok(Some(container))
     }
 
-    /// Whether a network is a part of the LAN; nothing if the engine does not say.
+    /// Returns whether a network is part of the LAN, or `None` if the network cannot be inspected.
     async fn is_in_lan(&self, id: &str) -> Option<bool> {
         if let Some(known) = self.in_lan.lock().get(id) {
             return Some(*known);
@@ -171,7 +173,7 @@ impl Engine {
         Some(in_lan)
     }
 
-    /// What happens from now on; it is subscribed to when the first event is waited for.
+    /// Returns the event stream. The subscription starts with the first call of [`Events::next`].
     pub fn events(&self) -> Events {
         Events { engine: self.clone(), stream: Mutex::default() }
     }
@@ -187,12 +189,12 @@ impl Engine {
             Ok(Ok(reply)) => Ok(Some(reply)),
             Ok(Err(error)) if is_missing(&error) => Ok(None),
             Ok(Err(error)) => Err(self.failed(action, describe(&error))),
-            Err(_) => Err(self.failed(action, format!("no answer within {} s", deadline.as_secs()))),
+            Err(_) => Err(self.failed(action, format!("no response within {} s", deadline.as_secs()))),
         }
     }
 
     fn failed(&self, action: &str, why: String) -> EngineError {
-        // A file that was mounted and has no name any more was deleted where it came from.
+        // A bind-mounted file with no links left was deleted on the host.
         if let Some(socket) = &self.connection.socket
             && fs::metadata(socket).is_ok_and(|file| file.nlink() == 0)
         {
@@ -202,7 +204,7 @@ impl Engine {
     }
 }
 
-/// The engine's event stream.
+/// The container engine's event stream.
 pub struct Events {
     engine: Engine,
     /// `None` until the first event is awaited. The mutex only keeps this type `Sync`.
@@ -216,10 +218,10 @@ impl fmt::Debug for Events {
 }
 
 impl Events {
-    /// The next event that concerns a container, or `None` once the stream has ended.
+    /// Returns the next event that concerns a container, or `None` once the stream has ended.
     ///
     /// # Errors
-    /// If the subscription fails or the stream breaks.
+    /// Returns an error if the subscription fails or the stream breaks.
     pub async fn next(&mut self) -> Result<Option<Heard>, EngineError> {
         self.read().await.map_err(|error| self.engine.failed("read the events", describe(&error)))
     }
@@ -242,24 +244,25 @@ fn subscribe(client: &Docker) -> BoxStream<'static, Result<EventMessage, Error>>
     client.events(Some(EventsOptionsBuilder::new().filters(&read::event_filters()).build())).boxed()
 }
 
-/// Podman answers with status 500 instead of 404 while it removes a container.
+/// Returns whether an error means "not found". Podman responds with status 500 instead of 404 while it
+/// removes a container.
 fn is_missing(error: &Error) -> bool {
     matches!(error, Error::DockerResponseServerError { status_code, message }
         if *status_code == StatusCode::NOT_FOUND || message.ends_with("no such container"))
 }
 
-/// The cause of a failed call. A parser's own message is left out, because it may quote a password.
+/// Describes the cause of a failed call. Omits the JSON parser's message, which may quote a password.
 fn describe(error: &Error) -> String {
-    let unreadable = |column: usize| format!("what it says can't be read, near byte {column}");
+    let unreadable = |column: usize| format!("cannot parse the response near byte {column}");
     match error {
         Error::JsonDataError { column, .. } => unreadable(*column),
         Error::JsonSerdeError { err } => unreadable(err.column()),
         // A socket proxy may send a whole web page.
         Error::DockerResponseServerError { status_code, message } if message.contains('\n') => {
-            format!("it answered with status {status_code} {}", shown(message))
+            format!("HTTP status {status_code} {}", quoted(message))
         }
         Error::DockerResponseServerError { status_code, message } => {
-            format!("it answered with status {status_code} {message}").trim_end().to_owned()
+            format!("HTTP status {status_code} {message}").trim_end().to_owned()
         }
         other => chain(other),
     }

@@ -1,13 +1,14 @@
-//! Reduces the engine's replies to the fields that the registrator reads, before bollard parses them.
+//! Reduces Docker API replies to the fields that the registrator reads, before bollard parses them.
 //!
-//! bollard's models reject a whole reply for one value that Docker would not send, such as Podman's container state
-//! `stopped`. Removing the unused fields also keeps other people's passwords out of bollard, which logs each reply.
+//! bollard's models reject a whole reply for one value that Docker would not send, such as Podman's container
+//! state `stopped`. Removing the unused fields also keeps the containers' secrets out of bollard, which logs
+//! each reply.
 
 use bollard::models::{ContainerSummaryStateEnum, HealthStatusEnum};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json, value::RawValue};
 
-/// The reply to `/version`.
+/// Normalizes the reply to `/version`.
 pub(super) fn version(reply: &[u8]) -> serde_json::Result<Value> {
     let reply: Value = serde_json::from_slice(reply)?;
     let component = |name: &Value| json!([{"Name": name, "Version": ""}]);
@@ -15,7 +16,7 @@ pub(super) fn version(reply: &[u8]) -> serde_json::Result<Value> {
     Ok(json!({"Version": reply.get("Version"), "Components": components}))
 }
 
-/// The reply to `/containers/json`. The list may be long, so only one entry is parsed at a time.
+/// Normalizes the reply to `/containers/json`. The list may be long, so only one entry is parsed at a time.
 pub(super) fn list(reply: &[u8]) -> serde_json::Result<Value> {
     let entry = |entry: &RawValue| {
         let entry: Value = serde_json::from_str(entry.get())?;
@@ -31,7 +32,7 @@ pub(super) fn list(reply: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice::<Vec<&RawValue>>(reply)?.into_iter().map(entry).collect()
 }
 
-/// The whole reply to `/containers/ID/json`, with no environment variables except `SERVICE_*`.
+/// Parses the whole reply to `/containers/ID/json`, and removes all environment variables except `SERVICE_*`.
 pub(super) fn without_environment(reply: &[u8]) -> serde_json::Result<Value> {
     let mut reply: Value = serde_json::from_slice(reply)?;
     if let Some(env) = reply.pointer_mut("/Config/Env").and_then(Value::as_array_mut) {
@@ -40,7 +41,7 @@ pub(super) fn without_environment(reply: &[u8]) -> serde_json::Result<Value> {
     Ok(reply)
 }
 
-/// The reply to `/containers/ID/json`, with the labels that `keep_label` accepts.
+/// Normalizes the reply to `/containers/ID/json`, keeping the labels that `keep_label` accepts.
 pub(super) fn container(reply: &Value, keep_label: impl Fn(&str) -> bool) -> Value {
     let at = |path: &str| reply.pointer(path);
     let labels = entries(at("/Config/Labels")).filter(|(name, _)| keep_label(name));
@@ -71,7 +72,7 @@ pub(super) fn container(reply: &Value, keep_label: impl Fn(&str) -> bool) -> Val
     })
 }
 
-/// The reply to `/networks/ID`.
+/// Normalizes the reply to `/networks/ID`.
 pub(super) fn network(reply: &[u8]) -> serde_json::Result<Value> {
     let reply: Value = serde_json::from_slice(reply)?;
     Ok(json!({"Driver": reply.get("Driver")}))
@@ -90,7 +91,7 @@ fn entries(object: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
     object.and_then(Value::as_object).into_iter().flatten()
 }
 
-/// The value, if bollard can parse it as a `T`.
+/// Returns the value if bollard can parse it as a `T`.
 fn if_valid<T: DeserializeOwned>(value: Option<&Value>) -> Option<&Value> {
     value.filter(|value| T::deserialize(*value).is_ok())
 }

@@ -13,25 +13,26 @@ use crate::{
     layout::key::digest,
 };
 
-/// The engine's defaults for an image that sets no stop signal or stop timeout.
+/// Docker's defaults for a container that sets no stop signal or stop timeout.
 const SIGTERM: i64 = 15;
 const STOP_TIMEOUT: i64 = 10;
 
-/// A container as the list shows it.
+/// An entry of the container list.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "ContainerSummary")]
 pub struct Listed {
-    /// Its ID.
+    /// The full container ID.
     pub id: String,
-    /// A digest of all in the list that services follow from: the same means that there is nothing new to inspect.
+    /// A hash of the listed fields that affect services. The container needs no new inspection while it is
+    /// unchanged.
     pub fingerprint: u64,
-    /// Its addresses in its networks.
+    /// The container's IP addresses on all its networks.
     pub addresses: Vec<String>,
 }
 
 impl From<ContainerSummary> for Listed {
     fn from(summary: ContainerSummary) -> Self {
-        // Engines list names and ports in any order.
+        // The order of names and ports in the list is not stable.
         let mut names = summary.names.unwrap_or_default();
         names.sort();
         let mut ports: Vec<String> = summary.ports.iter().flatten().map(|port| format!("{port:?}")).collect();
@@ -48,25 +49,25 @@ impl From<ContainerSummary> for Listed {
     }
 }
 
-/// What an event says: where to look.
+/// A container event. Each variant holds the ID of the container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Heard {
-    /// Something happened to this container.
+    /// The container may have changed.
     Container(String),
-    /// Its process began.
+    /// The container started.
     Began(String),
-    /// It was sent this signal.
+    /// The container was sent the signal with this number.
     Signal(String, i64),
 }
 
-/// The events to subscribe to. Podman says `died` and `remove` for `die` and `destroy`.
+/// Returns the filters of the event subscription. Podman calls `die` and `destroy` `died` and `remove`.
 pub(super) fn event_filters() -> HashMap<&'static str, Vec<&'static str>> {
     let actions = "start restart die died stop kill oom pause unpause rename health_status update destroy remove \
                    connect disconnect";
     HashMap::from([("type", vec!["container", "network"]), ("event", actions.split(' ').collect())])
 }
 
-/// What an event says about a container, if anything.
+/// Converts a Docker event. Returns `None` if it does not concern a container.
 pub(super) fn heard(event: EventMessage) -> Option<Heard> {
     let actor = event.actor?;
     let mut attributes = actor.attributes.unwrap_or_default();
@@ -81,12 +82,12 @@ pub(super) fn heard(event: EventMessage) -> Option<Heard> {
     }
 }
 
-/// Whether a label can affect the services of a container.
+/// Returns whether a label can affect the services of a container.
 pub(super) fn is_service_label(label: &str) -> bool {
     label.starts_with("SERVICE_") || label == "com.docker.compose.service"
 }
 
-/// An inspected container, without the tags of `-tags`.
+/// Converts an inspected container. The caller fills in the tags of `-tags`.
 pub(super) fn container(found: ContainerInspectResponse) -> Container {
     let (state, config) = (found.state.unwrap_or_default(), found.config.unwrap_or_default());
     let settings = found.network_settings.unwrap_or_default();
@@ -123,7 +124,8 @@ pub(super) fn container(found: ContainerInspectResponse) -> Container {
     }
 }
 
-/// bollard returns the ports in the order of a hash map, and two inspections of one container must be equal.
+/// Sorts the exposed ports. bollard returns them in hash map order, and two inspections of an unchanged
+/// container must be equal.
 fn exposed(mut ports: Vec<String>) -> Vec<Port> {
     ports.sort();
     ports.iter().map(|port| Port::parse(port)).collect()
@@ -144,7 +146,7 @@ fn networks(all: Option<HashMap<String, EndpointSettings>>) -> BTreeMap<String, 
     all.into_iter().flatten().map(|(name, endpoint)| (name, network(endpoint))).collect()
 }
 
-/// The number of a signal that is given by number or by name.
+/// Parses a signal number or name.
 fn signal_number(text: &str) -> Option<i64> {
     if let Ok(number) = text.parse() {
         return Some(number);

@@ -1,4 +1,4 @@
-//! Finds the engine and connects to it: `DOCKER_HOST`, or the first socket of those that people mount.
+//! Locates the container engine: `DOCKER_HOST`, or the first default socket that exists.
 
 use std::{
     path::{Path, PathBuf},
@@ -29,14 +29,14 @@ use crate::{
     cli::{DockerAccess, uri::with_port},
 };
 
-/// How long the connection to another machine may be silent before its system is asked for a sign. A machine that vanished
-/// is as silent as an engine without events.
+/// The TCP keepalive time and interval. Without keepalives, a dead remote host looks like an idle event
+/// stream.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// An HTTP client for a Unix socket, TCP or TLS.
 pub(super) type HttpClient = BoxCloneSyncService<Request<Empty<Bytes>>, Response<Incoming>, Error>;
 
-/// The address of an engine, and an HTTP client for it.
+/// The address of a container engine, and an HTTP client for it.
 #[derive(Debug, Clone)]
 pub(super) struct Connection {
     pub(super) http: HttpClient,
@@ -44,22 +44,23 @@ pub(super) struct Connection {
     pub(super) base: String,
     /// `DOCKER_HOST`, for messages.
     pub(super) host: String,
-    /// The socket, if it is one.
+    /// The path of the Unix socket, if the connection uses one.
     pub(super) socket: Option<PathBuf>,
 }
 
-/// The sockets that are tried: where the original looks, where Docker is, and where engines without root are.
+/// Returns the sockets to try, in order: the defaults of gliderlabs/registrator and Docker, the rootless
+/// sockets, and Podman's system socket.
 fn candidates(access: &DockerAccess) -> Vec<String> {
     let mut all = vec!["/tmp/docker.sock".to_owned(), "/var/run/docker.sock".to_owned()];
-    if let Some(folder) = &access.runtime_dir {
-        all.push(format!("{folder}/docker.sock"));
-        all.push(format!("{folder}/podman/podman.sock"));
+    if let Some(dir) = &access.runtime_dir {
+        all.push(format!("{dir}/docker.sock"));
+        all.push(format!("{dir}/podman/podman.sock"));
     }
     all.push("/run/podman/podman.sock".to_owned());
     all
 }
 
-/// Finds the engine, without connecting to it yet.
+/// Locates the container engine without connecting to it.
 pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
     let host = match &access.host {
         Some(host) => host.clone(),
@@ -69,13 +70,13 @@ pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
             format!("unix://{}", found.ok_or_else(|| EngineError::NoSocket(all.join(", ")))?)
         }
     };
-    // The docker command takes what has no scheme for the address of a machine.
-    let (scheme, place) = host.split_once("://").unwrap_or(("tcp", &host));
-    let place = place.trim_end_matches('/');
+    // Like the docker CLI, treat an address without a scheme as TCP.
+    let (scheme, address) = host.split_once("://").unwrap_or(("tcp", &host));
+    let address = address.trim_end_matches('/');
     let is_secure = access.tls || scheme == "https";
     let (http, base, socket) = match scheme {
         "unix" => {
-            let path = PathBuf::from(place);
+            let path = PathBuf::from(address);
             let socket = path.clone();
             let connector = service_fn(move |_: Uri| {
                 let path = path.clone();
@@ -87,15 +88,16 @@ pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
             let mut tcp = tcp();
             tcp.enforce_http(false);
             let client = client(HttpsConnector::from((tcp, tls(&access.certificates)?)));
-            (client, format!("https://{}", with_port(place, 2376)), None)
+            (client, format!("https://{}", with_port(address, 2376)), None)
         }
-        "tcp" | "http" => (client(tcp()), format!("http://{}", with_port(place, 2375)), None),
+        "tcp" | "http" => (client(tcp()), format!("http://{}", with_port(address, 2375)), None),
         _ => return Err(EngineError::Host(host)),
     };
     Ok(Connection { http, base, host, socket })
 }
 
-/// A client that keeps no connection: it may wait a minute for the next question, and lead to an engine that ended.
+/// Builds a client without a connection pool. A pooled connection could idle for a minute between requests,
+/// and Docker may restart in that time.
 fn client<C: Connect + Clone + Send + Sync + 'static>(connector: C) -> HttpClient {
     let unpooled = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     BoxCloneSyncService::new(unpooled)
@@ -108,9 +110,9 @@ fn tcp() -> HttpConnector {
     tcp
 }
 
-/// With the files that the docker command looks for; an engine may want no certificate of those who ask.
-fn tls(folder: &str) -> Result<ClientConfig, EngineError> {
-    let [ca, certificate, key] = ["ca.pem", "cert.pem", "key.pem"].map(|name| format!("{folder}/{name}"));
+/// Loads the same TLS files as the docker CLI. The client certificate is optional.
+fn tls(dir: &str) -> Result<ClientConfig, EngineError> {
+    let [ca, certificate, key] = ["ca.pem", "cert.pem", "key.pem"].map(|name| format!("{dir}/{name}"));
     let own = Path::new(&certificate).exists().then_some((certificate.as_str(), key.as_str()));
     certificates::tls(&ca, own).map_err(|error| EngineError::Certificates(error.to_string()))
 }
@@ -136,7 +138,7 @@ mod tests {
             assert_eq!(base(host, false).as_deref(), Ok(url), "{host}");
         }
         assert!(matches!(base("ssh://me@10.0.0.5", false), Err(EngineError::Host(_))));
-        // TLS is never left out because its files are not there.
+        // Missing certificate files never cause a fallback to plain HTTP.
         for (host, tls) in [("10.0.0.5", true), ("tcp://10.0.0.5:2375", true), ("https://10.0.0.5", false)] {
             let Err(EngineError::Certificates(why)) = base(host, tls) else { panic!("{host} without TLS") };
             assert!(why.contains("/nowhere/ca.pem"), "{why}");

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Limits on `httpGet` in one rendering, because the container is not registered until the rendering ends.
-const MOST_ANSWERS: usize = 8;
+const MAX_HTTP_GETS: usize = 8;
 const HTTP_GET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The template of `-tags`.
@@ -26,10 +26,11 @@ impl Tags {
         Self { template, http: Http::new() }
     }
 
-    /// The tags for the output of `docker inspect`. If the template fails, the container is registered without them.
+    /// Renders the tags from the output of `docker inspect`. If the template fails, logs a warning and
+    /// returns an empty string, so that the container is still registered.
     pub(super) async fn of(&self, id: &str, found: &Value) -> String {
         self.rendered(found).await.unwrap_or_else(|error| {
-            tracing::warn!("no tags of -tags for the container {}: {error}", short(id));
+            tracing::warn!(container = short(id), %error, "ignoring -tags for this container");
             String::new()
         })
     }
@@ -39,8 +40,8 @@ impl Tags {
         loop {
             match self.template.render(found, &answers) {
                 Ok(tags) => return Ok(tags),
-                Err(TemplateError::Needs(url)) if answers.len() < MOST_ANSWERS => {
-                    let answer = self.ask(&url).await.map_err(|why| format!("httpGet {url}: {why}"))?;
+                Err(TemplateError::Needs(url)) if answers.len() < MAX_HTTP_GETS => {
+                    let answer = self.fetch(&url).await.map_err(|why| format!("httpGet {url}: {why}"))?;
                     answers.insert(url, answer);
                 }
                 Err(error) => return Err(error.to_string()),
@@ -48,11 +49,11 @@ impl Tags {
         }
     }
 
-    async fn ask(&self, url: &str) -> Result<String, String> {
+    async fn fetch(&self, url: &str) -> Result<String, String> {
         let reply = self.http.get(url, HTTP_GET_TIMEOUT).await.map_err(|fault| fault.to_string())?;
         match reply.status {
             200..=299 => Ok(String::from_utf8_lossy(&reply.body).into_owned()),
-            status => Err(format!("it answered with status {status}")),
+            status => Err(format!("HTTP status {status}")),
         }
     }
 }

@@ -16,11 +16,11 @@ use tower::ServiceExt;
 
 use super::socket::Connection;
 
-/// bollard's time-out ends at the head of a reply, so callers set their own deadline for the whole call.
+/// bollard's timeout covers only the response headers, so callers set their own deadline for the whole call.
 const NO_TIMEOUT: u64 = u64::MAX;
 
 impl Connection {
-    /// A client whose successful replies pass through `normalize` before bollard parses them.
+    /// Returns a client whose successful replies pass through `normalize` before bollard parses them.
     pub(super) fn client(
         &self,
         normalize: impl Fn(&[u8]) -> serde_json::Result<Value> + Send + Sync + 'static,
@@ -33,7 +33,7 @@ impl Connection {
         Docker::connect_with_custom_transport(transport, Some(&self.base), NO_TIMEOUT, API_DEFAULT_VERSION)
     }
 
-    /// A client whose replies reach bollard unchanged, as the event stream must.
+    /// Returns a client whose replies reach bollard unchanged, as the event stream requires.
     pub(super) fn streaming_client(&self) -> Result<Docker, Error> {
         let connection = self.clone();
         let transport = move |request: BollardRequest| connection.clone().send(request);

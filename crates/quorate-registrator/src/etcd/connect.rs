@@ -1,4 +1,4 @@
-//! A connection to one endpoint, with TLS and a login where they are asked for.
+//! Connects to one etcd endpoint, with TLS and authentication if they are configured.
 
 use etcd_client::{Channel, Client, ConnectOptions};
 use quorate_etcd::{connector, secured, speaking_h2};
@@ -9,31 +9,31 @@ use crate::{
     cli::Access,
 };
 
-/// Why no connection can be prepared.
+/// An error connecting to etcd.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectError {
-    /// A certificate, a key or a password can't be had.
+    /// A certificate, key or password file cannot be loaded.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The URL is none, or the login failed.
+    /// The URL is invalid, or authentication failed.
     #[error(transparent)]
     Client(#[from] etcd_client::Error),
 }
 
-/// The certificates that the system trusts, for an etcd whose authority has no file of its own.
-const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The system's CA bundle, used when `ETCD_CA_CERT_FILE` is not set.
+const SYSTEM_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// Connects, and logs in if there is a user. Files are read every time, so that new certificates and passwords are
-/// taken up.
+/// Connects, and authenticates if a user is configured. Reads the files on every call, so that rotated
+/// certificates and passwords take effect.
 pub(super) async fn connect(access: &Access, url: &str) -> Result<Client, ConnectError> {
     let endpoint =
         tonic::transport::Endpoint::from_shared(url.to_owned()).map_err(etcd_client::Error::from)?;
-    // Not etcd-client's own balanced channel: that one hides which endpoint is down.
+    // etcd-client's balanced channel is not used, because it hides which endpoint is down.
     let channel = match url.starts_with("https://") {
         false => endpoint.connect_with_connector_lazy(connector()),
         true => {
             let own = access.cert_file.as_deref().zip(access.key_file.as_deref());
-            let tls = certificates::tls(access.ca_file.as_deref().unwrap_or(SYSTEM_AUTHORITIES), own)?;
+            let tls = certificates::tls(access.ca_file.as_deref().unwrap_or(SYSTEM_CA_BUNDLE), own)?;
             endpoint.connect_with_connector_lazy(secured(speaking_h2(&tls), None))
         }
     };

@@ -1,5 +1,7 @@
-//! The lease of the host. Its ID follows from prefix and host name, so a registrator that was killed and started again
-//! finds its own lease, with all its keys, and nobody who watches them sees anything.
+//! The lease that all keys of this host are attached to.
+//!
+//! The lease ID is derived from the prefix and the host name. A registrator that restarts after a crash
+//! therefore finds its lease and its keys again, and watchers see no change.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,46 +13,44 @@ use super::{
 };
 use crate::layout::{Output, key::digest};
 
-/// The ID of the lease of a host: positive, and the same every time.
+/// Returns the lease ID of a host, which is positive and stable across restarts.
 pub(super) fn lease_id(outputs: &[Output], host: &str) -> i64 {
     let first = outputs.first().map(|output| output.prefix.as_str()).unwrap_or_default();
     let mixed = digest(&format!("quorate registrator\n{first}\n{host}"));
-    // 63 bits; 0 would mean no lease.
+    // Keep 63 bits, and avoid 0, which means no lease.
     i64::try_from(mixed >> 1).unwrap_or(1).max(1)
 }
 
 impl Store {
-    /// Takes the lease over if it lives, or makes it.
-    ///
-    /// Whether it was taken over.
-    pub(super) async fn hold_lease(&mut self, id: i64, ttl: i64) -> Result<bool, Trouble> {
+    /// Renews the lease if it exists, and grants it otherwise. Returns whether it already existed.
+    pub(super) async fn acquire_lease(&mut self, id: i64, ttl: i64) -> Result<bool, Trouble> {
         if self.keep_alive(id, ttl).await? {
             return Ok(true);
         }
         let options = LeaseGrantOptions::new().with_id(id);
         let granted = self
-            .call("make the lease", move |client| async move {
+            .call("grant the lease", move |client| async move {
                 client.lease_client().grant(ttl, Some(options)).await
             })
             .await;
         match granted {
             Ok(_) => Ok(false),
-            // The answer to an earlier try got lost.
+            // An earlier attempt succeeded, but its response was lost.
             Err(trouble) if trouble.kind == Kind::LeaseExists => Ok(true),
             Err(trouble) => Err(trouble),
         }
     }
 
-    /// Gives the lease its whole TTL again. Whether it was there; if not, its keys are gone too.
+    /// Renews the lease. Returns `false` if the lease no longer exists, in which case its keys are gone too.
     pub(super) async fn keep_alive(&mut self, id: i64, ttl: i64) -> Result<bool, Trouble> {
         let alive = self
-            .call("keep the lease alive", move |client| async move {
-                // A stream for each: one that stays open is not asked for its token again, and does not come back by
-                // itself when its member ends. etcd-client waits for the first answer, and makes an error of the TTL of 0
-                // that etcd answers with for a lease that is gone.
+            .call("renew the lease", move |client| async move {
+                // Open a new stream for each renewal. A long-lived stream does not refresh its auth token,
+                // and does not reconnect when its member stops. etcd-client waits for the first response, and
+                // turns the TTL of 0 that etcd returns for a missing lease into an error.
                 match client.lease_client().keep_alive(id).await {
                     Ok(_) => Ok(true),
-                    Err(Error::LeaseKeepAliveError(words)) if words.contains("not found") => Ok(false),
+                    Err(Error::LeaseKeepAliveError(message)) if message.contains("not found") => Ok(false),
                     Err(error) => Err(error),
                 }
             })
@@ -61,18 +61,19 @@ impl Store {
         Ok(alive)
     }
 
-    /// The keys on the lease, and the TTL it was made with; nothing if it is gone.
+    /// Returns the granted TTL of the lease and the keys attached to it, or `None` if the lease does not
+    /// exist.
     pub(super) async fn lease_keys(&mut self, id: i64) -> Result<Option<(i64, BTreeSet<Arc<str>>)>, Trouble> {
-        let answer = self
+        let response = self
             .call("read the keys of the lease", move |client| async move {
                 let options = LeaseTimeToLiveOptions::new().with_keys();
                 client.lease_client().time_to_live(id, Some(options)).await
             })
             .await;
-        match answer {
-            Ok(answer) if answer.ttl() > 0 => {
-                let keys = answer.keys().iter().map(|key| Arc::from(String::from_utf8_lossy(key)));
-                Ok(Some((answer.granted_ttl(), keys.collect())))
+        match response {
+            Ok(response) if response.ttl() > 0 => {
+                let keys = response.keys().iter().map(|key| Arc::from(String::from_utf8_lossy(key)));
+                Ok(Some((response.granted_ttl(), keys.collect())))
             }
             Ok(_) => Ok(None),
             Err(trouble) if trouble.kind == Kind::LeaseGone => Ok(None),
@@ -80,10 +81,10 @@ impl Store {
         }
     }
 
-    /// Ends the lease, and with it all keys on it at once.
+    /// Revokes the lease, which deletes all its keys atomically.
     pub(super) async fn revoke(&mut self, id: i64) -> Result<(), Trouble> {
         let revoked = self
-            .call("end the lease", move |client| async move { client.lease_client().revoke(id).await })
+            .call("revoke the lease", move |client| async move { client.lease_client().revoke(id).await })
             .await;
         match revoked {
             Err(trouble) if trouble.kind != Kind::LeaseGone => Err(trouble),

@@ -1,10 +1,10 @@
-//! The side of etcd: one lease for the host, and its keys on it.
+//! Writes this host's keys to etcd, all attached to one lease.
 
 mod connect;
 mod lease;
+mod marker;
 mod ownership;
 mod read;
-mod sign;
 mod store;
 mod trouble;
 mod write;

@@ -1,39 +1,40 @@
-//! Whose a key is.
-//!
-//! Pure.
+//! Decides whether a key in etcd belongs to this host. Does no I/O.
 
 use crate::{diff::Owner, layout::Output};
 
-/// What tells the keys of this host.
+/// The lease and the outputs that identify this host's keys.
 #[derive(Debug, Clone)]
 pub(super) struct Ownership {
-    /// The lease of this host; 0 without one.
+    /// This host's lease ID, or 0 if it uses no lease.
     pub(super) lease: i64,
     pub(super) outputs: Vec<Output>,
 }
 
-/// What else tells whose a key is.
+/// The facts besides the key and its lease that indicate ownership.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Evidence {
-    /// Its value is one that this host writes, or wrote.
+    /// This host writes the key's value, or wrote it earlier.
     pub(super) is_written: bool,
-    /// It should be there.
-    pub(super) is_wanted: bool,
-    /// Its value leads to another machine.
-    pub(super) leads_elsewhere: bool,
+    /// The key is one of this host's desired keys.
+    pub(super) is_desired: bool,
+    /// The value holds the address of another machine.
+    pub(super) points_elsewhere: bool,
 }
 
 impl Ownership {
-    /// Whose a key on a lease is; 0 stands for none.
+    /// Returns the owner of a key that is attached to `lease`, where 0 means no lease.
     ///
-    /// A key without a lease belongs to the host that its ID names; with `-ttl 0` also to the one that writes its value. So
-    /// does a wanted key on another lease, which may end any moment: the registrator before this one left it. Any other key
-    /// is somebody else's.
+    /// * A key on this host's lease belongs to this host.
+    /// * A key without a lease belongs to the host that its service ID names. With `-ttl 0`, it also
+    ///   belongs to the host that writes its value.
+    /// * A desired key on another lease belongs to this host if its ID or its value matches. A previous
+    ///   registrator left it behind, and that lease may expire at any time.
+    /// * Any other key is foreign.
     pub(super) fn of(&self, key: &str, lease: i64, evidence: Evidence) -> Owner {
-        let Evidence { is_written, is_wanted, leads_elsewhere } = evidence;
+        let Evidence { is_written, is_desired, points_elsewhere } = evidence;
         let named = || {
-            // Machines of one name have to leave each other what no lease tells apart.
-            (is_wanted || !leads_elsewhere)
+            // Hosts with the same name must not delete each other's keys when no lease distinguishes them.
+            (is_desired || !points_elsewhere)
                 && self
                     .outputs
                     .iter()
@@ -44,7 +45,7 @@ impl Ownership {
             (0, 0) => Owner::Foreign,
             (lease, mine) if lease == mine => Owner::Mine,
             (0, _) if named() => Owner::Left,
-            (1.., _) if is_wanted && (is_written || named()) => Owner::Left,
+            (1.., _) if is_desired && (is_written || named()) => Owner::Left,
             _ => Owner::Foreign,
         }
     }
@@ -56,11 +57,11 @@ mod tests {
     use crate::layout::{Format, Prefix};
 
     #[test]
-    fn lease_id_and_value_say_whose_a_key_is() {
+    fn lease_id_and_value_determine_the_owner_of_a_key() {
         let (named, other) = ("/registrator/web/host1:web:80", "/registrator/web/web-1");
-        // The lease of the host; a key, its lease, whether its value is written here and the key wanted; whose it is, and
-        // whose if its value leads to another machine.
-        for (mine, key, lease, is_written, is_wanted, owner, elsewhere) in [
+        // Columns: this host's lease, the key, the key's lease, whether this host writes the value, whether
+        // the key is desired, the expected owner, and the expected owner if the value is another machine's.
+        for (mine, key, lease, is_written, is_desired, owner, elsewhere) in [
             (7, named, 7, false, false, Owner::Mine, Owner::Mine),
             (7, other, 7, false, false, Owner::Mine, Owner::Mine),
             (7, named, 0, false, false, Owner::Left, Owner::Foreign),
@@ -78,8 +79,8 @@ mod tests {
             let prefix = Prefix::new("registrator", true);
             let output = Output { format: Format::Plain, prefix, host: "host1".into(), ttl: 30 };
             let ownership = Ownership { lease: mine, outputs: vec![output] };
-            for (leads_elsewhere, owner) in [(false, owner), (true, elsewhere)] {
-                let evidence = Evidence { is_written, is_wanted, leads_elsewhere };
+            for (points_elsewhere, owner) in [(false, owner), (true, elsewhere)] {
+                let evidence = Evidence { is_written, is_desired, points_elsewhere };
                 assert_eq!(
                     ownership.of(key, lease, evidence),
                     owner,

@@ -1,4 +1,4 @@
-//! Reading keys: all under a prefix once, at the start; some of them again when a guard did not hold.
+//! Reads keys from etcd: a whole prefix at startup, and individual keys to check them afterwards.
 
 use std::sync::Arc;
 
@@ -11,27 +11,27 @@ use super::{
 };
 use crate::diff::{MOST_OPERATIONS, Owner};
 
-/// How many keys are read at once, without their values.
+/// The page size of a keys-only range request.
 const PAGE: i64 = 2_000;
 
-/// The largest answer that is taken, in bytes: 128 values of 64 KiB.
-pub(super) const LARGEST_ANSWER: usize = 16 * 1024 * 1024;
+/// The maximum response size in bytes. It must fit 128 values of 64 KiB.
+pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
-/// A key as etcd has it.
+/// The state of a key in etcd.
 #[derive(Debug, Clone)]
 pub(super) struct Found {
     pub(super) value: Arc<str>,
-    /// The revision it was last written at.
+    /// The modification revision.
     pub(super) revision: i64,
-    /// The lease it is on; 0 without one.
+    /// The lease ID, or 0 if the key has no lease.
     pub(super) lease: i64,
 }
 
-/// Keys that were asked for; nothing beside those that are not there.
-pub(super) type Looked = Vec<(Arc<str>, Option<Found>)>;
+/// The requested keys, each with its state, or `None` if the key does not exist.
+pub(super) type KeyStates = Vec<(Arc<str>, Option<Found>)>;
 
 impl Store {
-    /// The keys below a prefix that are this host's, as far as keys and leases tell.
+    /// Lists the keys under `prefix` that belong to this host, judging by their names and leases only.
     pub(super) async fn keys(&mut self, ownership: &Ownership, prefix: &str) -> Result<Vec<String>, Trouble> {
         let mut mine = Vec::new();
         let mut from = prefix.as_bytes().to_vec();
@@ -39,15 +39,15 @@ impl Store {
         loop {
             let (start, end) = (from.clone(), end.clone());
             let page = self
-                .call("read the keys", move |client| async move {
+                .call("list the keys", move |client| async move {
                     let options = GetOptions::new().with_range(end).with_limit(PAGE).with_keys_only();
-                    let mut kv = client.kv_client().max_decoding_message_size(LARGEST_ANSWER);
+                    let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
                     kv.get(start, Some(options)).await
                 })
                 .await?;
-            for one in page.kvs() {
-                let key = String::from_utf8_lossy(one.key());
-                if ownership.of(&key, one.lease(), Evidence::default()) != Owner::Foreign {
+            for kv in page.kvs() {
+                let key = String::from_utf8_lossy(kv.key());
+                if ownership.of(&key, kv.lease(), Evidence::default()) != Owner::Foreign {
                     mine.push(key.into_owned());
                 }
             }
@@ -61,39 +61,42 @@ impl Store {
         }
     }
 
-    /// Some keys as they are now.
-    pub(super) async fn look(&mut self, keys: &[String]) -> Result<Looked, Trouble> {
+    /// Reads the current state of the given keys.
+    pub(super) async fn get(&mut self, keys: &[String]) -> Result<KeyStates, Trouble> {
         let mut found = Vec::new();
-        for some in keys.chunks(MOST_OPERATIONS) {
-            let gets: Vec<TxnOp> = some.iter().map(|key| TxnOp::get(key.as_str(), None)).collect();
-            let answer = self
-                .call("read keys", move |client| async move {
-                    let mut kv = client.kv_client().max_decoding_message_size(LARGEST_ANSWER);
+        for chunk in keys.chunks(MOST_OPERATIONS) {
+            let gets: Vec<TxnOp> = chunk.iter().map(|key| TxnOp::get(key.as_str(), None)).collect();
+            let response = self
+                .call("read the keys", move |client| async move {
+                    let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
                     kv.txn(Txn::new().and_then(gets)).await
                 })
                 .await?;
-            found.extend(found_in(some.iter().map(String::as_str), answer.op_responses()));
+            found.extend(key_states(chunk.iter().map(String::as_str), response.op_responses()));
         }
         Ok(found)
     }
 }
 
-/// What the answers to `get`s say of their keys.
-pub(super) fn found_in<'a>(keys: impl Iterator<Item = &'a str>, answers: Vec<TxnOpResponse>) -> Looked {
-    let found = |one: &KeyValue| Found {
-        value: String::from_utf8_lossy(one.value()).into(),
-        revision: one.mod_revision(),
-        lease: one.lease(),
+/// Pairs each key with the response to its `get` operation.
+pub(super) fn key_states<'a>(
+    keys: impl Iterator<Item = &'a str>,
+    responses: Vec<TxnOpResponse>,
+) -> KeyStates {
+    let found = |kv: &KeyValue| Found {
+        value: String::from_utf8_lossy(kv.value()).into(),
+        revision: kv.mod_revision(),
+        lease: kv.lease(),
     };
-    keys.zip(answers)
-        .filter_map(|(key, answer)| match answer {
+    keys.zip(responses)
+        .filter_map(|(key, response)| match response {
             TxnOpResponse::Get(got) => Some((Arc::from(key), got.kvs().first().map(found))),
             _ => None,
         })
         .collect()
 }
 
-/// The end of the range of all keys that begin with a prefix.
+/// Returns the range end that selects all keys with `prefix`.
 fn range_end(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     while let Some(last) = end.pop() {
@@ -102,6 +105,6 @@ fn range_end(prefix: &str) -> Vec<u8> {
             return end;
         }
     }
-    // No prefix: all keys there are.
+    // An empty prefix selects all keys.
     vec![0]
 }

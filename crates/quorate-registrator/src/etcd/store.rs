@@ -1,4 +1,4 @@
-//! Calls to etcd: each with a deadline, at the endpoint that answered last.
+//! Calls etcd with a deadline, and fails over between endpoints.
 
 use std::time::Duration;
 
@@ -10,30 +10,31 @@ use super::{
 };
 use crate::{cli::Access, metrics::Metrics};
 
-/// How long a call may take. A new leader is there within two seconds, and a keep-alive must not wait longer.
+/// The timeout of a call. etcd elects a new leader within two seconds, and a lease renewal must not wait
+/// longer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// etcd, whichever of its endpoints answers.
+/// An etcd client that uses one endpoint until it fails.
 pub(super) struct Store {
     access: Access,
-    at: usize,
+    endpoint_index: usize,
     client: Option<Client>,
     pub(super) metrics: Metrics,
 }
 
 impl Store {
     pub(super) fn new(access: Access, metrics: Metrics) -> Self {
-        Self { access, at: 0, client: None, metrics }
+        Self { access, endpoint_index: 0, client: None, metrics }
     }
 
-    /// The endpoint that is asked.
+    /// Returns the current endpoint.
     pub(super) fn endpoint(&self) -> &str {
-        self.access.endpoints.get(self.at).map(String::as_str).unwrap_or_default()
+        self.access.endpoints.get(self.endpoint_index).map(String::as_str).unwrap_or_default()
     }
 
-    /// Asks once. After a failure of the connection or of the login, the next call goes to the next endpoint.
+    /// Makes one call. After a connection or authentication failure, the next call uses the next endpoint.
     ///
-    /// It is not asked again by itself: whoever asks looks first at what became of it.
+    /// The call is not retried, because the caller must first check whether it took effect.
     pub(super) async fn call<T, F>(
         &mut self,
         what: &'static str,
@@ -48,7 +49,7 @@ impl Store {
             Ok(client) => match tokio::time::timeout(CALL_TIMEOUT, work(client)).await {
                 Ok(Ok(value)) => Ok(value),
                 Ok(Err(error)) => Err(Trouble::of(what, &endpoint, &error)),
-                Err(_) => Err(Trouble::late(what, &endpoint, CALL_TIMEOUT)),
+                Err(_) => Err(Trouble::timed_out(what, &endpoint, CALL_TIMEOUT)),
             },
         };
         if let Err(trouble) = &result {
@@ -56,7 +57,7 @@ impl Store {
             if trouble.kind.needs_connection() {
                 self.client = None;
                 if !self.access.endpoints.is_empty() {
-                    self.at = (self.at + 1) % self.access.endpoints.len();
+                    self.endpoint_index = (self.endpoint_index + 1) % self.access.endpoints.len();
                 }
             }
         }
@@ -76,7 +77,7 @@ impl Store {
                 let message = error.to_string();
                 return Err(Trouble { what: WHAT, endpoint, message, kind: Kind::Away });
             }
-            Err(_) => return Err(Trouble::late(WHAT, &endpoint, CALL_TIMEOUT)),
+            Err(_) => return Err(Trouble::timed_out(WHAT, &endpoint, CALL_TIMEOUT)),
         };
         self.client = Some(client.clone());
         Ok(client)

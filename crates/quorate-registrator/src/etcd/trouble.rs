@@ -1,44 +1,44 @@
-//! Why etcd did not do what it was asked, and what to do about it.
+//! Classifies failed etcd calls and adds advice to their messages.
 //!
-//! etcd's own errors are told apart by their text, because the same error has another gRPC code in another version.
+//! etcd's errors are matched by text, because the gRPC code of an error differs between versions.
 
 use std::time::Duration;
 
-/// A call that failed.
+/// A failed etcd call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {what} at {endpoint}: {message}{}", self.kind.advice())]
 pub struct Trouble {
-    /// What was asked, to stand after "cannot".
+    /// The failed action, worded to follow "cannot".
     pub what: &'static str,
-    /// The endpoint that was asked.
+    /// The endpoint that was called.
     pub endpoint: String,
-    /// What etcd or the connection said.
+    /// The error message from etcd or the transport.
     pub message: String,
-    /// What it means.
+    /// The class of the failure.
     pub kind: Kind,
 }
 
-/// What a failure means.
+/// The class of a failed etcd call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// The endpoint does not answer, or has no leader: another one may.
+    /// The endpoint is unreachable or has no leader. Another endpoint may work.
     Away,
-    /// The token is not valid any more, or the password is wrong: a new login tells which.
+    /// The auth token has expired or the password is wrong. Authenticating again shows which.
     Login,
-    /// The lease is gone, with all keys on it.
+    /// The lease no longer exists, and neither do its keys.
     LeaseGone,
-    /// The lease is there already.
+    /// The lease already exists.
     LeaseExists,
     /// The database is full.
     NoSpace,
-    /// The user may not do this.
+    /// The etcd user lacks the permission.
     Denied,
-    /// Anything else that etcd refuses.
+    /// etcd rejected the request for another reason.
     Refused,
 }
 
 impl Kind {
-    /// A stable name, for metrics.
+    /// Returns the value of the `kind` metric label.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Away => "away",
@@ -51,7 +51,7 @@ impl Kind {
         }
     }
 
-    /// Whether a new connection may help.
+    /// Returns whether reconnecting may help.
     pub(super) fn needs_connection(self) -> bool {
         matches!(self, Kind::Away | Kind::Login)
     }
@@ -59,31 +59,32 @@ impl Kind {
     fn advice(self) -> &'static str {
         match self {
             Kind::NoSpace => {
-                "; keys are still removed, new ones wait: compact and defragment etcd, and disarm its alarm"
+                "; keys can be removed but not written until you compact and defragment etcd and disarm the \
+                 NOSPACE alarm"
             }
-            Kind::Denied => "; the user needs readwrite on the prefixes of all outputs",
-            Kind::Login => "; if it goes on, the user or the password is wrong",
+            Kind::Denied => "; grant the etcd user readwrite permission on every output prefix",
+            Kind::Login => "; if this persists, check the user name and password",
             _ => "",
         }
     }
 
-    /// What a text of etcd means.
+    /// Classifies an etcd error by its message, and then by its gRPC code.
     fn of(code: tonic::Code, message: &str) -> Self {
-        let says = |words: &str| message.contains(words);
-        if says("requested lease not found") {
+        let contains = |text: &str| message.contains(text);
+        if contains("requested lease not found") {
             Kind::LeaseGone
-        } else if says("lease already exists") {
+        } else if contains("lease already exists") {
             Kind::LeaseExists
-        } else if says("database space exceeded") {
+        } else if contains("database space exceeded") {
             Kind::NoSpace
-        } else if says("invalid auth token")
-            || says("revision of auth store is old")
-            || says("user name is empty")
-            || says("invalid user ID or password")
+        } else if contains("invalid auth token")
+            || contains("revision of auth store is old")
+            || contains("user name is empty")
+            || contains("invalid user ID or password")
             || code == tonic::Code::Unauthenticated
         {
             Kind::Login
-        } else if says("permission denied") || code == tonic::Code::PermissionDenied {
+        } else if contains("permission denied") || code == tonic::Code::PermissionDenied {
             Kind::Denied
         } else {
             match code {
@@ -107,7 +108,7 @@ impl Trouble {
                 let message = status.message();
                 let bare = message.strip_prefix("etcdserver: ").unwrap_or(message);
                 let kind = Kind::of(status.code(), bare);
-                let source = std::error::Error::source(status).map(deepest);
+                let source = std::error::Error::source(status).map(root_cause);
                 let message = source.filter(|_| kind == Kind::Away).unwrap_or_else(|| bare.to_owned());
                 Self { what, endpoint, message, kind }
             }
@@ -115,18 +116,18 @@ impl Trouble {
         }
     }
 
-    pub(super) fn late(what: &'static str, endpoint: &str, deadline: Duration) -> Self {
-        let message = format!("no answer within {} s", deadline.as_secs_f64());
+    pub(super) fn timed_out(what: &'static str, endpoint: &str, deadline: Duration) -> Self {
+        let message = format!("no response within {} s", deadline.as_secs_f64());
         Self { what, endpoint: endpoint.to_owned(), message, kind: Kind::Away }
     }
 
-    pub(super) fn odd(what: &'static str, endpoint: &str, message: impl Into<String>) -> Self {
+    pub(super) fn other(what: &'static str, endpoint: &str, message: impl Into<String>) -> Self {
         Self { what, endpoint: endpoint.to_owned(), message: message.into(), kind: Kind::Refused }
     }
 }
 
-/// The first cause: `Connection refused` rather than `transport error`.
-fn deepest(error: &(dyn std::error::Error + 'static)) -> String {
+/// Returns the root cause of an error, such as `Connection refused` instead of `transport error`.
+fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut last = error;
     while let Some(next) = last.source() {
         last = next;

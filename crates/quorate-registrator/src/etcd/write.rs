@@ -1,63 +1,63 @@
-//! Writing: one transaction with its guards.
+//! Writes keys to etcd in guarded transactions.
 
 use etcd_client::{Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp};
 
 use super::{
-    read::{LARGEST_ANSWER, Looked, found_in},
+    read::{KeyStates, MAX_RESPONSE_BYTES, key_states},
     store::Store,
     trouble::Trouble,
 };
 use crate::diff::Operation;
 
-/// How a transaction ended.
+/// The result of a transaction.
 pub(super) enum Outcome {
-    /// It was carried out, at this revision.
+    /// The transaction was committed at this revision.
     Done(i64),
-    /// Nothing was done: this is what is there.
-    Guarded(Looked),
+    /// A guard failed and nothing was written. Holds the current state of the keys.
+    GuardFailed(KeyStates),
 }
 
 impl Store {
-    /// Carries a batch out if all is as expected, as a whole or not at all. What it writes is on the lease, unless that
-    /// is 0.
-    pub(super) async fn carry_out(&mut self, lease: i64, batch: &[Operation]) -> Result<Outcome, Trouble> {
+    /// Commits a batch atomically if all its guards hold. Attaches the written keys to `lease` unless it is
+    /// 0.
+    pub(super) async fn commit(&mut self, lease: i64, batch: &[Operation]) -> Result<Outcome, Trouble> {
         let key = |operation: &Operation| operation.key.as_bytes().to_vec();
         let guards: Vec<Compare> =
-            batch.iter().map(|one| Compare::mod_revision(key(one), CompareOp::Equal, one.expects)).collect();
+            batch.iter().map(|op| Compare::mod_revision(key(op), CompareOp::Equal, op.expects)).collect();
         let operations: Vec<TxnOp> = batch
             .iter()
-            .map(|one| match &one.value {
+            .map(|op| match &op.value {
                 Some(value) => {
                     let options = (lease != 0).then(|| PutOptions::new().with_lease(lease));
-                    TxnOp::put(key(one), value.as_bytes(), options)
+                    TxnOp::put(key(op), value.as_bytes(), options)
                 }
-                None => TxnOp::delete(key(one), None),
+                None => TxnOp::delete(key(op), None),
             })
             .collect();
-        let reads: Vec<TxnOp> = batch.iter().map(|one| TxnOp::get(key(one), None)).collect();
-        let answer = self
+        let reads: Vec<TxnOp> = batch.iter().map(|op| TxnOp::get(key(op), None)).collect();
+        let response = self
             .call("write the keys", move |client| async move {
-                let mut kv = client.kv_client().max_decoding_message_size(LARGEST_ANSWER);
+                let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
                 kv.txn(Txn::new().when(guards).and_then(operations).or_else(reads)).await
             })
             .await?;
-        if !answer.succeeded() {
-            let keys = batch.iter().map(|one| one.key.as_ref());
-            return Ok(Outcome::Guarded(found_in(keys, answer.op_responses())));
+        if !response.succeeded() {
+            let keys = batch.iter().map(|op| op.key.as_ref());
+            return Ok(Outcome::GuardFailed(key_states(keys, response.op_responses())));
         }
-        let (puts, deletes) = (batch.iter().filter(|one| one.value.is_some()).count(), batch.len());
+        let (puts, deletes) = (batch.iter().filter(|op| op.value.is_some()).count(), batch.len());
         self.metrics.wrote(puts, deletes - puts);
-        Ok(Outcome::Done(answer.header().map_or(0, etcd_client::ResponseHeader::revision)))
+        Ok(Outcome::Done(response.header().map_or(0, etcd_client::ResponseHeader::revision)))
     }
 
-    /// Deletes a key, whatever it holds. What that was.
-    pub(super) async fn take(&mut self, key: &str) -> Result<Option<String>, Trouble> {
+    /// Deletes a key unconditionally, and returns its previous value.
+    pub(super) async fn delete_key(&mut self, key: &str) -> Result<Option<String>, Trouble> {
         let key = key.to_owned();
-        let answer = self
+        let response = self
             .call("delete a key", move |client| async move {
                 client.kv_client().delete(key, Some(DeleteOptions::new().with_prev_key())).await
             })
             .await?;
-        Ok(answer.prev_kvs().first().map(|one| String::from_utf8_lossy(one.value()).into_owned()))
+        Ok(response.prev_kvs().first().map(|op| String::from_utf8_lossy(op.value()).into_owned()))
     }
 }

@@ -1,7 +1,7 @@
-//! Keeps etcd as it should be: takes the wish that came last, and writes what differs.
+//! Keeps etcd in sync with the latest desired keys, writing only the differences.
 //!
-//! A failure changes nothing but the time of the next try. What became of a write whose answer got lost is found out by
-//! its guard: it holds again only if nothing was done.
+//! A failure only delays the next attempt. It is safe to retry a write whose response was lost, because its
+//! guard holds again only if the write did not take effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,9 +17,9 @@ use tokio::{
 
 use super::{
     lease::lease_id,
+    marker::Marker,
     ownership::{Evidence, Ownership},
-    read::{Found, Looked},
-    sign::Signature,
+    read::{Found, KeyStates},
     store::Store,
     trouble::{Kind, Trouble},
     write::Outcome,
@@ -29,16 +29,16 @@ use crate::{
     diff::{
         Difference, Entries, Mirror, OnConflict, Operation, Owner, Seen, Wanted, applied, difference, holds,
     },
-    host::leads_elsewhere,
+    host::points_elsewhere,
     layout::{address_in, key::digest},
     metrics::Metrics,
     rules::Rules,
 };
 
-/// The wish that came last; nothing before the containers were looked at for the first time.
+/// Receives the latest desired keys. The value is `None` until the initial sync is complete.
 pub type Wishes = watch::Receiver<Option<Arc<Entries>>>;
 
-/// Keeps etcd as it should be.
+/// Keeps this host's keys in etcd in sync with the desired keys.
 pub struct Writer {
     store: Store,
     ownership: Ownership,
@@ -47,11 +47,11 @@ pub struct Writer {
     refresh: Duration,
     on_conflict: OnConflict,
     on_exit: bool,
-    signature: Signature,
-    /// Whether the lease is held and the keys on it were read.
+    marker: Marker,
+    /// Whether the lease is held and this host's existing keys have been read.
     ready: bool,
     mirror: Mirror,
-    /// What stands in the log for a key that is removed.
+    /// The container and service of each written key, to log when the key is removed.
     labels: BTreeMap<Arc<str>, Arc<str>>,
     conflicts: BTreeSet<Arc<str>>,
     trouble: Complaint,
@@ -60,15 +60,15 @@ pub struct Writer {
     ticks: u64,
 }
 
-/// How long leaving may take: whoever sent SIGTERM waits.
-const LEAVE_TIMEOUT: Duration = Duration::from_millis(900);
+/// The time limit for removing the keys at shutdown. It is short because the sender of SIGTERM is waiting.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// How often all keys are read again, in ticks: the lease lists them without their values, and those are old ones after
-/// etcd was restored from a snapshot.
-const LOOK_EVERY: u64 = 6;
+/// The number of ticks between full reads of this host's keys. The lease lists keys without their values, and
+/// the values are stale after etcd is restored from a snapshot.
+const FULL_READ_TICKS: u64 = 6;
 
 impl Writer {
-    /// A writer for a host; nothing is asked yet.
+    /// Creates a writer for a host without connecting to etcd.
     pub fn new(settings: &Settings, host: &str, metrics: Metrics) -> Self {
         let outputs = settings.outputs_of(host);
         let id = lease_id(&outputs, host);
@@ -82,7 +82,7 @@ impl Writer {
             refresh: settings.refresh,
             on_conflict: settings.on_conflict,
             on_exit: settings.on_exit,
-            signature: Signature::new(id, time),
+            marker: Marker::new(id, time),
             ready: false,
             mirror: Mirror::new(),
             labels: BTreeMap::new(),
@@ -94,31 +94,33 @@ impl Writer {
         }
     }
 
-    /// Takes the lease and reads what this host has in etcd. `place` tells the host and its engine from others of the name.
+    /// Acquires the lease and reads this host's existing keys. `place` distinguishes this host and its
+    /// container engine from others with the same host name.
     ///
     /// # Errors
-    /// When etcd does not let it, or a registrator with other containers runs under the name of this host.
+    /// Returns an error if an etcd call fails, or if a registrator with different containers uses the same
+    /// host name.
     pub async fn begin(&mut self, place: String) -> Result<(), Trouble> {
-        self.signature.place = place;
+        self.marker.place = place;
         self.prepare().await
     }
 
     async fn prepare(&mut self) -> Result<(), Trouble> {
         if let Some(ttl) = self.ttl
-            && self.store.hold_lease(self.ownership.lease, ttl).await?
+            && self.store.acquire_lease(self.ownership.lease, ttl).await?
         {
             self.compare_ttl(ttl).await?;
         }
-        self.signature.claim(&mut self.store, self.ownership.lease).await?;
+        self.marker.claim(&mut self.store, self.ownership.lease).await?;
         let mut keys = Vec::new();
         for output in &self.ownership.outputs {
             keys.extend(self.store.keys(&self.ownership, output.prefix.as_str()).await?);
         }
-        let found = self.store.look(&keys).await?;
+        let found = self.store.get(&keys).await?;
         self.mirror.clear();
-        self.learn(found, &Entries::new());
+        self.update_mirror(found, &Entries::new());
         if !self.mirror.is_empty() {
-            tracing::info!("found {} keys of this host in etcd", self.mirror.len());
+            tracing::info!(keys = self.mirror.len(), "found existing keys of this host in etcd");
         }
         self.ready = true;
         Ok(())
@@ -126,23 +128,23 @@ impl Writer {
 
     async fn compare_ttl(&mut self, wanted: i64) -> Result<(), Trouble> {
         let Some((granted, _)) = self.store.lease_keys(self.ownership.lease).await? else { return Ok(()) };
-        self.signature.time = Duration::from_secs(granted.unsigned_abs());
+        self.marker.time = Duration::from_secs(granted.unsigned_abs());
         if granted < wanted {
-            // A shorter lease needs more signs of life than were asked for.
-            self.refresh = self.refresh.min(self.signature.time / 3);
-            let words = format!(
-                "the lease of this host was made for {granted} s and is kept, though {wanted} s are asked for: \
-                 a lease can't be changed; it is made anew after it has ended"
+            // A shorter lease must be renewed more often than configured.
+            self.refresh = self.refresh.min(self.marker.time / 3);
+            let message = format!(
+                "reusing this host's existing lease with a TTL of {granted} s, because etcd cannot change a \
+                 TTL; the configured {wanted} s applies once the lease expires or is revoked"
             );
-            if self.short_lease.is_new(&words) {
-                tracing::warn!("{words}");
+            if self.short_lease.is_new(&message) {
+                tracing::warn!("{message}");
             }
         }
         Ok(())
     }
 
-    /// Writes until it is told to leave. `leave` ends when it should; then keys go, if that was asked for.
-    pub async fn run(mut self, mut wishes: Wishes, mut leave: oneshot::Receiver<()>) {
+    /// Syncs keys until `leave` resolves, then removes them if `-deregister-on-exit` is set.
+    pub async fn run(mut self, mut updates: Wishes, mut leave: oneshot::Receiver<()>) {
         let mut tick = Instant::now() + self.refresh;
         let mut failed = false;
         let mut closed = false;
@@ -150,17 +152,17 @@ impl Writer {
             tokio::select! {
                 biased;
                 _ = &mut leave => break,
-                changed = wishes.changed(), if !failed && !closed => closed = changed.is_err(),
+                changed = updates.changed(), if !failed && !closed => closed = changed.is_err(),
                 () = sleep_until(tick) => {}
             }
-            let wish = wishes.borrow_and_update().clone();
+            let desired = updates.borrow_and_update().clone();
             let work = async {
                 if Instant::now() >= tick {
                     tick = Instant::now() + self.refresh;
-                    self.tick(&wish.clone().unwrap_or_default()).await?;
+                    self.tick(&desired.clone().unwrap_or_default()).await?;
                 }
-                match &wish {
-                    Some(wish) => self.converge(wish).await,
+                match &desired {
+                    Some(desired) => self.converge(desired).await,
                     None => Ok(()),
                 }
             };
@@ -169,29 +171,29 @@ impl Writer {
                 _ = &mut leave => break,
                 result = work => result,
             };
-            let pause = self.judge(result);
+            let pause = self.record_result(result);
             failed = pause.is_some();
             if let Some(pause) = pause {
-                // The next try begins with a sign of life: with nothing to write it would ask etcd nothing, and call that
-                // well.
+                // Start the retry with a lease renewal. With nothing to write, the retry would otherwise
+                // report success without contacting etcd.
                 tick = tick.min(Instant::now() + pause);
             }
-            if wishes.borrow().is_none() {
-                // Nothing is written before the containers were looked at.
+            if updates.borrow().is_none() {
+                // Nothing is written before the initial sync, so etcd does not count as in sync yet.
                 self.store.metrics.writing(false);
             }
         }
-        if timeout(LEAVE_TIMEOUT, self.leave()).await.is_err() {
-            tracing::warn!("etcd did not answer in time: {}", self.remains());
+        if timeout(SHUTDOWN_TIMEOUT, self.deregister()).await.is_err() {
+            tracing::warn!("timed out removing this host's keys from etcd; {}", self.leftover_note());
         }
     }
 
-    /// How long to wait before the next try, if one is needed.
-    fn judge(&mut self, result: Result<(), Trouble>) -> Option<Duration> {
+    /// Records the result of an attempt. Returns the delay before the retry, or `None` after a success.
+    fn record_result(&mut self, result: Result<(), Trouble>) -> Option<Duration> {
         let trouble = match result {
             Ok(()) => {
                 if self.trouble.settle().is_some() {
-                    tracing::info!("etcd answers again, and holds what it should");
+                    tracing::info!("etcd calls succeed again; all keys are in sync");
                 }
                 self.failures = 0;
                 self.store.metrics.writing(true);
@@ -201,78 +203,79 @@ impl Writer {
         };
         self.store.metrics.writing(false);
         if trouble.kind == Kind::LeaseGone {
-            self.lost();
+            self.on_lease_lost();
             return Some(Duration::ZERO);
         }
-        let words = trouble.to_string();
-        if self.trouble.is_new(&words) {
-            tracing::warn!("{words}");
+        let message = trouble.to_string();
+        if self.trouble.is_new(&message) {
+            tracing::warn!("{message}");
         }
         self.failures = self.failures.saturating_add(1);
         let longest = if trouble.kind == Kind::Away || trouble.kind == Kind::Login { 2_000 } else { 5_000 };
         let base = 50_u64.saturating_mul(1 << self.failures.min(10)).min(longest);
-        // Hosts that lost one etcd together don't come back to it at one moment.
-        let jitter = digest(&format!("{}{}", self.signature.instance, self.failures)) % (base / 2 + 1);
+        // Add jitter, so that the hosts do not all reconnect at once after an etcd outage.
+        let jitter = digest(&format!("{}{}", self.marker.instance, self.failures)) % (base / 2 + 1);
         Some(Duration::from_millis(base / 2 + jitter))
     }
 
-    fn lost(&mut self) {
-        tracing::warn!("the lease of this host is gone, with its keys: making both anew");
+    fn on_lease_lost(&mut self) {
+        tracing::warn!("this host's lease expired or was revoked; recreating the lease and its keys");
         self.store.metrics.lease_lost();
         self.mirror.clear();
         self.ready = false;
     }
 
-    /// Keeps the lease alive, and looks whether everything is still there.
-    async fn tick(&mut self, wish: &Entries) -> Result<(), Trouble> {
+    /// Renews the lease, and reads the keys that may have changed in etcd.
+    async fn tick(&mut self, desired: &Entries) -> Result<(), Trouble> {
         self.ticks += 1;
         if !self.ready {
             return Ok(());
         }
         let lease = self.ownership.lease;
-        let mut look: BTreeSet<Arc<str>> = self.conflicts.clone();
-        if self.ticks.is_multiple_of(LOOK_EVERY) {
-            look.extend(self.mirror.keys().cloned());
+        let mut to_read: BTreeSet<Arc<str>> = self.conflicts.clone();
+        if self.ticks.is_multiple_of(FULL_READ_TICKS) {
+            to_read.extend(self.mirror.keys().cloned());
         }
         if lease != 0 {
             if !self.store.keep_alive(lease, self.ttl.unwrap_or_default()).await? {
-                self.lost();
+                self.on_lease_lost();
                 return Ok(());
             }
             let Some((_, mut attached)) = self.store.lease_keys(lease).await? else {
-                self.lost();
+                self.on_lease_lost();
                 return Ok(());
             };
-            attached.remove(&*self.signature.key);
+            attached.remove(&*self.marker.key);
             let held = self.mirror.iter().filter(|(_, seen)| seen.owner == Owner::Mine);
             let held: BTreeSet<Arc<str>> = held.map(|(key, _)| key.clone()).collect();
-            look.extend(attached.symmetric_difference(&held).cloned());
+            to_read.extend(attached.symmetric_difference(&held).cloned());
         }
-        self.signature.sign(&mut self.store, lease).await?;
-        let keys: Vec<String> = look.iter().map(|key| key.to_string()).collect();
-        let found = self.store.look(&keys).await?;
-        self.learn(found, wish);
+        self.marker.write(&mut self.store, lease).await?;
+        let keys: Vec<String> = to_read.iter().map(|key| key.to_string()).collect();
+        let found = self.store.get(&keys).await?;
+        self.update_mirror(found, desired);
         Ok(())
     }
 
-    /// Takes in what is in etcd, and decides whose it is.
-    fn learn(&mut self, looked: Looked, wish: &Entries) {
-        for (key, found) in looked {
+    /// Updates the mirror from keys that were read, and determines the owner of each.
+    fn update_mirror(&mut self, states: KeyStates, desired: &Entries) {
+        for (key, found) in states {
             let Some(Found { value, revision, lease }) = found else {
                 self.mirror.remove(&key);
                 continue;
             };
-            let wanted = wish.get(&key);
-            // An old value of this host leads to its address. One that came in place of ours is somebody's who lives.
+            let wanted = desired.get(&key);
+            // A stale value from this host has this host's address. A value that replaced a mirrored one is
+            // not stale: another live writer wrote it.
             let is_old = |wanted: &Wanted| {
                 !self.mirror.contains_key(&key)
                     && address_in(&value).is_some_and(|address| address_in(&wanted.value) == Some(address))
             };
-            // What was written before counts as well as what is wished for now: it is to be changed or deleted.
+            // A value that this host wrote earlier also counts, because it must be updated or deleted.
             let is_written = wanted.is_some_and(|wanted| wanted.value == value || is_old(wanted))
                 || holds(&self.mirror, &key, &value);
-            let leads_elsewhere = lease == 0 && wanted.is_none() && leads_elsewhere(&value, &self.rules);
-            let evidence = Evidence { is_written, is_wanted: wanted.is_some(), leads_elsewhere };
+            let points_elsewhere = lease == 0 && wanted.is_none() && points_elsewhere(&value, &self.rules);
+            let evidence = Evidence { is_written, is_desired: wanted.is_some(), points_elsewhere };
             match self.ownership.of(&key, lease, evidence) {
                 Owner::Foreign if wanted.is_none() => _ = self.mirror.remove(&key),
                 owner => _ = self.mirror.insert(key, Seen { value, revision, owner }),
@@ -280,36 +283,36 @@ impl Writer {
         }
     }
 
-    /// How many keys of this host are in etcd.
+    /// Returns the number of this host's keys in etcd.
     fn count(&self) -> usize {
         self.mirror.values().filter(|seen| seen.owner == Owner::Mine).count()
     }
 
-    /// Writes what differs from the wish.
-    async fn converge(&mut self, wish: &Entries) -> Result<(), Trouble> {
+    /// Writes the difference between the desired keys and the mirror.
+    async fn converge(&mut self, desired: &Entries) -> Result<(), Trouble> {
         if !self.ready {
             self.prepare().await?;
         }
-        // A guard that does not hold tells what is there, so that the next round knows; a few rounds are enough unless
-        // somebody else writes the same keys all the time.
+        // A failed guard returns the current state of its keys for the next round. A few rounds are enough
+        // unless another client keeps writing the same keys.
         for _ in 0..8 {
-            self.mirror.retain(|key, seen| seen.owner != Owner::Foreign || wish.contains_key(key));
-            let found = difference(wish, &self.mirror, self.on_conflict);
-            self.tell_conflicts(&found, wish);
+            self.mirror.retain(|key, seen| seen.owner != Owner::Foreign || desired.contains_key(key));
+            let found = difference(desired, &self.mirror, self.on_conflict);
+            self.log_conflicts(&found, desired);
             if found.batches.is_empty() {
                 self.store.metrics.written(self.count(), found.conflicts.len());
                 return Ok(());
             }
             let mut full = None;
             for batch in &found.batches {
-                match self.carry_out(batch, wish).await {
+                match self.commit(batch, desired).await {
                     Err(trouble) if trouble.kind == Kind::NoSpace => {
                         full = Some(trouble);
-                        // etcd refuses a transaction that writes, and would still carry out one that only deletes.
+                        // A full database rejects transactions with puts, but accepts those that only delete.
                         let deletes: Vec<Operation> =
-                            batch.iter().filter(|one| one.value.is_none()).cloned().collect();
+                            batch.iter().filter(|op| op.value.is_none()).cloned().collect();
                         if !deletes.is_empty() {
-                            self.carry_out(&deletes, wish).await?;
+                            self.commit(&deletes, desired).await?;
                         }
                     }
                     result => result?,
@@ -319,60 +322,56 @@ impl Writer {
                 return Err(trouble);
             }
         }
-        Err(Trouble::odd(
-            "write the keys",
-            self.store.endpoint(),
-            "somebody else writes them too, all the time",
-        ))
+        Err(Trouble::other("write the keys", self.store.endpoint(), "another client keeps modifying them"))
     }
 
-    async fn carry_out(&mut self, batch: &[Operation], wish: &Entries) -> Result<(), Trouble> {
-        match self.store.carry_out(self.ownership.lease, batch).await? {
+    async fn commit(&mut self, batch: &[Operation], desired: &Entries) -> Result<(), Trouble> {
+        match self.store.commit(self.ownership.lease, batch).await? {
             Outcome::Done(revision) => {
-                self.tell(batch, wish);
+                self.log_changes(batch, desired);
                 applied(&mut self.mirror, batch, revision);
             }
-            Outcome::Guarded(found) => self.learn(found, wish),
+            Outcome::GuardFailed(found) => self.update_mirror(found, desired),
         }
         Ok(())
     }
 
-    /// One line for each change.
-    fn tell(&mut self, batch: &[Operation], wish: &Entries) {
-        for one in batch {
-            match (wish.get(&one.key), &one.value) {
+    /// Logs one line for each change.
+    fn log_changes(&mut self, batch: &[Operation], desired: &Entries) {
+        for op in batch {
+            match (desired.get(&op.key), &op.value) {
                 (Some(wanted), Some(_)) => {
-                    let verb = if self.mirror.contains_key(&one.key) { "refreshed" } else { "added" };
-                    tracing::info!("{verb}: {} {} = {}", wanted.service, one.key, wanted.value);
-                    self.labels.insert(one.key.clone(), wanted.service.clone());
+                    let verb = if self.mirror.contains_key(&op.key) { "refreshed" } else { "added" };
+                    tracing::info!("{verb}: {} {} = {}", wanted.service, op.key, wanted.value);
+                    self.labels.insert(op.key.clone(), wanted.service.clone());
                 }
                 _ => {
-                    let service = self.labels.remove(&one.key);
-                    tracing::info!("removed: {} {}", service.as_deref().unwrap_or("-"), one.key);
+                    let service = self.labels.remove(&op.key);
+                    tracing::info!("removed: {} {}", service.as_deref().unwrap_or("-"), op.key);
                 }
             }
         }
     }
 
-    fn tell_conflicts(&mut self, found: &Difference, wish: &Entries) {
+    fn log_conflicts(&mut self, found: &Difference, desired: &Entries) {
         let now: BTreeSet<Arc<str>> = found.conflicts.iter().cloned().collect();
         for key in now.difference(&self.conflicts) {
-            let service = wish.get(key).map(|wanted| wanted.service.as_ref()).unwrap_or_default();
+            let service = desired.get(key).map(|wanted| wanted.service.as_ref()).unwrap_or_default();
             tracing::warn!(
-                "conflict: {service} is not registered: {key} was written by somebody else and is left alone; give the \
-                 service another ID, or start with -on-conflict=take to overwrite"
+                "conflict: {service} is not registered because another writer owns {key}; set a different \
+                 SERVICE_ID, or use -on-conflict=take to overwrite the key"
             );
         }
         self.conflicts = now;
     }
 
-    /// Takes this host's keys out of etcd, unless another registrator of this host has taken over.
-    async fn leave(&mut self) {
+    /// Removes this host's keys at shutdown, unless another registrator has taken over.
+    async fn deregister(&mut self) {
         if !self.on_exit || !self.ready {
             return;
         }
-        if self.signature.withdraw(&mut self.store, self.ownership.lease).await {
-            tracing::info!("another registrator has taken over: its keys stay");
+        if self.marker.withdraw(&mut self.store, self.ownership.lease).await {
+            tracing::info!("leaving the keys in place because another registrator has taken over");
             return;
         }
         let count = self.count();
@@ -381,16 +380,18 @@ impl Writer {
             lease => self.store.revoke(lease).await,
         };
         match result {
-            Ok(()) => tracing::info!("removed: the {count} keys of this host"),
-            Err(trouble) => tracing::warn!("{}: {trouble}", self.remains()),
+            Ok(()) => tracing::info!(keys = count, "removed this host's keys"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to remove this host's keys; {}", self.leftover_note());
+            }
         }
     }
 
-    /// What becomes of keys that can't be removed.
-    fn remains(&self) -> &'static str {
+    /// Describes what happens to keys that could not be removed.
+    fn leftover_note(&self) -> &'static str {
         match self.ownership.lease {
-            0 => "the keys of this host stay, since they have no lease",
-            _ => "the keys of this host go when their lease ends",
+            0 => "they have no lease and will not expire",
+            _ => "they will expire with the lease",
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Endpoints for gRPC clients in Go: `go.etcd.io/etcd/client/v3/naming`.
+//! The `grpc` format: endpoints for the Go resolver `go.etcd.io/etcd/client/v3/naming`.
 //!
-//! Pure. The resolver of `etcd:///grpc/web` watches `grpc/web/`, without a slash in front, so keys of this format begin
-//! without one. Field names are those of the Go struct.
+//! The resolver for `etcd:///grpc/web` watches `grpc/web/`, so these keys have no leading slash. The field
+//! names are those of the Go struct.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{join_host_port, written};
+use super::{join_host_port, to_json};
 use crate::service::Service;
 
 #[derive(Serialize)]
@@ -21,7 +21,7 @@ struct Update<'a> {
 }
 
 pub(super) fn value(service: &Service) -> String {
-    written(&Update {
+    to_json(&Update {
         operation: 0,
         address: join_host_port(&service.ip, service.port),
         metadata: Some(&service.attributes).filter(|attributes| !attributes.is_empty()),

@@ -1,11 +1,11 @@
-//! All that is known of a service, as one JSON object at `PREFIX/NAME/ID`. confd's `json` function and own programs
-//! read it.
+//! The `json` format: all details of a service as one JSON object at `PREFIX/NAME/ID`, for confd's `json`
+//! function and custom consumers.
 //!
-//! Pure. Fields may be added; none changes its meaning.
+//! Fields may be added, but an existing field never changes its meaning.
 
 use serde::Serialize;
 
-use super::{join_host_port, written};
+use super::{join_host_port, to_json};
 use crate::service::Service;
 
 #[derive(Serialize)]
@@ -30,7 +30,7 @@ struct Container<'a> {
 }
 
 pub(super) fn value(host: &str, service: &Service) -> String {
-    written(&Value {
+    to_json(&Value {
         name: &service.name,
         id: &service.id,
         address: join_host_port(&service.ip, service.port),

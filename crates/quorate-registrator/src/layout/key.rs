@@ -1,18 +1,19 @@
-//! Keys: cleaned as the original's were by the v2 API, and never outside of their prefix.
+//! Builds keys that are normalized like those of gliderlabs/registrator and never leave their prefix.
 //!
-//! Pure. Names and IDs come from labels, which anybody writes who may start a container. The v3 API stores any bytes,
-//! so what `path.Join` did to keys of v2 is done here, and what would climb out of the prefix is refused.
+//! Names and IDs come from labels, which anyone who can start a container controls. The v2 API normalized
+//! keys with `path.Join`, but the v3 API stores any bytes. This module therefore normalizes keys itself, and
+//! rejects keys that would escape the prefix.
 
 use std::fmt;
 
-use crate::container::shown;
+use crate::container::quoted;
 
-/// What all keys of an output begin with; it ends with a slash.
+/// The key prefix of an output. It ends with a slash unless it is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prefix(String);
 
 impl Prefix {
-    /// Cleans what a person wrote. `leading` says whether keys begin with a slash: consumers differ.
+    /// Normalizes a prefix from the command line. `leading` selects whether keys start with a slash.
     pub fn new(text: &str, leading: bool) -> Self {
         let parts: Vec<&str> = text.split('/').filter(|part| !matches!(*part, "" | "." | "..")).collect();
         let mut cleaned = if leading { "/".to_owned() } else { String::new() };
@@ -23,37 +24,37 @@ impl Prefix {
         Self(cleaned)
     }
 
-    /// The text, with the slash at its end.
+    /// Returns the prefix, including the trailing slash.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The key of a name and an ID below the prefix.
+    /// Returns the key for a service name and ID under this prefix.
     ///
     /// # Errors
-    /// When the key would be outside of the prefix, have no ID, or be too long.
+    /// Returns an error if the key would escape the prefix, contain no ID, or be too long.
     pub fn key(&self, name: &str, id: &str) -> Result<String, BadKey> {
-        let bad = |why| Err(BadKey::Outside { name: shown(name), id: shown(id), why });
+        let bad = |why| Err(BadKey::Outside { name: quoted(name), id: quoted(id), why });
         let mut parts: Vec<&str> = Vec::new();
-        let mut id_stands = false;
+        let mut has_id = false;
         let named = name.split('/').map(|part| (part, false));
         for (part, of_id) in named.chain(id.split('/').map(|part| (part, true))) {
             match part {
                 "" | "." => {}
                 ".." => {
-                    id_stands = false;
+                    has_id = false;
                     if parts.pop().is_none() {
-                        return bad("it would leave the prefix");
+                        return bad("the key would be outside the prefix");
                     }
                 }
                 part => {
-                    id_stands = of_id;
+                    has_id = of_id;
                     parts.push(part);
                 }
             }
         }
-        if !id_stands {
-            return bad("the ID names no key");
+        if !has_id {
+            return bad("the ID is empty after normalization");
         }
         let mut key = self.0.clone();
         for (index, part) in parts.iter().enumerate() {
@@ -63,7 +64,7 @@ impl Prefix {
             escape(part, &mut key);
         }
         match key.len() > KEY_LIMIT {
-            true => Err(BadKey::KeyTooLong { name: shown(name), bytes: key.len() }),
+            true => Err(BadKey::KeyTooLong { name: quoted(name), bytes: key.len() }),
             false => Ok(key),
         }
     }
@@ -75,42 +76,42 @@ impl fmt::Display for Prefix {
     }
 }
 
-/// The longest key, in bytes: longer ones are no names, and tools print keys.
+/// The maximum key length in bytes. No real name is longer, and tools print keys in full.
 const KEY_LIMIT: usize = 4096;
 
-/// A service that gets no key.
+/// The reason why no key is written for a service.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadKey {
-    /// Its name and ID lead out of the prefix or nowhere.
-    #[error("the name {name} with the ID {id} makes no key: {why}")]
+    /// The key would escape the prefix or contain no ID.
+    #[error("invalid service name {name} or ID {id}: {why}")]
     Outside {
-        /// The name, quoted and cut.
+        /// The service name, quoted and truncated.
         name: String,
-        /// The ID, quoted and cut.
+        /// The service ID, quoted and truncated.
         id: String,
-        /// What is wrong with them.
+        /// The cause.
         why: &'static str,
     },
-    /// Its key is too long.
-    #[error("the key of the name {name} would have {bytes} bytes, and at most 4096 are written")]
+    /// The key is too long.
+    #[error("the key for service {name} is too long: {bytes} bytes, and the limit is 4096")]
     KeyTooLong {
-        /// The name, quoted and cut.
+        /// The service name, quoted and truncated.
         name: String,
-        /// How long the key would be.
+        /// The length of the key.
         bytes: usize,
     },
-    /// Its value is too long.
-    #[error("the value of the key {key} would have {bytes} bytes, and at most 65536 are written")]
+    /// The value is too long.
+    #[error("the value for key {key} is too long: {bytes} bytes, and the limit is 65536")]
     ValueTooLong {
-        /// The key.
+        /// The key that the value is for.
         key: String,
-        /// How long the value would be.
+        /// The length of the value.
         bytes: usize,
     },
 }
 
-/// Writes a part of a key. Spaces become `+`, as the v2 API stored them; control characters are percent-encoded, since
-/// a newline or a NUL in a key breaks every tool that lists keys.
+/// Appends one segment to a key. Spaces become `+`, as the v2 API stored them. Control characters are
+/// percent-encoded, because a newline or a NUL breaks tools that list keys.
 fn escape(part: &str, key: &mut String) {
     for character in part.chars() {
         match character {
@@ -126,7 +127,7 @@ fn escape(part: &str, key: &mut String) {
     }
 }
 
-/// One DNS label, or one word of a path that allows as little: lower case, digits and hyphens, at most 63 of them.
+/// Converts `text` to a DNS label: at most 63 lowercase letters, digits and hyphens.
 pub(super) fn label(text: &str) -> String {
     let mut label = String::new();
     for character in text.chars() {
@@ -138,18 +139,18 @@ pub(super) fn label(text: &str) -> String {
     }
     let trimmed = label.trim_end_matches('-');
     if trimmed.is_empty() || trimmed.len() > 63 {
-        // Cut names would meet: the digest of the whole one keeps them apart.
+        // Truncated names could collide, so append a hash of the full name.
         let head: String = trimmed.chars().take(46).collect();
         return format!("{}{}{:016x}", head, if head.is_empty() { "x" } else { "-" }, digest(text));
     }
     trimmed.to_owned()
 }
 
-/// A number that stands for a text: the same in every version and on every machine (FNV-1a, 64 bits).
+/// Returns a 64-bit hash of `text`, based on FNV-1a, that is stable across releases and machines.
 pub fn digest(text: &str) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     let mixed = text.bytes().fold(0xcbf2_9ce4_8422_2325, step);
-    // FNV leaves the high bits of short texts alike; this spreads them (the finalizer of SplitMix64).
+    // FNV mixes the high bits poorly for short inputs, so apply the SplitMix64 finalizer.
     let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)

@@ -1,6 +1,6 @@
-//! Services to keys and values: what consumers of etcd read.
+//! Converts services into the keys and values that consumers read from etcd. Does no I/O.
 //!
-//! Pure. Every format but the plain one has its module, with the consumer it was written for and checked with.
+//! Every format except `plain` has a submodule, which names the consumer that the format is for.
 
 mod grpc;
 mod json;
@@ -16,12 +16,12 @@ use super::service::Service;
 use key::label;
 pub use key::{BadKey, Prefix};
 
-/// What values look like, and where their keys are.
+/// The layout of keys and values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
-    /// `ip:port`, as the original writes it: confd, go-zero, scripts.
+    /// `ip:port`, as gliderlabs/registrator writes it, for confd, go-zero and scripts.
     Plain,
-    /// All that is known of the service, as JSON.
+    /// All details of the service, as JSON.
     Json,
     /// Records for CoreDNS and SkyDNS.
     Skydns,
@@ -35,7 +35,7 @@ impl Format {
     /// All formats.
     pub const ALL: [Format; 5] = [Format::Plain, Format::Json, Format::Skydns, Format::Grpc, Format::Traefik];
 
-    /// Its name on the command line.
+    /// Returns the name of the format on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Format::Plain => "plain",
@@ -53,9 +53,9 @@ impl fmt::Display for Format {
     }
 }
 
-/// A name that is none of a format.
+/// The error for an unknown format name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no format: plain, json, skydns, grpc and traefik are")]
+#[error("unknown format {0:?}; use plain, json, skydns, grpc or traefik")]
 pub struct UnknownFormat(String);
 
 impl FromStr for Format {
@@ -70,31 +70,31 @@ impl FromStr for Format {
 /// One set of keys: a format under a prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Output {
-    /// What values look like.
+    /// The layout of the keys and values.
     pub format: Format,
-    /// What all keys begin with.
+    /// The prefix of all keys.
     pub prefix: Prefix,
-    /// The name of the host, for values that hold it.
+    /// This host's name.
     pub host: String,
-    /// How long a resolver may keep a record, in seconds.
+    /// The TTL of DNS records, in seconds.
     pub ttl: i64,
 }
 
 /// A key with its value.
 pub type Entry = (String, String);
 
-/// The largest value that is written, in bytes. etcd takes requests of 1.5 MiB with up to 128 of them.
+/// The maximum value size in bytes. etcd limits a request to 1.5 MiB, and a request holds up to 128 values.
 const VALUE_LIMIT: usize = 64 * 1024;
 
 impl Output {
-    /// The key and value of a service; nothing if this format has none for its protocol.
+    /// Returns the key and value for a service, or `None` if the format does not support its protocol.
     ///
     /// # Errors
-    /// When a name or an ID makes no key within the prefix, or a value is too large.
+    /// Returns an error if the name and ID form no valid key under the prefix, or the value is too large.
     pub fn entry(&self, service: &Service) -> Result<Option<Entry>, BadKey> {
         let (name, id) = (&service.name, &service.id);
         let (key, value) = match self.format {
-            // What the original writes. confd, go-zero and countless scripts read it.
+            // This must match gliderlabs/registrator exactly, because existing consumers parse it.
             Format::Plain => (self.prefix.key(name, id)?, join_host_port(&service.ip, service.port)),
             Format::Json => (self.prefix.key(name, id)?, json::value(&self.host, service)),
             Format::Skydns => (self.prefix.key(&label(name), &label(id))?, skydns::value(self.ttl, service)),
@@ -110,7 +110,7 @@ impl Output {
         }
     }
 
-    /// Whether a key of this output belongs to the host by its ID, whoever wrote it.
+    /// Returns whether the service ID in a key starts with this host's name, regardless of who wrote the key.
     pub fn names_host(&self, key: &str) -> bool {
         let by_id = matches!(self.format, Format::Plain | Format::Json | Format::Grpc);
         let id = key.rsplit('/').next().unwrap_or_default();
@@ -118,9 +118,9 @@ impl Output {
     }
 }
 
-/// The address that a value leads to.
+/// Extracts the IP address or host name from a value in any format.
 pub fn address_in(value: &str) -> Option<String> {
-    // Objects name it; all other values end with `ADDRESS:PORT`.
+    // JSON values have it in a field. All other values end with `ADDRESS:PORT`.
     let object: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
     let named = ["ip", "host", "Addr"].iter().find_map(|field| object.get(field)?.as_str());
     let text = named.unwrap_or(value).rsplit('/').next()?;
@@ -131,12 +131,12 @@ pub fn address_in(value: &str) -> Option<String> {
     Some(address.trim_matches(['[', ']'])).filter(|address| !address.is_empty()).map(str::to_owned)
 }
 
-/// A value of texts and numbers alone, so that it always can be written.
-fn written(value: &impl Serialize) -> String {
+/// Serializes a value to JSON. This cannot fail, because the values hold only strings and numbers.
+fn to_json(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-/// `ip:port`, with brackets around an IPv6 address.
+/// Formats `ip:port`, with brackets around an IPv6 address.
 fn join_host_port(ip: &str, port: u16) -> String {
     if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
 }

@@ -1,12 +1,13 @@
-//! Records for the `etcd` plugin of CoreDNS, and for SkyDNS: `PREFIX/NAME/ID` where each is one label of the DNS name.
+//! The `skydns` format: records for SkyDNS and CoreDNS's `etcd` plugin at `PREFIX/NAME/ID`, where the name
+//! and the ID are each one DNS label.
 //!
-//! Pure. With the prefix `/skydns/local/cluster`, the service `web` is `web.cluster.local` (A, AAAA, SRV). CoreDNS asks in
-//! lower case, fails a whole answer for one value that is not JSON, and takes the lease for the TTL before 1.12.4, so
-//! the TTL is always written.
+//! With the prefix `/skydns/local/cluster`, the service `web` resolves as `web.cluster.local` (A, AAAA, SRV).
+//! CoreDNS looks up keys in lowercase, and fails the whole response if one value is not JSON. The TTL is
+//! always written, because CoreDNS before 1.12.4 derives it from the lease.
 
 use serde::Serialize;
 
-use super::written;
+use super::to_json;
 use crate::service::Service;
 
 #[derive(Serialize)]
@@ -22,7 +23,7 @@ struct Record<'a> {
 
 pub(super) fn value(ttl: i64, service: &Service) -> String {
     let number = |name: &str| service.attributes.get(name).and_then(|text| text.parse().ok());
-    written(&Record {
+    to_json(&Record {
         host: &service.ip,
         port: service.port,
         ttl,

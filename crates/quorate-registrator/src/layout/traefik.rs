@@ -1,8 +1,10 @@
-//! Servers for Traefik's KV provider: `PREFIX/http/services/NAME/loadbalancer/servers/N/url`.
+//! The `traefik` format: servers for Traefik's KV provider at
+//! `PREFIX/http/services/NAME/loadbalancer/servers/N/url`.
 //!
-//! Pure. N has to be a number and may leave gaps: it is made from the service's ID, so that every instance has a key of
-//! its own, with a lease. One value that Traefik can't read makes it refuse the whole update, so names are reduced to
-//! lower case, digits and hyphens. Routers are not made: who is let in from outside is no matter of a container.
+//! N must be a number, but gaps are allowed. It is a hash of the service ID, so every instance has its own
+//! key on its host's lease. Traefik rejects the whole update if it cannot parse one entry, so names are
+//! reduced to lowercase letters, digits and hyphens. No routers are written, because a container must not
+//! decide what is exposed to the outside.
 
 use super::{
     join_host_port,
@@ -10,11 +12,11 @@ use super::{
 };
 use crate::service::Service;
 
-/// The two parts of a key below the prefix, and the value.
+/// Returns the path below the prefix, the last key segment, and the value. Returns `None` for SCTP.
 pub(super) fn value(service: &Service) -> Option<(String, &'static str, String)> {
     let address = join_host_port(&service.ip, service.port);
     let name = label(&service.name);
-    // Traefik reads N as an index of 32 bits.
+    // Traefik parses N as a 32-bit index.
     let number = digest(&service.id) % 2_147_483_647;
     let scheme = service.attributes.get("scheme").map(String::as_str);
     let (family, field, value) = match (service.protocol.as_str(), scheme) {

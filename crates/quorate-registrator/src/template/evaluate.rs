@@ -1,6 +1,6 @@
-//! Rendering: a tree and a container to text.
+//! Evaluates a parsed template for a container.
 //!
-//! Pure. Work and output are bounded, since a label of a container may be of any size.
+//! The work and the output are bounded, because a container label can have any size.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use super::{
     tree::{Block, Keyword, Node, Operand, Pipeline},
 };
 
-/// How many nodes and operands one rendering may look at.
-const MOST_STEPS: usize = 20_000;
+/// The maximum number of nodes and operands that one rendering evaluates.
+const MAX_STEPS: usize = 20_000;
 
-/// The longest text a template may write, in bytes.
-const LONGEST: usize = 64 * 1024;
+/// The maximum output size in bytes.
+const MAX_OUTPUT_BYTES: usize = 64 * 1024;
 
 struct Run<'a> {
-    /// The variable without a name: what the template was given.
+    /// The template's input, which is the value of `$`.
     root: &'a Value,
     variables: BTreeMap<String, Value>,
     output: String,
     steps: usize,
     answers: &'a Answers,
-    /// The URL whose answer is missing, which ended the rendering.
+    /// The URL whose missing `httpGet` response aborted the rendering.
     needs: Option<String>,
 }
 
@@ -47,7 +47,7 @@ impl Run<'_> {
                 let known = self.answers.get(&url).map(|answer| Value::from(answer.as_str()));
                 known.ok_or_else(|| {
                     self.needs = Some(url);
-                    "its answer is not there".to_owned()
+                    "the response has not been fetched".to_owned()
                 })
             }),
             _ => functions::call(name, arguments),
@@ -57,15 +57,15 @@ impl Run<'_> {
 
     fn step(&mut self) -> Result<(), String> {
         self.steps += 1;
-        match self.steps > MOST_STEPS {
-            true => Err(format!("it takes more than {MOST_STEPS} steps")),
+        match self.steps > MAX_STEPS {
+            true => Err(format!("evaluation exceeds {MAX_STEPS} steps")),
             false => Ok(()),
         }
     }
 
     fn write(&mut self, text: &str) -> Result<(), String> {
-        if self.output.len() + text.len() > LONGEST {
-            return Err(format!("it writes more than {LONGEST} bytes"));
+        if self.output.len() + text.len() > MAX_OUTPUT_BYTES {
+            return Err(format!("the output exceeds {MAX_OUTPUT_BYTES} bytes"));
         }
         self.output.push_str(text);
         Ok(())
@@ -101,10 +101,10 @@ impl Run<'_> {
     fn range(&mut self, names: &[String], value: &Value, block: &Block, dot: &Value) -> Result<(), String> {
         let elements: Vec<(Value, &Value)> = match value {
             Value::Array(all) => all.iter().enumerate().map(|(at, one)| (Value::from(at), one)).collect(),
-            // serde_json keeps keys in order, as Go's templates do.
+            // serde_json iterates in sorted key order, as Go's templates do.
             Value::Object(all) => all.iter().map(|(key, one)| (Value::from(key.as_str()), one)).collect(),
             Value::Null => Vec::new(),
-            other => return Err(format!("range can't iterate over {}", show(other))),
+            other => return Err(format!("range cannot iterate over {}", show(other))),
         };
         if elements.is_empty() {
             return self.nodes(&block.otherwise, dot);
@@ -138,7 +138,7 @@ impl Run<'_> {
     }
 
     fn command(&mut self, command: &[Operand], piped: Option<Value>, dot: &Value) -> Result<Value, String> {
-        let Some((first, rest)) = command.split_first() else { return Err("a value is missing".into()) };
+        let Some((first, rest)) = command.split_first() else { return Err("missing value".into()) };
         if let Operand::Function(name) = first {
             let mut arguments = Vec::new();
             for operand in rest {
@@ -148,7 +148,7 @@ impl Run<'_> {
             return self.call(name, &arguments);
         }
         if !rest.is_empty() || piped.is_some() {
-            return Err("a value that is no function gets arguments".to_owned());
+            return Err("cannot pass arguments to a value that is not a function".to_owned());
         }
         self.operand(first, dot)
     }
@@ -162,7 +162,7 @@ impl Run<'_> {
             Operand::Variable(name, names) if name.is_empty() => Ok(field(self.root, names)),
             Operand::Variable(name, names) => match self.variables.get(name) {
                 Some(value) => Ok(field(value, names)),
-                None => Err(format!("variable ${name} is not set")),
+                None => Err(format!("undefined variable ${name}")),
             },
             Operand::Nested(pipeline, names) => {
                 let value = self.pipeline(pipeline, dot)?;
@@ -172,10 +172,10 @@ impl Run<'_> {
     }
 }
 
-/// A field of a field of a value, or nothing.
+/// Follows a chain of field names. Returns null if a field is missing.
 ///
-/// The original's templates name fields as its Go structs do (`.ID`), the engine's JSON a little otherwise (`Id`): a name
-/// that is not there is looked for without regard to case.
+/// Templates for gliderlabs/registrator use Go struct field names (`.ID`), whose case can differ from
+/// Docker's JSON (`Id`). A name without an exact match is therefore matched case-insensitively.
 fn field(value: &Value, names: &[String]) -> Value {
     let mut value = value;
     for name in names {

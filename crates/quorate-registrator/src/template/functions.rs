@@ -1,17 +1,17 @@
-//! The functions of templates: those of the original, and the few of Go's own that tags use.
+//! The template functions: those of gliderlabs/registrator, and the Go built-ins that are useful in tags.
 //!
-//! Pure. Where the original would end the process (an index into an empty list, a wrong regular expression), the
-//! rendering of this one container fails.
+//! Some inputs crash gliderlabs/registrator, such as an index into an empty list or an invalid regular
+//! expression. Here they only fail the rendering for that container.
 
 use std::cmp::Ordering;
 
 use regex_lite::Regex;
 use serde_json::Value;
 
-/// The one that is not called here, since it needs another server.
+/// The only function that this module does not implement, because it needs I/O.
 pub(super) const HTTP_GET: &str = "httpGet";
 
-/// All others of the original.
+/// The other functions of gliderlabs/registrator.
 const NAMES: [&str; 12] = [
     "strSlice",
     "sIndex",
@@ -27,7 +27,7 @@ const NAMES: [&str; 12] = [
     "jsonParse",
 ];
 
-/// Those of Go's templates themselves.
+/// The supported built-in functions of Go's `text/template`.
 const GO: [&str; 14] =
     ["and", "or", "not", "eq", "ne", "lt", "le", "gt", "ge", "len", "index", "print", "println", "printf"];
 
@@ -53,10 +53,10 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
                 Err(_) => text.replace(old, new),
             }))
         }
-        ("join", [between, list]) => Ok(Value::from(strings(list)?.join(text_of(between)?))),
-        ("split", [between, text]) => Ok(Value::from(parts(text_of(between)?, text_of(text)?))),
-        ("splitIndex", [at, between, text]) => {
-            nth(integer(at)?, &parts(text_of(between)?, text_of(text)?)).map(Value::from)
+        ("join", [separator, list]) => Ok(Value::from(strings(list)?.join(text_of(separator)?))),
+        ("split", [separator, text]) => Ok(Value::from(parts(text_of(separator)?, text_of(text)?))),
+        ("splitIndex", [at, separator, text]) => {
+            nth(integer(at)?, &parts(text_of(separator)?, text_of(text)?)).map(Value::from)
         }
         ("matchFirstElement", [pattern, list]) => {
             let found = matching(pattern, list)?.into_iter().next().unwrap_or_default();
@@ -81,11 +81,11 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
             Ok(Value::from(words.join(" ") + "\n"))
         }
         ("printf", [format, values @ ..]) => printf(text_of(format)?, values),
-        _ => Err(format!("it does not take {} arguments", arguments.len())),
+        _ => Err(format!("wrong number of arguments: {}", arguments.len())),
     }
 }
 
-/// A value as Go prints it.
+/// Formats a value as Go prints it.
 pub(super) fn show(value: &Value) -> String {
     match value {
         Value::Null => "<no value>".to_owned(),
@@ -102,7 +102,7 @@ pub(super) fn show(value: &Value) -> String {
     }
 }
 
-/// Whether a value counts as true: it is not empty, zero or nothing.
+/// Returns whether a value counts as true, which means that it is not false, empty, zero or null.
 pub(super) fn truth(value: &Value) -> bool {
     match value {
         Value::Null => false,
@@ -114,36 +114,37 @@ pub(super) fn truth(value: &Value) -> bool {
     }
 }
 
-/// A text; what is missing counts as empty, since a map of the original gives an empty text for a key it lacks.
+/// Returns a value as a string. Null counts as empty, because a Go map yields an empty string for a missing
+/// key.
 pub(super) fn text_of(value: &Value) -> Result<&str, String> {
     match value {
         Value::String(text) => Ok(text),
         Value::Null => Ok(""),
-        other => Err(format!("{} is no text", show(other))),
+        other => Err(format!("{} is not a string", show(other))),
     }
 }
 
 fn integer(value: &Value) -> Result<i64, String> {
-    value.as_i64().ok_or_else(|| format!("{} is no whole number", show(value)))
+    value.as_i64().ok_or_else(|| format!("{} is not an integer", show(value)))
 }
 
 fn strings(list: &Value) -> Result<Vec<String>, String> {
     match list {
         Value::Array(all) => all.iter().map(|one| text_of(one).map(str::to_owned)).collect(),
         Value::Null => Ok(Vec::new()),
-        other => Err(format!("{} is no list", show(other))),
+        other => Err(format!("{} is not a list", show(other))),
     }
 }
 
-fn parts(between: &str, text: &str) -> Vec<String> {
-    match between {
-        // Go splits into characters here, and Rust would add an empty text on both sides.
+fn parts(separator: &str, text: &str) -> Vec<String> {
+    match separator {
+        // Go splits into characters, while Rust would add an empty string at both ends.
         "" => text.chars().map(String::from).collect(),
-        _ => text.split(between).map(str::to_owned).collect(),
+        _ => text.split(separator).map(str::to_owned).collect(),
     }
 }
 
-/// An element of a list; negative numbers count from the end, and what is out of range is the first or the last.
+/// Returns an element of a list. A negative index counts from the end, and an out-of-range index is clamped.
 fn nth(at: i64, list: &[String]) -> Result<String, String> {
     let distance = usize::try_from(at.unsigned_abs()).unwrap_or(usize::MAX);
     let found = match at < 0 {
@@ -154,7 +155,7 @@ fn nth(at: i64, list: &[String]) -> Result<String, String> {
     found.cloned().ok_or_else(|| "the list is empty".to_owned())
 }
 
-/// `text[from:to]` in bytes, as the original cuts.
+/// Returns `text[from:to]`, with byte offsets as in gliderlabs/registrator.
 fn slice(text: &str, bounds: &[Value]) -> Result<Value, String> {
     let at = |value: &Value| {
         integer(value).and_then(|at| usize::try_from(at).map_err(|_| format!("{at} is negative")))
@@ -171,13 +172,13 @@ fn slice(text: &str, bounds: &[Value]) -> Result<Value, String> {
 fn matching(pattern: &Value, list: &Value) -> Result<Vec<String>, String> {
     let pattern = text_of(pattern)?;
     let pattern =
-        Regex::new(pattern).map_err(|error| format!("{pattern:?} is no regular expression: {error}"))?;
+        Regex::new(pattern).map_err(|error| format!("invalid regular expression {pattern:?}: {error}"))?;
     Ok(strings(list)?.into_iter().filter(|one| pattern.is_match(one)).collect())
 }
 
-/// A part of a JSON text; the path is written with `::` between its names.
+/// Extracts a value from a JSON document. The components of `path` are separated by `::`.
 fn json_parse(json: &str, path: &str) -> Result<Value, String> {
-    let whole: Value = serde_json::from_str(json).map_err(|error| format!("this is no JSON: {error}"))?;
+    let whole: Value = serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))?;
     let mut value = &whole;
     for name in path.split("::") {
         let position = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
@@ -203,8 +204,8 @@ fn order(one: &Value, other: &Value) -> Result<Ordering, String> {
             .as_f64()
             .zip(other.as_f64())
             .and_then(|(one, other)| one.partial_cmp(&other))
-            .ok_or_else(|| "these numbers have no order".to_owned()),
-        _ => Err(format!("{} and {} can't be compared", show(one), show(other))),
+            .ok_or_else(|| "cannot compare these numbers".to_owned()),
+        _ => Err(format!("cannot compare {} and {}", show(one), show(other))),
     }
 }
 
@@ -228,11 +229,11 @@ fn index(value: &Value, key: &Value) -> Result<Value, String> {
             let at = usize::try_from(integer(key)?).unwrap_or(usize::MAX);
             all.get(at).cloned().ok_or_else(|| format!("index {at} is out of range"))
         }
-        _ => Err(format!("{} can't be indexed with {}", show(value), show(key))),
+        _ => Err(format!("cannot index {} with {}", show(value), show(key))),
     }
 }
 
-/// `%s`, `%v`, `%d`, `%q` and `%%`.
+/// Implements `printf` for the verbs `%s`, `%v`, `%d`, `%q` and `%%`.
 fn printf(format: &str, values: &[Value]) -> Result<Value, String> {
     let mut values = values.iter();
     let mut text = String::new();
@@ -245,13 +246,13 @@ fn printf(format: &str, values: &[Value]) -> Result<Value, String> {
         match characters.next() {
             Some('%') => text.push('%'),
             Some(verb @ ('s' | 'v' | 'd' | 'q')) => {
-                let value = values.next().ok_or_else(|| format!("%{verb} has no value"))?;
+                let value = values.next().ok_or_else(|| format!("missing argument for %{verb}"))?;
                 match verb {
                     'q' => text.push_str(&format!("{:?}", show(value))),
                     _ => text.push_str(&show(value)),
                 }
             }
-            other => return Err(format!("%{} is not known", other.unwrap_or(' '))),
+            other => return Err(format!("unsupported verb %{}", other.unwrap_or(' '))),
         }
     }
     Ok(Value::from(text))

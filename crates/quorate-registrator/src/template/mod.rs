@@ -1,9 +1,8 @@
-//! The templates of `-tags`: the part of Go's `text/template` that such templates are made of, with the functions of
-//! the original.
+//! The templates of `-tags`: a subset of Go's `text/template`, with the functions of gliderlabs/registrator.
 //!
-//! Pure. Actions, pipelines, `if`, `range`, `with`, variables, comments and trim markers are there; `define`, `block`,
-//! `template` and `break` are not, since a list of tags has no use for them. What a container says flows through a
-//! template as data only, and a template that does too much or writes too much is stopped.
+//! Actions, pipelines, `if`, `range`, `with`, variables, comments and trim markers are supported. `define`,
+//! `block`, `template`, `break` and `continue` are not, because tag lists do not need them. Container
+//! metadata is only ever treated as data, and the work and output of a template are bounded. Does no I/O.
 
 mod evaluate;
 mod functions;
@@ -15,49 +14,50 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-/// What servers answered to `httpGet`, by URL. Rendering asks nobody: it says what it needs, and is begun anew with it.
+/// The `httpGet` response bodies by URL. Rendering does no I/O: it reports a missing URL, and the caller
+/// fetches it and renders again.
 pub type Answers = BTreeMap<String, String>;
 
-/// A template that was read.
+/// A parsed template.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
     nodes: Vec<tree::Node>,
 }
 
-/// Why a template can't be read or rendered.
+/// An error parsing or rendering a template.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
-    /// Its text is wrong.
-    #[error("the template of -tags can't be read: {0}")]
+    /// The template is invalid.
+    #[error("cannot parse the -tags template: {0}")]
     Syntax(String),
-    /// It does not fit the container.
-    #[error("the template of -tags can't be rendered: {0}")]
+    /// The template failed for this container.
+    #[error("cannot render the -tags template: {0}")]
     Render(String),
-    /// It needs what is at this URL.
-    #[error("the template of -tags needs what is at {0}")]
+    /// The template needs the response from this URL.
+    #[error("the -tags template needs the response from {0}")]
     Needs(String),
 }
 
 impl Template {
-    /// Reads a template. `asks` says whether it may ask other servers.
+    /// Parses a template. `allow_http_get` is whether the template may call `httpGet`.
     ///
     /// # Errors
-    /// When its text is wrong, or it names a function that is not there or not allowed.
-    pub fn parse(text: &str, asks: bool) -> Result<Self, TemplateError> {
+    /// Returns an error if the syntax is invalid, or the template calls an unknown or disallowed function.
+    pub fn parse(text: &str, allow_http_get: bool) -> Result<Self, TemplateError> {
         let nodes = parse::template(text).map_err(TemplateError::Syntax)?;
-        if !asks && parse::calls(&nodes, functions::HTTP_GET) {
-            let why =
-                "httpGet makes every look at a container wait for another server; -allow-http-get allows it";
+        if !allow_http_get && parse::calls(&nodes, functions::HTTP_GET) {
+            let why = "httpGet is disabled because it makes registration wait for another server; enable it \
+                       with -allow-http-get";
             return Err(TemplateError::Syntax(why.to_owned()));
         }
         Ok(Self { nodes })
     }
 
-    /// Renders it for a container, as `docker inspect` shows it.
+    /// Renders the template with a container's `docker inspect` output.
     ///
     /// # Errors
-    /// When a function gets what it can't work with, or the template does or writes too much; and
-    /// [`TemplateError::Needs`] when it asks for what is not among the answers.
+    /// Returns an error if a function gets invalid arguments or the template exceeds a limit. Returns
+    /// [`TemplateError::Needs`] if the template fetches a URL that is not in `answers`.
     pub fn render(&self, container: &Value, answers: &Answers) -> Result<String, TemplateError> {
         evaluate::render(&self.nodes, container, answers)
     }

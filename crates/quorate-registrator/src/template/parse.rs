@@ -1,34 +1,32 @@
-//! The words of a template as a tree.
-//!
-//! Pure.
+//! Parses the tokens of a template into a syntax tree.
 
 use std::{iter::Peekable, vec};
 
 use super::{
-    tokens::{Piece, Token, pieces, tokens},
+    tokens::{Piece, Token, pieces, tokenize},
     tree::{Block, Keyword, Node, Operand, Pipeline},
 };
 
-/// How deep actions and parentheses may be nested.
-const DEEPEST: usize = 40;
+/// The maximum nesting depth of blocks and parentheses.
+const MAX_DEPTH: usize = 40;
 
 type Pieces = Peekable<vec::IntoIter<Piece>>;
 type Tokens = Peekable<vec::IntoIter<Token>>;
 
-/// Reads a whole template.
+/// Parses a whole template.
 pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
     let mut all = pieces(text)?.into_iter().peekable();
     let (nodes, end) = list(&mut all, 0)?;
     match end {
         None => Ok(nodes),
-        Some(end) => Err(format!("{{{{{end}}}}} has nothing that it belongs to")),
+        Some(end) => Err(format!("unexpected {{{{{end}}}}}")),
     }
 }
 
-/// Reads up to `end` or `else`, which is given back, or to the end of the template.
+/// Parses nodes up to the next `end` or `else`, which is also returned, or up to the end of the template.
 fn list(all: &mut Pieces, depth: usize) -> Result<(Vec<Node>, Option<String>), String> {
-    if depth > DEEPEST {
-        return Err(format!("it is nested more than {DEEPEST} deep"));
+    if depth > MAX_DEPTH {
+        return Err(format!("blocks are nested more than {MAX_DEPTH} levels deep"));
     }
     let mut nodes = Vec::new();
     while let Some(piece) = all.next() {
@@ -46,20 +44,20 @@ fn list(all: &mut Pieces, depth: usize) -> Result<(Vec<Node>, Option<String>), S
             "define" | "template" | "block" | "break" | "continue" => {
                 return Err(format!("{keyword} is not supported in tags"));
             }
-            _ => nodes.push(Node::Action(whole(tokens(&action)?)?)),
+            _ => nodes.push(Node::Action(whole(tokenize(&action)?)?)),
         }
     }
     Ok((nodes, None))
 }
 
 fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<Node, String> {
-    let mut words = tokens(head)?;
+    let mut tokens = tokenize(head)?;
     let keyword_of_block = match keyword {
         "if" => Keyword::If,
         "with" => Keyword::With,
-        _ => Keyword::Range(range_names(&mut words)?),
+        _ => Keyword::Range(range_names(&mut tokens)?),
     };
-    let head = whole(words)?;
+    let head = whole(tokens)?;
     let (body, end) = list(all, depth + 1)?;
     let otherwise = match end.as_deref() {
         Some("end") => Vec::new(),
@@ -71,7 +69,7 @@ fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<No
         Some(other) => {
             match other.strip_prefix("else").map(str::trim).and_then(|rest| rest.split_once(' ')) {
                 Some((inner @ ("if" | "with"), rest)) => vec![block(inner, rest, all, depth + 1)?],
-                _ => return Err(format!("{{{{{other}}}}} is not understood")),
+                _ => return Err(format!("unexpected {{{{{other}}}}}")),
             }
         }
         None => return Err(format!("{keyword} is not closed with {{{{end}}}}")),
@@ -79,56 +77,56 @@ fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<No
     Ok(Node::Block(Block { keyword: keyword_of_block, head, body, otherwise }))
 }
 
-/// Takes the variables of `range $index, $element := …` away from what they are for.
-fn range_names(words: &mut Vec<Token>) -> Result<Vec<String>, String> {
-    let Some(sign) = words.iter().position(|word| *word == Token::Declare) else { return Ok(Vec::new()) };
-    let names: Vec<String> = words
+/// Removes the declaration from the tokens of `range $index, $element := …`, and returns the variable names.
+fn range_names(tokens: &mut Vec<Token>) -> Result<Vec<String>, String> {
+    let Some(sign) = tokens.iter().position(|token| *token == Token::Declare) else { return Ok(Vec::new()) };
+    let names: Vec<String> = tokens
         .drain(..=sign)
-        .filter_map(|word| match word {
+        .filter_map(|token| match token {
             Token::Operand(Operand::Variable(name, fields)) if fields.is_empty() => Some(name),
             _ => None,
         })
         .collect();
-    // One stands before the sign, or two with a comma in between.
+    // `:=` must follow either one variable, or two variables separated by a comma.
     match (names.len(), sign) {
         (1, 1) | (2, 3) => Ok(names),
         _ => Err("range takes one variable or two, separated by a comma".to_owned()),
     }
 }
 
-/// Reads words that have to be one pipeline.
-fn whole(words: Vec<Token>) -> Result<Pipeline, String> {
-    let mut words = words.into_iter().peekable();
-    let pipeline = pipeline(&mut words, 0)?;
-    match words.next() {
+/// Parses tokens that must form exactly one pipeline.
+fn whole(tokens: Vec<Token>) -> Result<Pipeline, String> {
+    let mut tokens = tokens.into_iter().peekable();
+    let pipeline = pipeline(&mut tokens, 0)?;
+    match tokens.next() {
         None => Ok(pipeline),
-        Some(_) => Err("a parenthesis is closed that was not opened".to_owned()),
+        Some(_) => Err("unexpected closing parenthesis".to_owned()),
     }
 }
 
-fn pipeline(words: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
-    if depth > DEEPEST {
-        return Err(format!("parentheses are nested more than {DEEPEST} deep"));
+fn pipeline(tokens: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
+    if depth > MAX_DEPTH {
+        return Err(format!("parentheses are nested more than {MAX_DEPTH} levels deep"));
     }
     let mut target = None;
     let mut commands = Vec::new();
     let mut command = Vec::new();
-    while let Some(word) = words.next_if(|word| !matches!(word, Token::Close(_))) {
-        match word {
+    while let Some(token) = tokens.next_if(|token| !matches!(token, Token::Close(_))) {
+        match token {
             Token::Pipe => commands.push(std::mem::take(&mut command)),
             Token::Declare | Token::Assign => match (commands.is_empty(), command.as_slice()) {
                 (true, [Operand::Variable(name, fields)]) if fields.is_empty() => {
                     target = Some(name.clone());
                     command.clear();
                 }
-                _ => return Err("only one variable can be set, at the beginning".to_owned()),
+                _ => return Err("a pipeline can assign only one variable, at its start".to_owned()),
             },
-            Token::Comma => return Err("a comma is not expected".to_owned()),
+            Token::Comma => return Err("unexpected comma".to_owned()),
             Token::Operand(operand) => command.push(operand),
             Token::Open => {
-                let inner = pipeline(words, depth + 1)?;
-                let Some(Token::Close(names)) = words.next() else {
-                    return Err("a parenthesis is not closed".to_owned());
+                let inner = pipeline(tokens, depth + 1)?;
+                let Some(Token::Close(names)) = tokens.next() else {
+                    return Err("unclosed parenthesis".to_owned());
                 };
                 command.push(Operand::Nested(Box::new(inner), names));
             }
@@ -137,12 +135,12 @@ fn pipeline(words: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
     }
     commands.push(command);
     match commands.iter().any(Vec::is_empty) {
-        true => Err("a value is missing".to_owned()),
+        true => Err("missing value".to_owned()),
         false => Ok(Pipeline { target, commands }),
     }
 }
 
-/// Whether a function is called anywhere.
+/// Returns whether the template calls the function `name` anywhere.
 pub(super) fn calls(nodes: &[Node], name: &str) -> bool {
     nodes.iter().any(|node| match node {
         Node::Text(_) => false,

@@ -1,6 +1,4 @@
-//! A template as pieces: text, and the words between braces.
-//!
-//! Pure.
+//! The template lexer: splits a template into text and actions, and each action into tokens.
 
 use serde_json::Value;
 
@@ -9,20 +7,20 @@ use super::{functions::is_function, tree::Operand};
 /// A piece of a template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Piece {
-    /// Text that stands for itself.
+    /// Literal text.
     Text(String),
-    /// What stands between `{{` and `}}`, without trim markers.
+    /// The text between `{{` and `}}`, without trim markers.
     Action(String),
 }
 
-/// A word of an action.
+/// A token of an action.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Token {
     /// A value, or the name of a function.
     Operand(Operand),
     /// `(`.
     Open,
-    /// `)`, and the fields behind it.
+    /// `)`, and the field names that follow it.
     Close(Vec<String>),
     /// `|`.
     Pipe,
@@ -34,7 +32,7 @@ pub(super) enum Token {
     Comma,
 }
 
-/// Cuts a template into text and actions.
+/// Splits a template into text and actions.
 pub(super) fn pieces(template: &str) -> Result<Vec<Piece>, String> {
     let mut pieces = Vec::new();
     let mut rest = template;
@@ -69,10 +67,10 @@ fn push_text(pieces: &mut Vec<Piece>, text: &str, trim_start: bool, trim_end: bo
     }
 }
 
-/// Splits at the closing braces; those inside of quotes close nothing.
+/// Splits `text` at the first `}}` outside quotes.
 fn action(text: &str) -> Result<(&str, &str), String> {
     if text.trim_start().starts_with("/*") {
-        return text.split_once("}}").ok_or_else(|| "a comment is not closed".to_owned());
+        return text.split_once("}}").ok_or_else(|| "unclosed comment".to_owned());
     }
     let mut quote = None;
     let mut escaped = false;
@@ -92,11 +90,11 @@ fn action(text: &str) -> Result<(&str, &str), String> {
         }
         escaped = false;
     }
-    Err("an action is not closed with }}".to_owned())
+    Err("unclosed action: missing }}".to_owned())
 }
 
-/// Reads the words of an action.
-pub(super) fn tokens(action: &str) -> Result<Vec<Token>, String> {
+/// Splits an action into tokens.
+pub(super) fn tokenize(action: &str) -> Result<Vec<Token>, String> {
     let mut tokens = Vec::new();
     let mut rest = action.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -121,7 +119,7 @@ fn token(first: char, text: &str) -> Result<(Token, &str), String> {
         '=' => (Token::Assign, skip(1)),
         '"' => quoted(text)?,
         '`' => {
-            let (inside, rest) = skip(1).split_once('`').ok_or("a text in back quotes is not closed")?;
+            let (inside, rest) = skip(1).split_once('`').ok_or("unterminated raw string")?;
             (literal(inside), rest)
         }
         '.' => {
@@ -145,7 +143,7 @@ fn token(first: char, text: &str) -> Result<(Token, &str), String> {
             };
             (token, rest)
         }
-        other => return Err(format!("{other:?} is not expected in {text:?}")),
+        other => return Err(format!("unexpected {other:?} in {text:?}")),
     })
 }
 
@@ -158,7 +156,8 @@ fn word(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// `.a.b` and what follows; nothing if no name follows the dot.
+/// Parses a field chain such as `.a.b`, and returns the names and the remaining text. A lone dot has no
+/// names.
 fn fields(text: &str) -> (Vec<String>, &str) {
     let mut names = Vec::new();
     let mut rest = text;
@@ -178,7 +177,7 @@ fn number(text: &str) -> Result<(Token, &str), String> {
     let (number, rest) = text.split_at(end);
     let value = match number.parse::<i64>() {
         Ok(integer) => Value::from(integer),
-        Err(_) => Value::from(number.parse::<f64>().map_err(|_| format!("{number:?} is no number"))?),
+        Err(_) => Value::from(number.parse::<f64>().map_err(|_| format!("invalid number {number:?}"))?),
     };
     Ok((literal(value), rest))
 }
@@ -194,10 +193,10 @@ fn quoted(text: &str) -> Result<(Token, &str), String> {
                 Some('t') => value.push('\t'),
                 Some('r') => value.push('\r'),
                 Some(same @ ('"' | '\\' | '\'')) => value.push(same),
-                other => return Err(format!("the escape \\{} is not known", other.unwrap_or(' '))),
+                other => return Err(format!("unknown escape sequence \\{}", other.unwrap_or(' '))),
             },
             other => value.push(other),
         }
     }
-    Err("a text in quotes is not closed".to_owned())
+    Err("unterminated quoted string".to_owned())
 }

@@ -1,15 +1,15 @@
-//! What a template is made of, once it is read.
+//! The syntax tree of a template.
 
 use serde_json::Value;
 
 /// A part of a template.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Node {
-    /// Text that stands for itself.
+    /// Literal text.
     Text(String),
     /// A value that is printed, or a variable that is set.
     Action(Pipeline),
-    /// What is there only for some values, or for each of several.
+    /// A conditional or a loop.
     Block(Block),
 }
 
@@ -22,25 +22,25 @@ pub(super) struct Block {
     pub(super) otherwise: Vec<Node>,
 }
 
-/// What a block begins with.
+/// The keyword that opens a block.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Keyword {
     If,
     With,
-    /// With the names of the variables for index and element.
+    /// Holds the names of the index and element variables.
     Range(Vec<String>),
 }
 
-/// Commands, each of which gets the result of the one before as its last argument.
+/// A sequence of commands. Each command receives the previous command's result as its last argument.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Pipeline {
     /// The variable that is set.
     pub(super) target: Option<String>,
-    /// At least one.
+    /// Never empty.
     pub(super) commands: Vec<Vec<Operand>>,
 }
 
-/// What a command is made of.
+/// An element of a command.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Operand {
     /// Fields of the dot.

@@ -1,8 +1,8 @@
-//! The loop: events wake it, it looks at what they name, and hands what follows to the writer.
+//! The sync loop: inspects the containers that events name, and sends the desired keys to the writer.
 //!
-//! The first event is looked at at once; those that come meanwhile are looked at together afterwards. An event is only a
-//! hint: what counts is what the engine says when it is asked. Now and then, and after every break of the stream,
-//! everything is listed, so that an event that got lost costs time and nothing else.
+//! The first event is handled immediately, and events that arrive during a sync are batched into the next
+//! sync. An event is only a hint, and the inspection is authoritative. A full sync lists all containers
+//! periodically and after every resubscription, so a lost event only causes a delay.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,52 +29,52 @@ use super::{
     unread::Unread,
 };
 
-/// How many containers are inspected at once.
-const AT_ONCE: usize = 8;
+/// The maximum number of concurrent inspections.
+const MAX_CONCURRENT_INSPECTIONS: usize = 8;
 
-/// When a list is repeated after the events were subscribed to: the engine may have answered the first one before it
-/// began to send.
+/// The delay before a second full sync after subscribing to events. Docker may have answered the first list
+/// request before it started to send events.
 const SECOND_LIST_DELAY: Duration = Duration::from_millis(500);
 
-/// The loop and what it knows.
-pub(super) struct Looking {
+/// The state of the sync loop.
+pub(super) struct SyncLoop {
     known: Known,
     engine: Engine,
     metrics: Metrics,
-    wishes: watch::Sender<Option<Arc<Entries>>>,
+    desired: watch::Sender<Option<Arc<Entries>>>,
     started: Instant,
-    /// Containers to look at.
+    /// The containers to inspect in the next sync.
     marked: BTreeSet<String>,
     unread: Unread,
-    /// Whether everything was seen once. Before that nothing is decided: what is in etcd would look like too much.
+    /// Whether the initial sync is complete. No desired keys are sent before that, because the writer would
+    /// delete the keys of containers that have not been inspected yet.
     complete: bool,
-    /// What the list showed when a container was inspected last.
+    /// The fingerprint of each container in the previous list.
     fingerprints: BTreeMap<String, u64>,
-    /// Keys that two services want, as they were told last.
+    /// The duplicate keys that have already been logged.
     duplicates: Vec<String>,
-    /// Why the last list failed, so that it is said once.
+    /// The error of the last list request, so that a repeated error is logged once.
     trouble: Complaint,
     settings: Settings,
-    /// Whether others reach this host at an address of its own, which may become another one. Behind a translation of
-    /// addresses they don't.
-    is_here: bool,
+    /// Whether the registered address is assigned to this machine, which makes a change detectable. This is
+    /// `false` behind NAT.
+    is_local: bool,
 }
 
-impl Looking {
-    /// A loop that has seen nothing yet.
+impl SyncLoop {
     pub(super) fn new(
         settings: Settings,
         engine: Engine,
         frame: Frame,
         metrics: Metrics,
-        wishes: watch::Sender<Option<Arc<Entries>>>,
+        desired: watch::Sender<Option<Arc<Entries>>>,
     ) -> Self {
         Self {
-            is_here: host::is_here(&frame.host),
+            is_local: host::is_local(&frame.host),
             known: Known::new(frame),
             engine,
             metrics,
-            wishes,
+            desired,
             started: Instant::now(),
             marked: BTreeSet::new(),
             unread: Unread::default(),
@@ -86,8 +86,8 @@ impl Looking {
         }
     }
 
-    /// Looks until nobody listens to the engine any more.
-    pub(super) async fn run(mut self, mut told: mpsc::UnboundedReceiver<Event>) {
+    /// Runs until the event channel is closed.
+    pub(super) async fn run(mut self, mut events: mpsc::UnboundedReceiver<Event>) {
         tracing::info!("Listening for Docker events ...");
         let mut full = Instant::now();
         let mut first = true;
@@ -97,14 +97,14 @@ impl Looking {
             let next = planned.into_iter().flatten().fold(full, Instant::min);
             let mut subscribed = false;
             tokio::select! {
-                one = told.recv() => match one {
+                event = events.recv() => match event {
                     None => return,
-                    Some(one) => subscribed |= self.hear(one),
+                    Some(event) => subscribed |= self.handle_event(event),
                 },
                 () = sleep_until(next) => {}
             }
-            while let Ok(one) = told.try_recv() {
-                subscribed |= self.hear(one);
+            while let Ok(event) = events.try_recv() {
+                subscribed |= self.handle_event(event);
             }
             if subscribed {
                 full = Instant::now();
@@ -112,38 +112,42 @@ impl Looking {
             self.marked.extend(self.unread.take_due(self.now()));
             self.metrics.pass_begins();
             let list = Instant::now() >= full;
-            let mut fine = true;
+            let mut list_ok = true;
             if list {
                 full = Instant::now() + if subscribed { SECOND_LIST_DELAY } else { self.settings.resync };
-                fine = self.list(first).await;
-                first &= !fine;
+                list_ok = self.list(first).await;
+                first &= !list_ok;
             }
             let mut changed = self.known.expire(self.now());
-            if fine {
-                changed |= self.look().await;
-                changed |= !first && self.settle();
+            if list_ok {
+                changed |= self.inspect_marked().await;
+                changed |= !first && self.complete_initial_sync();
                 self.unread.plan(self.now());
             } else {
-                // An engine that does not list does not inspect either.
+                // If listing fails, inspections would fail too, so skip them and list again soon.
                 full = Instant::now() + Duration::from_secs(1);
             }
-            let listed = list && fine;
+            let listed = list && list_ok;
             self.metrics.passed(listed);
             if changed || listed {
-                self.wish();
+                self.publish();
             }
         }
     }
 
-    /// Ends the first look once enough is known. Whether it did so now.
-    fn settle(&mut self) -> bool {
+    /// Completes the initial sync once enough containers have been inspected. Returns whether this call
+    /// completed it.
+    fn complete_initial_sync(&mut self) -> bool {
         if self.complete || !self.unread.is_enough(self.known.counts().0) {
             return false;
         }
         self.complete = true;
         let count = self.unread.len();
         if count > 0 {
-            tracing::warn!("{count} containers can't be inspected: they have no keys until they can be");
+            tracing::warn!(
+                containers = count,
+                "some containers cannot be inspected and stay unregistered until a retry succeeds"
+            );
         }
         true
     }
@@ -152,9 +156,9 @@ impl Looking {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Takes an event in. Whether everything has to be listed.
-    fn hear(&mut self, told: Event) -> bool {
-        match told {
+    /// Handles an event. Returns whether a full sync is needed.
+    fn handle_event(&mut self, event: Event) -> bool {
+        match event {
             Event::Subscribed => return true,
             Event::Heard(Heard::Container(id)) => {
                 self.marked.insert(id);
@@ -172,29 +176,31 @@ impl Looking {
         false
     }
 
-    /// Lists, and marks what has to be looked at. Whether the engine answered.
+    /// Lists the containers and marks the new and changed ones for inspection. Returns whether listing
+    /// succeeded.
     async fn list(&mut self, first: bool) -> bool {
         let all = match self.engine.list().await {
             Ok(all) => all,
             Err(error) => {
                 self.metrics.docker_error();
-                let words = error.to_string();
-                if self.trouble.is_new(&words) {
-                    tracing::warn!("{words}");
+                let message = error.to_string();
+                if self.trouble.is_new(&message) {
+                    tracing::warn!("{message}");
                 }
                 return false;
             }
         };
         if self.trouble.settle().is_some() {
-            tracing::info!("the engine answers again");
+            tracing::info!("Docker is responding again");
         }
         if first {
             tracing::info!("Syncing services on {} containers", all.len());
         }
         self.find_host(&all).await;
-        let listed: BTreeMap<String, u64> = all.into_iter().map(|one| (one.id, one.fingerprint)).collect();
+        let listed: BTreeMap<String, u64> =
+            all.into_iter().map(|container| (container.id, container.fingerprint)).collect();
         if self.known.keep_only(|id| listed.contains_key(id)) {
-            self.wish();
+            self.publish();
         }
         for (id, fingerprint) in &listed {
             let seen = self.known.container(id).is_some() || self.unread.contains(id);
@@ -206,41 +212,41 @@ impl Looking {
         true
     }
 
-    /// Finds out anew where others reach this host, once its address has gone to another one.
+    /// Determines the host's address again if the registered address is no longer assigned to this machine.
     async fn find_host(&mut self, containers: &[Listed]) {
-        if !self.is_here || host::is_here(self.known.host()) {
+        if !self.is_local || host::is_local(self.known.host()) {
             return;
         }
-        // Without any address the cable may be out: the keys stay as they are.
+        // If no address is found, the link may be down temporarily, so keep the keys unchanged.
         if let Ok(host) = host::find(&self.settings, containers).await
             && host != *self.known.host()
         {
-            tracing::info!("others reach this host at {} now", host.address().unwrap_or("no address"));
+            tracing::info!(address = host.address(), "the host's address changed");
             self.known.move_to(host);
         }
     }
 
-    /// Inspects what was marked. Whether keys may have changed.
-    async fn look(&mut self) -> bool {
+    /// Inspects the marked containers. Returns whether keys may have changed.
+    async fn inspect_marked(&mut self) -> bool {
         let mut changed = false;
         let mut ids = std::mem::take(&mut self.marked);
-        // A container that uses the network of another one may bring that one to light.
+        // The second round inspects the network owners that the first round revealed.
         for _ in 0..2 {
             if ids.is_empty() {
                 break;
             }
             for (id, found) in inspect(&self.engine, ids).await {
-                changed |= self.take_in(id, found);
+                changed |= self.record_inspection(id, found);
             }
             ids = self.known.missing_owners();
             ids.retain(|id| !self.unread.contains(id));
         }
-        // Signals change what is wished for without changing a container.
+        // A stop signal changes the desired keys without changing the container.
         changed || self.settings.on_stop
     }
 
-    /// Takes in what the engine said of a container. Whether keys may have changed.
-    fn take_in(&mut self, id: String, found: Result<Option<Container>, EngineError>) -> bool {
+    /// Records the result of an inspection. Returns whether keys may have changed.
+    fn record_inspection(&mut self, id: String, found: Result<Option<Container>, EngineError>) -> bool {
         let found = match found {
             Ok(found) => found,
             Err(error) => {
@@ -253,31 +259,33 @@ impl Looking {
         };
         self.unread.remove(&id);
         let Some(container) = found else { return self.known.remove(&id) };
-        let before = self.known.container(&container.id).map(|one| &one.state.started_at);
+        let before = self.known.container(&container.id).map(|container| &container.state.started_at);
         let again = before == Some(&container.state.started_at);
         let running = container.state.running;
         let short = container.short_id().to_owned();
         let news = self.known.put(container, self.now());
         if running && (news.changed || !again) {
-            tell(&short, &news);
+            log_unregistered(&short, &news);
         }
         news.changed
     }
 
-    /// Hands the writer what should be in etcd, once that is known.
-    fn wish(&mut self) {
+    /// Sends the desired keys to the writer, once the initial sync is complete.
+    fn publish(&mut self) {
         if !self.complete {
             return;
         }
         let wish = self.known.wish();
-        for duplicate in wish.duplicates.iter().filter(|one| !self.duplicates.contains(one)) {
-            tracing::warn!("two services of this host have one key, and the first keeps it: {duplicate}");
+        for duplicate in wish.duplicates.iter().filter(|duplicate| !self.duplicates.contains(duplicate)) {
+            tracing::warn!(
+                "two services on this host have the same key, and only the first is registered: {duplicate}"
+            );
         }
         let (containers, refused) = self.known.counts();
         self.metrics.decided(containers, wish.duplicates.len(), refused);
         self.duplicates = wish.duplicates;
         let entries = Arc::new(wish.entries);
-        self.wishes.send_if_modified(|last| {
+        self.desired.send_if_modified(|last| {
             let differs = last.as_deref() != Some(&*entries);
             if differs {
                 *last = Some(entries);
@@ -287,22 +295,24 @@ impl Looking {
     }
 }
 
-/// What the engine says of some containers. Those that use the network of another one come last: they are judged by it.
+/// Inspects containers concurrently. Containers that share another container's network are returned last,
+/// because their keys depend on that container.
 pub(super) async fn inspect(
     engine: &Engine,
     ids: impl IntoIterator<Item = String>,
 ) -> Vec<(String, Result<Option<Container>, EngineError>)> {
-    let one = |id: String| async move {
+    let inspect_one = |id: String| async move {
         let found = engine.inspect(&id).await;
         (id, found)
     };
-    let mut all: Vec<_> = stream::iter(ids).map(one).buffer_unordered(AT_ONCE).collect().await;
-    all.sort_by_key(|(_, found)| matches!(found, Ok(Some(one)) if one.network_owner().is_some()));
+    let mut all: Vec<_> =
+        stream::iter(ids).map(inspect_one).buffer_unordered(MAX_CONCURRENT_INSPECTIONS).collect().await;
+    all.sort_by_key(|(_, found)| matches!(found, Ok(Some(container)) if container.network_owner().is_some()));
     all
 }
 
-/// Says what of a container is not registered, in the words of the original.
-pub(super) fn tell(id: &str, news: &News) {
+/// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format.
+pub(super) fn log_unregistered(id: &str, news: &News) {
     for ignored in &news.ignored {
         match ignored.warn {
             true => tracing::warn!("ignored: {id} {}", ignored.what),
