@@ -1,4 +1,4 @@
-//! etcd's programs on a folder of one's own: `etcdutl`, and an etcd that nobody but its caller reaches.
+//! Runs `etcdutl`, and a temporary etcd that only its caller can access, on a private directory.
 
 use std::{
     collections::BTreeSet,
@@ -28,60 +28,61 @@ use tokio::process::Child;
 
 use super::{flush, retry::retry_on_timeout};
 
-/// The user who may do everything while etcd's authentication is on. etcd takes the common name of a certificate for the user.
+/// The user with all permissions when authentication is enabled. etcd uses the common name of a client
+/// certificate as the user name.
 const ROOT: &str = "root";
-/// A user that no cluster has.
-const NOBODY: &str = "quorate-nobody";
-/// How long the certificates are good: longer than any database takes.
-const DAY: Duration = Duration::from_secs(24 * 3600);
-/// How long etcd may take to serve: it reads its whole database first.
+/// A user that does not exist in any cluster.
+const UNKNOWN_USER: &str = "quorate-nobody";
+/// The validity of the temporary certificates, which is longer than processing any database takes.
+const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(24 * 3600);
+/// How long etcd may take to become ready. It reads its whole database first.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Why one of the programs did not do its work.
+/// An error running `etcdutl` or the temporary etcd.
 #[derive(Debug, thiserror::Error)]
 pub enum ToolError {
-    /// There is no `etcdutl`.
-    #[error("there is no etcdutl beside {0}: it comes with etcd, put it there")]
+    /// `etcdutl` is not in the directory of this `etcd` binary.
+    #[error("cannot find etcdutl next to {0}; copy it there from the etcd release")]
     NoEtcdutl(PathBuf),
-    /// It can't be run.
-    #[error("{0} can't be run: {1}")]
+    /// The binary cannot be started.
+    #[error("cannot run {0}: {1}")]
     NotRun(PathBuf, #[source] io::Error),
-    /// It ended with an error.
-    #[error("{program} refused it: {words}", program = .0.display(), words = .1)]
+    /// The binary exited with an error, or its output is invalid.
+    #[error("{program} failed: {message}", program = .0.display(), message = .1)]
     Refused(PathBuf, String),
-    /// etcd does not serve.
-    #[error("etcd does not serve with this data: {0}")]
+    /// etcd exited or timed out before it became ready.
+    #[error("cannot start a temporary etcd on the data: {0}")]
     Silent(String),
-    /// It did not answer.
+    /// A request to the temporary etcd failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// A file can't be written.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A certificate can't be made.
+    /// A certificate cannot be issued.
     #[error(transparent)]
     Pki(#[from] PkiError),
-    /// It can't be used.
+    /// A certificate cannot be loaded.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
 }
 
-/// The programs of one version of etcd.
+/// The binaries of one etcd version.
 #[derive(Debug, Clone)]
 pub struct Programs {
-    /// `etcd`.
+    /// The path of `etcd`.
     pub etcd: PathBuf,
-    /// `etcdutl`, which lies beside it.
+    /// The path of `etcdutl`, in the same directory.
     pub etcdutl: PathBuf,
 }
 
 impl Programs {
-    /// Finds `etcdutl` beside `etcd`.
+    /// Finds `etcdutl` in the directory of `etcd`.
     ///
     /// # Errors
-    /// When it is not there.
+    /// Returns an error if `etcdutl` does not exist there.
     pub fn beside(etcd: &Path) -> Result<Self, ToolError> {
         let etcdutl = etcd.with_file_name("etcdutl");
         if !etcdutl.is_file() {
@@ -90,7 +91,8 @@ impl Programs {
         Ok(Self { etcd: etcd.to_owned(), etcdutl })
     }
 
-    /// Runs `etcdutl` and gives what it printed. `writes` is the large file that it makes, if any.
+    /// Runs `etcdutl` and returns its stdout. `writes` names a large output file to flush while it is
+    /// written.
     pub(super) async fn etcdutl(
         &self,
         arguments: &[String],
@@ -104,7 +106,7 @@ impl Programs {
             .kill_on_drop(true)
             .spawn()
             .map_err(not_run)?;
-        let flushing = OptionFuture::from(writes.map(|file| flush::behind(pid(&child), file)));
+        let flushing = OptionFuture::from(writes.map(|file| flush::while_writing(pid(&child), file)));
         let output = tokio::select! {
             biased;
             Some(never) = flushing => match never {},
@@ -113,8 +115,8 @@ impl Programs {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        Err(ToolError::Refused(self.etcdutl.clone(), words(&said)))
+        let output = String::from_utf8_lossy(&output.stderr);
+        Err(ToolError::Refused(self.etcdutl.clone(), error_line(&output)))
     }
 }
 
@@ -122,54 +124,56 @@ fn pid(child: &Child) -> Option<Pid> {
     Pid::from_raw(i32::try_from(child.id()?).ok()?)
 }
 
-/// What went wrong, in one line.
-fn words(said: &str) -> String {
-    shorten(telling_line(said).unwrap_or("it said nothing")).trim_start_matches("Error: ").to_owned()
+/// Extracts the most relevant line from a process's error output.
+fn error_line(output: &str) -> String {
+    shorten(telling_line(output).unwrap_or("no output")).trim_start_matches("Error: ").to_owned()
 }
 
-/// An etcd on the folder `data` below the given one, which is also where it works. It ends with this value.
+/// A temporary single-member etcd that listens on loopback. Dropping this value kills the process.
 pub struct Alone {
     child: Child,
     client: MemberClient,
-    stranger: MemberClient,
-    own: PathBuf,
+    unprivileged: MemberClient,
+    private_dir: PathBuf,
 }
 
 impl Alone {
-    /// Starts it with these flags more, and waits until it serves. Only who has the certificate that is made for it is let in, and
-    /// that as root: the data may have authentication on, and users whose passwords nobody here knows.
+    /// Starts etcd on `dir/data` with additional flags, and waits until it is ready.
+    ///
+    /// Only clients with a certificate from a newly generated CA can connect. The caller connects as root,
+    /// because the data may have authentication enabled and the passwords are unknown.
     ///
     /// # Errors
-    /// When it does not serve with this data.
+    /// Returns an error if etcd does not become ready with this data.
     pub async fn start(
         programs: &Programs,
         name: &MemberName,
-        folder: &Path,
-        more: &[&str],
+        dir: &Path,
+        extra_flags: &[&str],
     ) -> Result<Self, ToolError> {
-        let own = folder.join("alone");
-        let authority = Authority::generate("quorate", Timestamp::now(), DAY)?;
+        let private_dir = dir.join("alone");
+        let ca = Authority::generate("quorate", Timestamp::now(), CERTIFICATE_VALIDITY)?;
         let issue = |name: &str, names: &[&str]| {
             let names = names.iter().map(|&name| name.to_owned()).collect();
-            authority.issue(&Request { common_name: name.to_owned(), names }, Timestamp::now(), DAY)
+            ca.issue(&Request { common_name: name.to_owned(), names }, Timestamp::now(), CERTIFICATE_VALIDITY)
         };
         let server = issue("etcd", &["127.0.0.1"])?;
-        fs::create_dir_all(&own).map_err(|error| FileError::io("creating", &own, error))?;
-        files::write(&own.join("ca.crt"), authority.certificate())?;
-        files::write(&own.join("server.crt"), &server.certificate)?;
-        files::write_private(&own.join("server.key"), server.key.reveal())?;
+        fs::create_dir_all(&private_dir).map_err(|error| FileError::io("creating", &private_dir, error))?;
+        files::write(&private_dir.join("ca.crt"), ca.certificate())?;
+        files::write(&private_dir.join("server.crt"), &server.certificate)?;
+        files::write_private(&private_dir.join("server.key"), server.key.reveal())?;
         let config = |user: &str| -> Result<ClientConfig, ToolError> {
             let user = issue(user, &[])?;
-            Ok(tls_config(authority.certificate(), Some((&user.certificate, &user.key)))?)
+            Ok(tls_config(ca.certificate(), Some((&user.certificate, &user.key)))?)
         };
         let [client_port, peer_port] =
             free_ports().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
         let client_url = format!("https://127.0.0.1:{client_port}");
         let peer_url = format!("http://127.0.0.1:{peer_port}");
-        let file = |name: &str| own.join(name).display().to_string();
+        let file = |name: &str| private_dir.join(name).display().to_string();
         let flags = [
             ("name", name.0.clone()),
-            ("data-dir", folder.join("data").display().to_string()),
+            ("data-dir", dir.join("data").display().to_string()),
             ("listen-client-urls", client_url.clone()),
             ("advertise-client-urls", client_url.clone()),
             ("listen-peer-urls", peer_url.clone()),
@@ -177,68 +181,68 @@ impl Alone {
             ("key-file", file("server.key")),
             ("trusted-ca-file", file("ca.crt")),
             ("client-cert-auth", "true".to_owned()),
-            // The data is what it is, however large.
+            // Disable the quota, so that a database of any size can be opened.
             ("quota-backend-bytes", "-1".to_owned()),
             ("logger", "zap".to_owned()),
             ("log-level", "warn".to_owned()),
             ("log-outputs", file("etcd.log")),
         ];
         let flags = flags.into_iter().map(|(name, value)| format!("--{name}={value}"));
-        let flags: Vec<_> = flags.chain(more.iter().map(|&flag| flag.to_owned())).collect();
-        let errors = fs::File::create(own.join("stderr.log"));
-        let errors = errors.map_err(|error| FileError::io("creating", &own, error))?;
+        let flags: Vec<_> = flags.chain(extra_flags.iter().map(|&flag| flag.to_owned())).collect();
+        let errors = fs::File::create(private_dir.join("stderr.log"));
+        let errors = errors.map_err(|error| FileError::io("creating", &private_dir, error))?;
         let mut command = programs::command(&programs.etcd, &flags);
-        command.current_dir(folder).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
+        command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
         let child = command.spawn().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
         let endpoint = Endpoint { client_url, peer_url, metrics_url: None };
         let client = |config: ClientConfig| {
             let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
             MemberClient::new(endpoint.clone(), Http::with(credentials), None)
         };
-        let (client, stranger) = (client(config(ROOT)?), client(config(NOBODY)?));
-        let mut alone = Self { child, client, stranger, own };
+        let (client, unprivileged) = (client(config(ROOT)?), client(config(UNKNOWN_USER)?));
+        let mut alone = Self { child, client, unprivileged, private_dir };
         alone.wait().await?;
         Ok(alone)
     }
 
     async fn wait(&mut self) -> Result<(), ToolError> {
-        let serves = async {
+        let ready = async {
             while !self.client.report().await.is_ok_and(|report| report.ready) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
-            () = serves => return Ok(()),
+            () = ready => return Ok(()),
             _ = self.child.wait() => {}
             () = tokio::time::sleep(START_TIMEOUT) => {}
         }
-        let read = |name| fs::read_to_string(self.own.join(name)).unwrap_or_default();
-        Err(ToolError::Silent(words(&format!("{}\n{}", read("etcd.log"), read("stderr.log")))))
+        let read = |name| fs::read_to_string(self.private_dir.join(name)).unwrap_or_default();
+        Err(ToolError::Silent(error_line(&format!("{}\n{}", read("etcd.log"), read("stderr.log")))))
     }
 
-    /// The way to it, as root.
+    /// Returns a client that is authenticated as root.
     pub fn client(&self) -> &MemberClient {
         &self.client
     }
 
-    /// What it says of itself.
+    /// Returns the member's status.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if etcd does not respond.
     pub async fn report(&self) -> Result<Report, Failure> {
         retry_on_timeout(|| self.client.report()).await
     }
 
-    /// Whether authentication is on: then etcd tells its hash to root only.
+    /// Returns whether authentication is enabled, in which case etcd allows `HashKV` only for root.
     pub async fn has_authentication(&self) -> bool {
-        // Of a revision that it does not have, so that it hashes nothing.
-        self.stranger.hash_kv(i64::MAX).await.is_err_and(|failure| failure.is_forbidden())
+        // Request a future revision, so that etcd does not compute a hash.
+        self.unprivileged.hash_kv(i64::MAX).await.is_err_and(|failure| failure.is_forbidden())
     }
 
-    /// Disarms all alarms, and names them. They are of members that are gone, and yet they refuse writes.
+    /// Disarms all alarms and returns their names. Alarms of former members would otherwise block writes.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if etcd does not respond.
     pub async fn disarm(&self) -> Result<BTreeSet<String>, Failure> {
         let mut disarmed = BTreeSet::new();
         for (member, alarm) in self.client.alarms().await? {
@@ -248,25 +252,25 @@ impl Alone {
         Ok(disarmed)
     }
 
-    /// Ends it in order, so that its data is whole.
+    /// Stops etcd gracefully, so that its data is complete, and deletes its certificates and logs.
     ///
     /// # Errors
-    /// When what was written for it can't be deleted.
+    /// Returns an error if the files cannot be deleted.
     pub async fn end(mut self) -> Result<(), ToolError> {
-        // The process was not waited for yet, so its pid can't be another's.
+        // The child has not been reaped, so its PID cannot have been reused.
         if let Some(pid) = pid(&self.child) {
             let _ = kill_process(pid, Signal::TERM);
         }
         if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             let _ = self.child.kill().await;
         }
-        Ok(files::remove_folder(&self.own)?)
+        Ok(files::remove_folder(&self.private_dir)?)
     }
 }
 
-/// Two ports of the loopback address where nobody listens now.
+/// Returns two loopback ports that are currently free.
 fn free_ports() -> io::Result<[u16; 2]> {
     let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let (one, other) = (listen()?, listen()?);
-    Ok([one.local_addr()?.port(), other.local_addr()?.port()])
+    let (first, second) = (listen()?, listen()?);
+    Ok([first.local_addr()?.port(), second.local_addr()?.port()])
 }

@@ -1,4 +1,5 @@
-//! The HTTP of object stores, over the client and the TLS that are here anyway: reqwest would bring megabytes.
+//! An HTTP connector for `object_store`, built on hyper and rustls. reqwest would add megabytes to the
+//! binary.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,13 +21,11 @@ use object_store::{
 use quorate_etcd::tls_builder;
 use rustls::RootCertStore;
 
-/// How long making a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a store may take to answer, from the first byte that it is sent: a part of 5 MiB on a slow line.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time from the start of a request to its response. It allows for a 5 MiB part on a slow link.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Makes clients for stores. They trust the authorities that the system trusts, or those in the file that `SSL_CERT_FILE`
-/// names.
+/// Creates HTTP clients that trust the system's CAs, or the CAs in the file that `SSL_CERT_FILE` names.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Connector;
 
@@ -36,23 +35,23 @@ struct Service {
     plain: bool,
 }
 
-/// Why a request is not sent.
+/// A request error that the connector itself raises.
 #[derive(Debug, thiserror::Error)]
-enum Unsent {
+enum RequestError {
     #[error(
-        "plain HTTP would show keys and data to everybody in between: use https, or set AWS_ALLOW_HTTP, AZURE_ALLOW_HTTP or \
-         GOOGLE_ALLOW_HTTP to true"
+        "plain HTTP would expose the credentials and the data; use https, or set AWS_ALLOW_HTTP, \
+         AZURE_ALLOW_HTTP or GOOGLE_ALLOW_HTTP to true"
     )]
     Plain,
-    #[error("the store did not answer within {} s", ANSWER_TIMEOUT.as_secs())]
-    NoAnswer,
+    #[error("the backup store did not respond within {} s", RESPONSE_TIMEOUT.as_secs())]
+    Timeout,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let failed = |source| object_store::Error::Generic { store: "HTTP", source };
         let builder = tls_builder().map_err(|error| failed(error.into()))?;
-        // Without any authority, plain HTTP still works.
+        // Continue without system CAs, because plain HTTP still works.
         let config = match builder.clone().with_native_roots() {
             Ok(builder) => builder,
             Err(_) => builder.with_root_certificates(RootCertStore::empty()),
@@ -77,17 +76,18 @@ impl HttpService for Service {
     {
         Box::pin(async move {
             if request.uri().scheme() != Some(&Scheme::HTTPS) && !self.plain {
-                return Err(HttpError::new(HttpErrorKind::Unknown, Unsent::Plain));
+                return Err(HttpError::new(HttpErrorKind::Unknown, RequestError::Plain));
             }
-            let asked = tokio::time::timeout(ANSWER_TIMEOUT, self.client.request(request)).await;
-            let answered = asked.map_err(|_| HttpError::new(HttpErrorKind::Timeout, Unsent::NoAnswer))?;
+            let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.client.request(request)).await;
+            let response =
+                result.map_err(|_| HttpError::new(HttpErrorKind::Timeout, RequestError::Timeout))?;
             let broken = |error| HttpError::new(HttpErrorKind::Interrupted, error);
-            Ok(answered.map_err(not_answered)?.map(|body| HttpResponseBody::new(body.map_err(broken))))
+            Ok(response.map_err(request_error)?.map(|body| HttpResponseBody::new(body.map_err(broken))))
         })
     }
 }
 
-fn not_answered(error: Error) -> HttpError {
+fn request_error(error: Error) -> HttpError {
     let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, error)
 }

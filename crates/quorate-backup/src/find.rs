@@ -1,4 +1,4 @@
-//! Finding the backup that is to be restored.
+//! Selects the backup to restore.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,32 +8,32 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// Which backup a cluster is to begin with.
+/// Specifies the backup that a cluster is restored from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Source {
-    /// The cluster that begins with it, as `NAMESPACE/NAME`.
+    /// The cluster that is being restored, as `NAMESPACE/NAME`.
     pub own: String,
-    /// Where it is kept.
+    /// The URL of the backup store, or the path of a snapshot or data directory.
     pub url: String,
-    /// Whose it is, if a person said so.
+    /// The cluster whose backup to restore, if the user named one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// Up to when the data comes back, as far as it was recorded; all of it when absent.
+    /// The recovery target. If absent, everything that was recorded is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Until>,
-    /// The highest revision that is known of the data that it replaces.
+    /// The highest known revision of the data that the restore replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<i64>,
 }
 
-/// Why there is no backup to restore.
+/// An error selecting a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum FindError {
-    /// The store does not say.
+    /// The backup store cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// None can be chosen.
+    /// The backup store at this URL has no suitable backup.
     #[error("{0}: {1}")]
     Choice(String, #[source] ChoiceError),
 }
@@ -41,22 +41,22 @@ pub enum FindError {
 /// A backup that can be restored.
 #[derive(Debug, Clone)]
 pub struct Found {
-    /// Where it lies.
+    /// The location of the backup.
     pub place: Place,
-    /// What is known of it.
+    /// The backup's manifest.
     pub manifest: Manifest,
-    /// The revision of the newest backup of the same cluster: clients may have seen it.
+    /// The highest revision in the cluster's newest backup, which clients may have seen.
     pub newest: Option<i64>,
-    /// What was recorded between the backup and the moment that was asked for.
+    /// The change log segments between the backup and the recovery target.
     pub chain: Chain,
-    /// What a person may expect and does not get, a sentence each.
+    /// Warnings about data that the restore will not include, one sentence each.
     pub missing: Vec<String>,
 }
 
-/// Finds the newest backup that has nothing after the moment, and that no verification found bad.
+/// Finds the newest backup that is not later than the recovery target and has not failed verification.
 ///
 /// # Errors
-/// When the store can't be read, or has no such backup.
+/// Returns an error if the backup store cannot be read or has no such backup.
 pub async fn find(store: &Store, source: &Source) -> Result<Found, FindError> {
     let none = |error| FindError::Choice(source.url.clone(), error);
     let mut places = store.list().await?;
@@ -64,7 +64,7 @@ pub async fn find(store: &Store, source: &Source) -> Result<Found, FindError> {
     let owner = choose(&places, named, Owner::named(&source.own)).map_err(none)?;
     places.retain(|place| place.owner == owner);
     let newest = match places.last() {
-        // That it is damaged is no reason against an older one.
+        // A damaged newest manifest must not prevent a restore to an earlier target.
         Some(place) => store.manifest(place).await.ok().map(|manifest| manifest.highest_revision),
         None => None,
     };
@@ -76,30 +76,28 @@ pub async fn find(store: &Store, source: &Source) -> Result<Found, FindError> {
             continue;
         }
         if manifest.bad {
-            missing
-                .push(format!("the backup of {:.3} failed its verification and is passed over", place.time));
+            missing.push(format!("skipped the backup of {:.3} because it failed verification", place.time));
             continue;
         }
-        // Who names a backup by its time or its place means that backup, and not what happened since.
+        // If the user names a backup by its exact time or location, restore it without replaying the log.
         let named = source.at.map_or(store.prefix() == place.folder, |at| at == Until::Time(place.time));
         let until = if named { Some(Until::Revision(manifest.revision)) } else { source.at };
         let chain = chain(store.log(place.life(), manifest.revision).await?, manifest.revision, until);
-        missing.extend(unreached(&chain, &manifest, until));
+        missing.extend(gap_warning(&chain, &manifest, until));
         return Ok(Found { place, manifest, newest, chain, missing });
     }
     Err(none(source.at.map_or(ChoiceError::Bad, ChoiceError::Later)))
 }
 
-/// What is not known of the time before the moment that was asked for.
-fn unreached(chain: &Chain, backup: &Manifest, until: Option<Until>) -> Option<String> {
+/// Returns a warning if the change log does not reach the recovery target.
+fn gap_warning(chain: &Chain, backup: &Manifest, until: Option<Until>) -> Option<String> {
     let (revision, time) =
         chain.segments.last().map_or((backup.revision, backup.time), |last| (last.last, last.time));
     match chain.gap? {
         Gap::Until(next, time) => Some(format!(
-            "what happened between revision {revision} and {next}, which is of {time:.3} or before, was not recorded"
+            "the change log has a gap between revisions {revision} and {next} (recorded at or before \
+             {time:.3})"
         )),
-        Gap::End => {
-            until.map(|_| format!("nothing was recorded after revision {revision}, which is of {time:.3}"))
-        }
+        Gap::End => until.map(|_| format!("no changes were recorded after revision {revision} ({time:.3})")),
     }
 }

@@ -1,31 +1,32 @@
-//! Large files go to the disk, and leave it, in small steps.
+//! Writes and deletes large files in small steps, to protect the latency of members on the same disk.
 //!
-//! The kernel keeps gigabytes unwritten and then writes them at once. Each `fsync` of a member on the same disk waits behind that, for
-//! seconds, and with it the cluster's writes. So it does while the disk is told to discard the blocks of a deleted file.
+//! The kernel can buffer gigabytes of dirty pages and then write them all at once. A member's `fsync` on the
+//! same disk then waits for seconds, and so do the cluster's writes. The same happens while the disk discards
+//! the blocks of a large deleted file.
 
 use std::{convert::Infallible, io, path::Path, time::Duration};
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::fs::{self, File};
 
-/// How many bytes may be unwritten.
+/// The number of bytes to write between flushes.
 pub(super) const STEP: u64 = 4 * 1024 * 1024;
-/// How many are freed at once.
-const FREED: u64 = 4 * STEP;
-/// How long another program writes before its file is looked at, and how long the disk has to discard.
+/// The number of bytes to free in one truncation.
+const TRUNCATE_STEP: u64 = 4 * STEP;
+/// The interval between size checks of a child's output file, and the pause between truncations.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Waits until what a file has by now is on the disk.
+/// Flushes the current contents of a file to disk.
 pub(super) async fn flush(file: &Path) -> io::Result<()> {
     File::open(file).await?.sync_data().await
 }
 
-/// Cuts a file down until deleting the rest of it holds nobody up.
+/// Truncates a file in steps until it is small enough to delete without stalling the disk.
 pub(super) async fn shrink(file: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(file).await?;
     let mut size = file.metadata().await?.len();
-    while size > FREED {
-        size -= FREED;
+    while size > TRUNCATE_STEP {
+        size -= TRUNCATE_STEP;
         file.set_len(size).await?;
         file.sync_data().await?;
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -33,9 +34,9 @@ pub(super) async fn shrink(file: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Flushes a file that a child process writes, as long as this is awaited. The child is stopped meanwhile: it would write faster than
-/// the disk does.
-pub(super) async fn behind(child: Option<Pid>, file: &Path) -> Infallible {
+/// Flushes a file that a child process writes, until the future is dropped. The child is paused during each
+/// flush, because it would otherwise write faster than the disk.
+pub(super) async fn while_writing(child: Option<Pid>, file: &Path) -> Infallible {
     let child = child.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
     let signal = |signal| child.as_ref().map(|child| pidfd_send_signal(child, signal));
     let mut flushed = 0;
@@ -44,7 +45,7 @@ pub(super) async fn behind(child: Option<Pid>, file: &Path) -> Infallible {
         let size = fs::metadata(file).await.map_or(0, |file| file.len());
         if size >= flushed + STEP {
             signal(Signal::STOP);
-            // The child's own `fsync` tells what is wrong with the disk.
+            // Ignore errors here, because the child's own `fsync` reports a disk failure.
             let _ = flush(file).await;
             signal(Signal::CONT);
             flushed = size;

@@ -1,4 +1,4 @@
-//! One backup from beginning to end, the same in a Pod and on one machine: take, verify, delete older ones.
+//! Runs a complete backup on any platform: takes it, verifies it, and deletes expired backups.
 
 use std::path::Path;
 
@@ -16,52 +16,53 @@ use super::{
     verify::verify,
 };
 
-/// A backup that is to be made.
+/// The parameters of a backup.
 #[derive(Debug)]
 pub struct Job<'j> {
-    /// Where it is put.
+    /// The backup store to write to.
     pub store: &'j Store,
-    /// Whose it is.
+    /// The cluster that is backed up.
     pub owner: Owner,
-    /// What verifies it; without them it is not verified, and nothing is deleted.
+    /// The binaries for verification. If `None`, the backup is not verified and no backups are deleted.
     pub programs: Option<Programs>,
-    /// A folder for the verification.
+    /// The scratch directory for verification.
     pub scratch: &'j Path,
-    /// How long other backups are kept, such as `14d`; for ever when absent.
+    /// The retention period, such as `14d`. If `None`, backups are kept forever.
     pub keep: Option<&'j str>,
 }
 
-/// What became of a backup that is in the store. Its Pod leaves this as its termination message.
+/// The result of a backup that was stored. A backup Pod writes it as its termination message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Outcome {
-    /// Where it lies, as people know it.
+    /// The URL or path of the backup.
     pub place: String,
-    /// What is known of it.
+    /// The backup's manifest.
     pub manifest: Manifest,
-    /// Why its verification failed.
+    /// The error message, if verification failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unproven: Option<String>,
-    /// What became of older backups, if anything.
+    /// A summary of what retention deleted, or of why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub older: Option<String>,
 }
 
 impl Outcome {
-    /// The same, for a caller to whom a backup that failed its verification is none.
+    /// Converts a failed verification into an error.
     ///
     /// # Errors
-    /// Why it failed.
+    /// Returns the error message if the backup failed verification.
     pub fn proven(mut self) -> Result<Self, String> {
         self.unproven.take().map_or(Ok(self), Err)
     }
 }
 
 impl Job<'_> {
-    /// Makes the backup through a member.
+    /// Takes the backup from a member.
     ///
     /// # Errors
-    /// When no backup got into the store.
+    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`]
+    /// instead.
     pub async fn run(
         self,
         member: &MemberClient,
@@ -74,7 +75,7 @@ impl Job<'_> {
         let manifest = match verify(store, &place, &taken.manifest, &programs, scratch, on_progress).await {
             Ok(verified) => verified,
             Err(error) => {
-                let why = format!("{} is there and NOT VERIFIED: {error}", taken.place);
+                let why = format!("backup {} was stored but NOT VERIFIED: {error}", taken.place);
                 return Ok(Outcome { unproven: Some(why), ..taken });
             }
         };

@@ -1,12 +1,13 @@
-//! Where a backup lies in a store, and what is written beside it.
+//! The layout of a backup store, and the backup manifest. Both are a stored format.
 //!
 //! ```text
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/snapshot.db      as `etcdctl snapshot save` makes it
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/manifest.json    written last: without it there is no backup
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/log/                  what happened between backups, see `log`
+//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/snapshot.db      in the format of `etcdctl snapshot save`
+//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/manifest.json    written last; marks the backup as complete
+//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/log/                  the change log, see `log`
 //! ```
 //!
-//! A cluster that was restored has another ID, so its revisions, which may repeat, are in another folder.
+//! A restored cluster has a new cluster ID. Its revisions, which may repeat earlier ones, are therefore in a
+//! separate directory.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -15,25 +16,25 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 
-/// The format of the manifest.
+/// The format version of the manifest.
 pub const FORMAT: u32 = 1;
-/// What is kept as it is in names: the rest could make two folders of one name, or one of two.
-const KEPT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
-/// Where a namespace would stand, of a cluster that has none. No name is written so.
+/// The characters to percent-encode in names, so that each name maps to exactly one distinct directory.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+/// The namespace directory of a cluster without a namespace. No encoded name can equal it.
 const NO_NAMESPACE: &str = "_";
 const MANIFEST: &str = "manifest.json";
 
-/// Whose backups they are.
+/// The cluster that a backup belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner {
-    /// The namespace; empty on one machine.
+    /// The namespace, or an empty string outside Kubernetes.
     pub namespace: String,
     /// The name of the cluster.
     pub name: String,
 }
 
 impl Owner {
-    /// The one that a person names as `NAMESPACE/NAME`, or `NAME` on one machine.
+    /// Parses `NAMESPACE/NAME`, or `NAME` for a cluster without a namespace.
     pub fn named(text: &str) -> Self {
         let (namespace, name) = text.split_once('/').unwrap_or((NO_NAMESPACE, text));
         let namespace = if namespace == NO_NAMESPACE { "" } else { namespace };
@@ -50,40 +51,40 @@ impl fmt::Display for Owner {
     }
 }
 
-/// The place of one backup.
+/// The location of one backup in a backup store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// Its folder, as a key of the store.
+    /// The backup's directory, as a key in the store.
     pub folder: String,
-    /// Whose it is.
+    /// The cluster that the backup belongs to.
     pub owner: Owner,
-    /// Which life of the cluster.
+    /// The etcd cluster ID, which changes with every restore.
     pub cluster_id: ClusterId,
     /// [`Manifest::time`].
     pub time: Timestamp,
 }
 
 impl Place {
-    /// The place below a prefix.
+    /// Returns the location of a backup under `prefix`.
     pub fn new(prefix: &str, owner: Owner, cluster_id: ClusterId, time: Timestamp) -> Self {
-        let folder = format!("{}/{}", life(prefix, &owner, cluster_id), moment(time));
+        let folder = format!("{}/{}", life(prefix, &owner, cluster_id), format_time(time));
         Self { folder, owner, cluster_id, time }
     }
 
-    /// The folder of all that was kept of the cluster since it was made or restored.
+    /// Returns the directory that holds all backups and the change log of this cluster ID.
     pub fn life(&self) -> &str {
         self.folder.rsplit_once('/').map_or("", |(life, _)| life)
     }
 
-    /// The place that a key of a store stands for, if it is that of a manifest.
+    /// Parses the key of a manifest. Returns `None` for any other key.
     pub fn of(key: &str) -> Option<Self> {
         Self::of_folder(key.strip_suffix(MANIFEST)?.strip_suffix('/')?)
     }
 
-    /// The place that a folder stands for, whatever is in it.
+    /// Parses the key of a backup directory, without checking its contents.
     pub fn of_folder(folder: &str) -> Option<Self> {
         let mut parts = folder.rsplit('/');
-        let time = read_moment(parts.next()?)?;
+        let time = parse_time(parts.next()?)?;
         let cluster_id = ClusterId(u64::from_str_radix(parts.next()?, 16).ok()?);
         let mut text = || match parts.next()? {
             NO_NAMESPACE => Some(String::new()),
@@ -93,49 +94,50 @@ impl Place {
         Some(Self { folder: folder.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
     }
 
-    /// The key of the data.
+    /// Returns the key of the snapshot.
     pub fn snapshot(&self) -> String {
         format!("{}/snapshot.db", self.folder)
     }
 
-    /// The key of the manifest.
+    /// Returns the key of the manifest.
     pub fn manifest(&self) -> String {
         format!("{}/{MANIFEST}", self.folder)
     }
 }
 
-/// The folder of one life of a cluster, below a prefix.
+/// Returns the directory under `prefix` that holds all backups and the change log of one cluster ID.
 pub(super) fn life(prefix: &str, owner: &Owner, cluster_id: ClusterId) -> String {
     let [namespace, name] = [&owner.namespace, &owner.name].map(|text| match text.as_str() {
         "" => NO_NAMESPACE.to_owned(),
-        text => utf8_percent_encode(text, KEPT).to_string(),
+        text => utf8_percent_encode(text, ESCAPED).to_string(),
     });
     let parts = [prefix.trim_matches('/'), &namespace, &name, &cluster_id.to_string()];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
 }
 
-/// A time in a name, in milliseconds. Colons are for no file system of Windows, and a backup may be carried anywhere.
-pub(super) fn moment(time: Timestamp) -> String {
+/// Formats a time for a key, with millisecond precision. Colons are replaced, because Windows file systems
+/// forbid them and a backup may be copied anywhere.
+pub(super) fn format_time(time: Timestamp) -> String {
     format!("{time:.3}").replace(':', "-")
 }
 
-pub(super) fn read_moment(text: &str) -> Option<Timestamp> {
+pub(super) fn parse_time(text: &str) -> Option<Timestamp> {
     let (date, time) = text.split_once('T')?;
     format!("{date}T{}", time.replace('-', ":")).parse().ok()
 }
 
-/// Up to when a cluster comes back.
+/// The target of a point-in-time recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Until {
-    /// Up to this time, and with it.
+    /// Restore up to and including this time.
     Time(Timestamp),
-    /// Up to this revision, and with it.
+    /// Restore up to and including this revision.
     Revision(i64),
 }
 
 impl Until {
-    /// Whether something that has this revision and was recorded then is after it.
+    /// Returns whether the target is earlier than a change with this revision and recording time.
     pub fn is_before(self, revision: i64, time: Timestamp) -> bool {
         match self {
             Self::Time(until) => until < time,
@@ -149,7 +151,7 @@ impl FromStr for Until {
 
     fn from_str(text: &str) -> Result<Self, String> {
         if !text.is_empty() && text.chars().all(|c| c.is_ascii_digit()) {
-            return text.parse().map(Self::Revision).map_err(|_| format!("{text} is no revision of etcd"));
+            return text.parse().map(Self::Revision).map_err(|_| format!("revision {text} is out of range"));
         }
         text.parse().map(Self::Time).map_err(|error: jiff::Error| error.to_string())
     }
@@ -178,36 +180,39 @@ impl fmt::Display for Until {
     }
 }
 
-/// What is known of a backup.
+/// The metadata of a backup, stored as `manifest.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
-    /// [`FORMAT`]; a higher one is of a later Quorate.
+    /// The format version. A value above [`FORMAT`] was written by a newer release.
     pub format: u32,
-    /// Just after the member began to send it, in milliseconds: no later write is in it.
+    /// The time just after the member began to send the snapshot, in milliseconds. The backup contains no
+    /// later write.
     pub time: Timestamp,
     /// The SHA-256 of `snapshot.db`, in hex.
     pub sha256: String,
     /// The size of `snapshot.db` in bytes.
     pub size: u64,
-    /// Every write up to this revision is in it. Once it was verified, it is the very revision of the data.
+    /// The backup contains every write up to this revision. After verification, this is the exact revision of
+    /// the snapshot.
     pub revision: i64,
-    /// No write after this revision is in it. etcd does not tell the revision of a snapshot.
+    /// The backup contains no write after this revision. It is a bound, because etcd does not report the
+    /// revision of a snapshot.
     pub highest_revision: i64,
-    /// What the cluster's data was at one of its revisions. Absent when no member told it.
+    /// The hash of the cluster's data, for verification. Absent if it was not requested or not returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash_kv: Option<HashKv>,
-    /// The version of the etcd that it is from.
+    /// The etcd version of the member that sent the snapshot.
     pub etcd_version: String,
-    /// The cluster that it is from.
+    /// The ID of the cluster that was backed up.
     pub cluster_id: ClusterId,
-    /// Whether etcd's authentication is on in it. It is known once it was verified.
+    /// Whether authentication is enabled in the backup. Only known after verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<bool>,
-    /// When it was restored for a test and found to hold what the cluster held.
+    /// The time at which a test restore confirmed that the backup matches the cluster's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified: Option<Timestamp>,
-    /// Whether that test found other data, or a damaged file. Such a backup is never restored.
+    /// Whether verification found different data or a damaged file. Such a backup is never restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bad: bool,
 }
@@ -216,40 +221,41 @@ pub struct Manifest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HashKv {
-    /// The revision that it is of.
+    /// The revision that was hashed.
     pub revision: i64,
-    /// The hash.
+    /// The result of etcd's `HashKV` call.
     pub hash: u32,
-    /// The revision up to which the member had compacted: what is left of older ones is part of the hash.
+    /// The member's compaction revision. The hash covers the retained history, so it depends on this value.
     pub compacted: i64,
 }
 
-/// Why no backup can be chosen.
+/// The reason why no backup can be selected. The messages follow the URL of the backup store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChoiceError {
-    /// There is none at all.
-    #[error("there is no backup in it")]
+    /// The store has no backups.
+    #[error("no backups found")]
     Empty,
-    /// There are none of that cluster.
-    #[error("there is no backup of {0} in it, only of {1}")]
+    /// The store has backups only of other clusters.
+    #[error("no backups of cluster {0} found, only of {1}")]
     Others(Owner, String),
-    /// There are none that old.
-    #[error("it has no good backup of {0} or before; `quorate backup list` shows what it has")]
-    Later(Until),
-    /// None can be relied on.
-    #[error("all its backups failed their verification")]
-    Bad,
-    /// Nobody said of which cluster.
+    /// The store has no usable backup at or before the recovery target.
     #[error(
-        "it has backups of several clusters ({0}): name one with --of, or in spec.bootstrap.from.cluster"
+        "no usable backup found at or before {0}; run `quorate backup list` to see the available backups"
     )]
+    Later(Until),
+    /// Every backup failed verification.
+    #[error("all backups of the cluster failed verification")]
+    Bad,
+    /// The store has backups of several clusters, and none was selected.
+    #[error("found backups of several clusters ({0}); select one with --of or spec.bootstrap.from.cluster")]
     Several(String),
 }
 
-/// Whose backup is meant: that of the cluster that a person named, else the cluster's own, else that of the only one there is.
+/// Selects the cluster whose backup to restore: the `named` cluster if given, otherwise the cluster's `own`
+/// name, otherwise the only cluster in the store.
 ///
 /// # Errors
-/// When there is none, or it is not clear of which cluster.
+/// Returns an error if there is no matching backup, or the choice is ambiguous.
 pub fn choose(places: &[Place], named: Option<Owner>, own: Owner) -> Result<Owner, ChoiceError> {
     let owners: BTreeSet<_> = places.iter().map(|place| &place.owner).collect();
     let names = || owners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -273,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_read_as_it_is_written() {
+    fn a_place_round_trips_through_its_key() {
         let one = place("prod", "demo", "2026-12-20T06:18:18.123Z");
         assert_eq!(one.manifest(), "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/manifest.json");
         let long = "x".repeat(300);
@@ -287,7 +293,12 @@ mod tests {
             ("", long.as_str()),
         ] {
             let one = place(namespace, name, "2026-12-20T06:18:18Z");
-            assert_eq!(one.folder.split('/').count(), 6, "{} has one folder for each name", one.folder);
+            assert_eq!(
+                one.folder.split('/').count(),
+                6,
+                "{} must have one directory for each name",
+                one.folder
+            );
             assert!(!one.folder.contains(".."), "{}", one.folder);
             assert_eq!(Place::of(&one.manifest()).as_ref(), Some(&one));
         }
@@ -302,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_a_time_or_a_revision() {
+    fn a_recovery_target_is_a_time_or_a_revision() {
         for text in ["2026-12-20T06:18:18.5Z", "4711"] {
             assert_eq!(text.parse::<Until>().unwrap().to_string(), text);
         }
@@ -312,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_is_named_as_it_is_shown() {
+    fn an_owner_round_trips_through_its_name() {
         for text in ["demo", "prod/demo"] {
             assert_eq!(Owner::named(text).to_string(), text);
         }
@@ -320,12 +331,12 @@ mod tests {
     }
 
     #[test]
-    fn it_is_never_guessed_whose_backup_is_meant() {
+    fn an_ambiguous_owner_is_never_guessed() {
         let both = [place("", "demo", "2026-12-20T06:00:00Z"), place("prod", "demo", "2026-12-20T07:00:00Z")];
         let [demo, prod, other] = ["demo", "prod/demo", "other"].map(|name| move || Owner::named(name));
         assert_eq!(choose(&both, None, demo()), Ok(demo()));
         assert_eq!(choose(&both, Some(prod()), demo()), Ok(prod()));
-        assert_eq!(choose(&both[1..], None, demo()), Ok(prod()), "the only one there is");
+        assert_eq!(choose(&both[1..], None, demo()), Ok(prod()), "the only cluster in the store");
         assert_eq!(
             choose(&both[1..], Some(demo()), demo()),
             Err(ChoiceError::Others(demo(), "prod/demo".into()))

@@ -1,7 +1,8 @@
 //! Takes, verifies and restores backups, and records the change log for point-in-time recovery.
 //!
-//! This crate uses an object store, the members of a cluster, and the `etcd` and `etcdutl` binaries in a scratch directory. It
-//! knows no platform: the caller supplies the cluster's identity and the addresses of its members.
+//! This crate uses an object store, the members of a cluster, and the `etcd` and `etcdutl` binaries in a
+//! scratch directory. It is platform independent: the caller supplies the cluster's identity and the
+//! addresses of its members.
 //!
 //! ```
 //! use quorate_backup::schedule;
@@ -41,10 +42,11 @@ pub use self::{
     take::{BackupError, source},
 };
 
-/// Called again and again with what is being done, and how much of how much is done; 0 of 0 where that can't be told.
+/// A progress callback. It receives the current activity, the amount done and the total. Both amounts are 0
+/// if the progress is unknown.
 pub type OnProgress<'p> = &'p (dyn Fn(&'static str, u64, u64) + Sync);
 
-/// What [`OnProgress`] is told, in words that change with each tenth.
+/// Formats the arguments of [`OnProgress`], with the percentage rounded down to a multiple of 10.
 pub fn progress_text(what: &str, done: u64, total: u64) -> String {
     match done.saturating_mul(10).checked_div(total) {
         Some(tenths) => format!("{what} ({} %)", tenths * 10),

@@ -1,4 +1,5 @@
-//! One restore from beginning to end, the same in a Pod and on one machine: find, fetch, replay, make the first member's data.
+//! Runs a complete restore on any platform: finds and fetches the data, replays the change log, and creates
+//! the data directory of the first member.
 
 use std::{
     fmt,
@@ -20,72 +21,74 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// Why data does not come back.
+/// An error restoring a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// There is no such backup.
+    /// No suitable backup was found.
     #[error(transparent)]
     Find(#[from] FindError),
-    /// It is not clear which data folder is meant.
-    #[error("there is the data of several members: name one of {0:?}")]
+    /// The source contains several data directories.
+    #[error("found the data directories of several members; specify one of {0:?}")]
     Several(Vec<PathBuf>),
-    /// A moment was asked of what has only one.
-    #[error("{0} has the data of one moment, so no other can be chosen: name none")]
+    /// A recovery target was given for a source without a change log.
+    #[error(
+        "{0} holds a single point in time, so it cannot be restored to a time or revision; omit the target"
+    )]
     OneMoment(String),
-    /// The file is no whole snapshot.
+    /// The snapshot file is unreadable or incomplete.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// The backup can't be fetched, or is damaged.
+    /// The backup cannot be fetched, or is damaged.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The data folder can't be read.
+    /// The data directory cannot be converted to a snapshot.
     #[error(transparent)]
     Salvage(#[from] SalvageError),
-    /// There is too little room.
+    /// There is not enough disk space.
     #[error(transparent)]
     Room(#[from] SnapshotError),
-    /// The log can't be replayed.
-    #[error("what was recorded after the backup can't be added: {0}")]
+    /// The change log cannot be replayed.
+    #[error("cannot replay the change log: {0}")]
     Replay(#[from] ReplayError),
-    /// etcd does not take the data.
+    /// `etcdutl` or etcd rejected the data.
     #[error(transparent)]
     Tool(#[from] ToolError),
-    /// A file can't be read, written or deleted.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Where the data of a restore comes from.
+/// The source of the data for a restore.
 #[derive(Debug)]
 pub enum Origin {
-    /// A file of `etcdctl snapshot save`.
+    /// A snapshot file from `etcdctl snapshot save`.
     File(PathBuf),
-    /// The same in an object store, whose URL names it, and its size.
+    /// A snapshot in an object store, and its size. The store's URL names the object itself.
     Object(Store, u64),
-    /// The data folder of an etcd that does not run.
+    /// The data directory of a stopped etcd.
     Folder(PathBuf),
-    /// A snapshot of what a member of this cluster had.
+    /// A snapshot of the data of a surviving member of this cluster.
     Survivor(MemberName, PathBuf),
-    /// A backup, and the log after it up to a moment.
+    /// A backup, and the change log from there to the recovery target.
     Backup(Store, Box<Found>, Option<Until>),
 }
 
-/// The data of an origin, on this machine.
+/// The data of an [`Origin`], as a local snapshot.
 #[derive(Debug)]
 pub struct Fetched {
-    /// The snapshot.
+    /// The path of the snapshot.
     pub file: PathBuf,
-    /// What a person has to know of it, as in [`Restored::notes`].
+    /// Notes for the user, as in [`Restored::notes`].
     pub notes: Vec<(String, String)>,
-    /// The highest revision that the store knows of its cluster.
+    /// The highest revision in the cluster's newest backup.
     pub newest: Option<i64>,
 }
 
 impl Origin {
-    /// Looks what a source names, and whether that is whole, as far as can be told before it is fetched.
+    /// Resolves a source, and checks its integrity as far as possible without downloading it.
     ///
     /// # Errors
-    /// When there is nothing to restore.
+    /// Returns an error if the source has nothing that can be restored.
     pub async fn find(source: &Source, settings: &[(String, String)]) -> Result<Self, RestoreError> {
         let path = Path::new(source.url.strip_prefix("file://").unwrap_or(&source.url));
         let origin = match &data_in(path)[..] {
@@ -107,10 +110,11 @@ impl Origin {
         if source.at.is_some() { Err(RestoreError::OneMoment(origin.to_string())) } else { Ok(origin) }
     }
 
-    /// Makes the data of a seed, whose revisions begin beyond `seen`. Its folder is worth nothing until this has ended well.
+    /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable
+    /// unless this call succeeds.
     ///
     /// # Errors
-    /// When the data can't be had, or etcd does not take it.
+    /// Returns an error if the data cannot be fetched, or etcd rejects it.
     pub async fn restore(
         &self,
         programs: &Programs,
@@ -128,10 +132,11 @@ impl Origin {
         Ok(restored)
     }
 
-    /// Gives the data as one snapshot, which is made in the folder `work` unless it is one already.
+    /// Returns the data as one local snapshot, which is created in the directory `work` unless it exists
+    /// already.
     ///
     /// # Errors
-    /// When the data can't be had.
+    /// Returns an error if the data cannot be fetched, or the change log cannot be replayed.
     pub async fn fetch(
         &self,
         programs: &Programs,
@@ -156,7 +161,7 @@ impl Origin {
                     let log = (store, &found.chain.segments[..]);
                     let replayed =
                         replay(log, *until, programs, (&file, &work.join("replay")), on_progress).await?;
-                    notes.push(("moment".into(), replayed.to_string()));
+                    notes.push(("replayed".into(), replayed.to_string()));
                 }
             }
         }
@@ -169,7 +174,7 @@ impl fmt::Display for Origin {
         match self {
             Self::File(path) | Self::Folder(path) => path.display().fmt(f),
             Self::Object(store, _) => f.write_str(&store.named(store.prefix())),
-            Self::Survivor(name, _) => write!(f, "what {name} had"),
+            Self::Survivor(name, _) => write!(f, "the data of member {name}"),
             Self::Backup(store, found, _) => {
                 let Found { place, manifest, chain, missing, .. } = &**found;
                 let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
@@ -181,7 +186,7 @@ impl fmt::Display for Origin {
                     manifest.revision
                 )?;
                 if !chain.segments.is_empty() {
-                    f.write_str(" and what was recorded after it")?;
+                    f.write_str(" plus the change log")?;
                 }
                 missing.iter().try_for_each(|what| write!(f, "; {what}"))
             }

@@ -1,4 +1,4 @@
-//! Where Pods that work with backups find what they need.
+//! The mount paths and settings of the Pods that take, record and restore backups.
 
 use std::{path::Path, time::Duration};
 
@@ -6,28 +6,28 @@ use quorate_util::files::{self, FileError};
 
 use super::store::environment;
 
-/// The settings of a store, each in a file of its name.
+/// The directory with the backup store settings, one file for each setting.
 pub const SETTINGS: &str = "/etc/quorate-store";
-/// The volume on which backups are kept.
+/// The mount path of a volume that serves as the backup store.
 pub const VOLUME: &str = "/backups";
-/// The certificate for clients of the cluster.
+/// The directory with the cluster's client certificate.
 pub const CERTIFICATES: &str = "/etc/quorate";
-/// The password of its administrator, if it has one.
+/// The directory with the cluster's admin credentials, if it has any.
 pub const LOGIN: &str = "/etc/quorate-login";
-/// Where a backup is tried out.
+/// The scratch directory for verification.
 pub const WORK: &str = "/work";
-/// After so long without success a recorder ends, with the reason as its termination message.
+/// The time without success after which the recorder exits, with the error as its termination message.
 pub const RECORDER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The settings of the store: the environment, and after it the entries of its Secret.
+/// Returns the backup store settings: the environment, followed by the entries of the store's Secret.
 ///
 /// # Errors
-/// When one can't be read.
+/// Returns an error if a file of the Secret cannot be read.
 pub fn settings() -> Result<Vec<(String, String)>, FileError> {
-    let (folder, mut settings) = (Path::new(SETTINGS), environment());
-    for name in files::names(folder)? {
-        let path = folder.join(&name);
-        // The files themselves are in a folder that Kubernetes exchanges as a whole.
+    let (dir, mut settings) = (Path::new(SETTINGS), environment());
+    for name in files::names(dir)? {
+        let path = dir.join(&name);
+        // Skip the subdirectories that Kubernetes uses to update the Secret atomically.
         if path.is_file() {
             let text = files::read(&path)?.unwrap_or_default();
             settings.push((name, text.trim_end().to_owned()));

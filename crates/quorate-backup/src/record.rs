@@ -1,4 +1,4 @@
-//! Recording: a member's changes get into the store as they happen.
+//! The change log recorder: watches a member and continuously writes its changes to the backup store.
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
@@ -14,94 +14,98 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// So much can be lost when everything is: changes wait for this long.
+/// How long changes are buffered. This is the window of data loss if the whole cluster is lost.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// How often a member is asked whether it told everything that happened before it was asked at all.
+/// The interval between watch progress requests while the recorder is catching up.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(300);
-/// Changes are not read while the store is written to. After so long, the time at which they are read is not theirs any more.
+/// Changes are not read during a write to the store. After a write that takes longer than this, the next
+/// changes are marked as late, because their read time no longer approximates their commit time.
 const LATE: Duration = Duration::from_secs(2);
-/// How many bytes wait at the most, but for a single revision.
+/// The maximum number of buffered bytes. A single revision may exceed it.
 const SIZE: usize = 4 * 1024 * 1024;
-/// What a change takes in memory beside its key and value.
+/// The memory that a change takes in addition to its key and value.
 const OVERHEAD: usize = 128;
-/// How many leases are asked for at once.
+/// The maximum number of concurrent lease lookups.
 const READS: usize = 16;
 
-/// Why nothing more is recorded.
+/// The reason why recording stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// The member does not answer.
+    /// A request to the member failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// It does not tell the changes any more.
+    /// The watch failed.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// The caller has to make a backup first.
-    #[error("there is no backup for the log to begin with")]
+    /// The caller must take a backup first.
+    #[error("the change log has no base backup to start from")]
     NoBackup,
-    /// The store does not take it.
+    /// A request to the backup store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// What came is not all.
-    #[error("after revision {0} came revision {1}; the changes are read again")]
+    /// The watch skipped revisions.
+    #[error("the watch skipped from revision {0} to {1}; the changes will be read again")]
     LeftOut(i64, i64),
 }
 
-/// How the recording goes.
+/// A progress report from the recorder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Told {
-    /// Changes are missing after a revision: the cluster compacted them before they were recorded. It goes on from a new backup.
+    /// The changes after this revision were compacted before they were recorded. Recording resumes from a
+    /// newer backup.
     Missing(i64),
-    /// Everything up to this revision is in the store.
+    /// All changes up to this revision are in the backup store.
     Recorded(i64),
 }
 
-/// Records a cluster, through one member after the other.
+/// Records the change log of a cluster. It keeps its position when the caller switches to another member.
 pub struct Recorder<'r> {
     store: &'r Store,
     owner: Owner,
-    /// Which life of the cluster is recorded, and up to which revision it is in the store.
+    /// The cluster ID that is being recorded, and the last revision in the store.
     done: Option<(ClusterId, i64)>,
 }
 
 impl<'r> Recorder<'r> {
-    /// One that goes on with what the store has.
+    /// Creates a recorder that resumes from the contents of the store.
     pub fn new(store: &'r Store, owner: Owner) -> Self {
         Self { store, owner, done: None }
     }
 
-    /// Records through a member, as long as that and the store work. Nothing is lost when this is given up.
+    /// Records changes from a member until an error occurs. The future can be dropped without losing changes.
     ///
     /// # Errors
-    /// When one of them fails.
+    /// Returns an error if the member or the store fails, or if there is no backup to start from.
     pub async fn record(
         &mut self,
         member: &MemberClient,
-        tell: &(dyn Fn(Told) + Sync),
+        report: &(dyn Fn(Told) + Sync),
     ) -> Result<Infallible, RecordError> {
         let cluster_id = member.report().await?.cluster_id;
         loop {
             let known = self.done.filter(|(of, _)| *of == cluster_id).map(|(_, done)| done);
             let stored = match known {
                 Some(done) => Some(done),
-                // The log may end before the newest backup, and the cluster may still know what came between.
+                // Start from the second newest backup. The log may end before the newest backup, and the
+                // cluster may still have the revisions in between.
                 None => self.stored(cluster_id, 1).await?,
             };
             let done = stored.ok_or(RecordError::NoBackup)?;
             self.done = Some((cluster_id, done));
-            match self.follow(member, (cluster_id, done), tell).await {
+            match self.follow(member, (cluster_id, done), report).await {
                 Err(RecordError::History(HistoryError::Compacted(_))) => {
                     let done = self.done.map_or(done, |(_, done)| done);
                     let newer = self.stored(cluster_id, 0).await?.filter(|newer| *newer > done);
                     self.done = Some((cluster_id, newer.ok_or(RecordError::NoBackup)?));
-                    tell(Told::Missing(done));
+                    report(Told::Missing(done));
                 }
                 ended => return ended,
             }
         }
     }
 
-    /// The revision up to which a backup and the log behind it lead: the newest one, or that many before it.
+    /// Returns the last revision that a backup and the change log after it cover without a gap. `before` is
+    /// the number of newer backups to skip, as far as older ones exist.
     async fn stored(&self, cluster_id: ClusterId, before: usize) -> Result<Option<i64>, StoreError> {
         let life = life(self.store.prefix(), &self.owner, cluster_id);
         let mut usable = Vec::new();
@@ -124,56 +128,56 @@ impl<'r> Recorder<'r> {
         &mut self,
         member: &MemberClient,
         (cluster_id, done): (ClusterId, i64),
-        tell: &(dyn Fn(Told) + Sync),
+        report: &(dyn Fn(Told) + Sync),
     ) -> Result<Infallible, RecordError> {
         let life = life(self.store.prefix(), &self.owner, cluster_id);
-        // From what is known already: of a watch that begins in the future etcd does not say whether it is up to date.
+        // Start at a stored revision, because etcd reports no progress for a watch that starts in the future.
         let mut history = member.history(done.max(1)).await?;
-        let mut waiting = Waiting::after(done);
-        let mut moments = interval(CATCH_UP_INTERVAL);
+        let mut buffer = Buffer::after(done);
+        let mut ticks = interval(CATCH_UP_INTERVAL);
         let mut late = true;
         loop {
-            let whole = tokio::select! {
-                _ = moments.tick() => {
+            let complete = tokio::select! {
+                _ = ticks.tick() => {
                     history.ask().await?;
                     continue;
                 }
                 news = history.next() => match news? {
                     News::Changes(changes) => {
                         for (revision, change) in changes {
-                            waiting.add(revision, change, Timestamp::now(), late)?;
+                            buffer.add(revision, change, Timestamp::now(), late)?;
                         }
-                        if waiting.bytes < SIZE {
+                        if buffer.bytes < SIZE {
                             continue;
                         }
-                        waiting.take_whole()
+                        buffer.take_complete()
                     }
                     News::UpToDate => {
                         if std::mem::take(&mut late) {
-                            moments = interval_at(Instant::now() + INTERVAL, INTERVAL);
+                            ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
                         }
-                        waiting.take_all()
+                        buffer.take_all()
                     }
                 },
             };
             let read = Instant::now();
-            if let (Some(first), Some(last)) = (whole.first(), whole.last()) {
+            if let (Some(first), Some(last)) = (complete.first(), complete.last()) {
                 let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
                 let name =
                     SegmentName { life: life.clone(), first: first.revision, last: last.revision, time };
-                let leases = leases(member, &whole).await?;
-                self.store.keep(&name, &Segment { revisions: whole, leases }).await?;
+                let leases = leases(member, &complete).await?;
+                self.store.put_segment(&name, &Segment { revisions: complete, leases }).await?;
                 self.done = Some((cluster_id, name.last));
             }
-            tell(Told::Recorded(waiting.done));
+            report(Told::Recorded(buffer.done));
             late |= read.elapsed() > LATE;
         }
     }
 }
 
-/// The time of each lease that is named.
+/// Returns the TTL of each lease that the changes refer to.
 async fn leases(member: &MemberClient, revisions: &[Revision]) -> Result<Vec<Lease>, Failure> {
-    let all = revisions.iter().flat_map(|one| &one.changes).map(|change| change.lease);
+    let all = revisions.iter().flat_map(|revision| &revision.changes).map(|change| change.lease);
     let ids: BTreeSet<_> = all.filter(|id| *id != 0).collect();
     let mut times = stream::iter(ids)
         .map(|id| async move { Ok::<_, Failure>((id, member.lease_time(id).await?)) })
@@ -181,21 +185,21 @@ async fn leases(member: &MemberClient, revisions: &[Revision]) -> Result<Vec<Lea
     let mut leases = Vec::new();
     while let Some(read) = times.next().await {
         let (id, time) = read?;
-        // One that has run out took its keys along, which is a change as well.
+        // Omit an expired lease. The deletion of its keys is recorded as a change of its own.
         leases.extend(time.map(|time| Lease { id, time }));
     }
     Ok(leases)
 }
 
-/// What came and is not in the store yet.
-struct Waiting {
-    /// What is in the store.
+/// The changes that were received but are not in the store yet.
+struct Buffer {
+    /// The last revision that was taken out of the buffer to be stored.
     done: i64,
     revisions: Vec<Revision>,
     bytes: usize,
 }
 
-impl Waiting {
+impl Buffer {
     fn after(done: i64) -> Self {
         Self { done, revisions: Vec::new(), bytes: 0 }
     }
@@ -209,7 +213,7 @@ impl Waiting {
         match self.revisions.last_mut() {
             Some(open) if open.revision == revision => open.changes.push(change),
             _ if revision == last + 1 => {
-                // A clock that is set back must not make changes unreachable.
+                // Keep times monotonic, so that a clock that is set back cannot make changes unreachable.
                 let time = now.as_millisecond().max(time);
                 self.revisions.push(Revision { revision, time, changes: vec![change], late });
             }
@@ -218,12 +222,12 @@ impl Waiting {
         Ok(())
     }
 
-    /// All but the last revision, of which more may come.
-    fn take_whole(&mut self) -> Vec<Revision> {
+    /// Removes and returns all revisions except the last, which may still be incomplete.
+    fn take_complete(&mut self) -> Vec<Revision> {
         let open = self.revisions.pop();
-        let whole = self.take_all();
+        let complete = self.take_all();
         self.revisions.extend(open);
-        whole
+        complete
     }
 
     fn take_all(&mut self) -> Vec<Revision> {
@@ -238,23 +242,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn revisions_are_whole_and_none_is_left_out() {
-        let mut waiting = Waiting::after(4);
+    fn revisions_are_complete_and_consecutive() {
+        let mut buffer = Buffer::after(4);
         let at = |second| Timestamp::from_second(second).unwrap();
         let change = || Change { key: "key".into(), value: Some("value".into()), lease: 0 };
         for (revision, second) in [(5, 10), (5, 10), (6, 8), (7, 12)] {
-            waiting.add(revision, change(), at(second), false).unwrap();
+            buffer.add(revision, change(), at(second), false).unwrap();
         }
-        assert!(matches!(waiting.add(9, change(), at(12), false), Err(RecordError::LeftOut(7, 9))));
+        assert!(matches!(buffer.add(9, change(), at(12), false), Err(RecordError::LeftOut(7, 9))));
         let numbers = |all: &[Revision]| {
-            all.iter().map(|one| (one.revision, one.changes.len(), one.time / 1000)).collect::<Vec<_>>()
+            all.iter()
+                .map(|revision| (revision.revision, revision.changes.len(), revision.time / 1000))
+                .collect::<Vec<_>>()
         };
-        assert_eq!(numbers(&waiting.take_whole()), [(5, 2, 10), (6, 1, 10)]);
-        waiting.add(7, change(), at(13), false).unwrap();
-        assert_eq!((waiting.done, waiting.bytes), (6, OVERHEAD + 8));
-        assert_eq!(numbers(&waiting.take_all()), [(7, 2, 12)]);
-        waiting.add(7, change(), at(13), false).unwrap();
-        assert!(waiting.take_all().is_empty() && waiting.done == 7);
-        assert!(waiting.take_whole().is_empty() && waiting.done == 7);
+        assert_eq!(numbers(&buffer.take_complete()), [(5, 2, 10), (6, 1, 10)]);
+        buffer.add(7, change(), at(13), false).unwrap();
+        assert_eq!((buffer.done, buffer.bytes), (6, OVERHEAD + 8));
+        assert_eq!(numbers(&buffer.take_all()), [(7, 2, 12)]);
+        buffer.add(7, change(), at(13), false).unwrap();
+        assert!(buffer.take_all().is_empty() && buffer.done == 7);
+        assert!(buffer.take_complete().is_empty() && buffer.done == 7);
     }
 }

@@ -1,4 +1,4 @@
-//! Replaying: an etcd of one's own does again what was recorded after a backup.
+//! Replays the change log onto a backup, using a temporary etcd.
 
 use std::{collections::BTreeMap, convert::Infallible, fmt, path::Path, time::Duration};
 
@@ -17,33 +17,33 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// A revision may be larger than etcd takes from its clients: a lease that runs out deletes all its keys in one. What is written
-/// need not survive a crash, since it is begun anew then.
+/// The flags of the temporary etcd. A revision can exceed the default request limits, because an expiring
+/// lease deletes all its keys at once. `fsync` is unnecessary, because the replay starts over after a crash.
 const FLAGS: [&str; 3] = ["--max-txn-ops=1000000000", "--max-request-bytes=1000000000", "--unsafe-no-fsync"];
-/// The time of a lease that had run out when its log was written.
-const EXPIRED: i64 = 60;
-/// How often it is looked which leases have to be renewed.
+/// The TTL in seconds for a lease that had already expired when its segment was written.
+const EXPIRED_LEASE_TTL: i64 = 60;
+/// The interval between checks for leases that need renewal.
 const RENEW_INTERVAL: Duration = Duration::from_millis(300);
-/// How many are renewed at once.
+/// The maximum number of concurrent lease requests.
 const RENEWALS: usize = 16;
 
-/// Why it does not come to the end.
+/// An error replaying the change log.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// A segment can't be read.
+    /// A segment cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// etcd does not run with the data.
+    /// The temporary etcd failed.
     #[error(transparent)]
     Tool(#[from] ToolError),
-    /// It does not give the data back.
+    /// The resulting snapshot cannot be saved.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// A file can't be deleted.
+    /// A file cannot be deleted.
     #[error(transparent)]
     File(#[from] FileError),
-    /// Something else wrote, too.
-    #[error("what was recorded as revision {0} became revision {1}; try it again")]
+    /// Another write, such as a lease expiry, shifted the revisions.
+    #[error("recorded revision {0} was applied as revision {1}; retry the restore")]
     Shifted(i64, i64),
 }
 
@@ -53,28 +53,29 @@ impl From<Failure> for ReplayError {
     }
 }
 
-/// How far it came.
+/// The point that a replay reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replayed {
-    /// The last revision.
+    /// The last restored revision.
     pub revision: i64,
-    /// When it was recorded; nothing when the backup itself has it.
+    /// The time at which that revision was recorded, or `None` if it came from the backup.
     pub time: Option<Timestamp>,
-    /// When the next one was read, if that was so late that it may have happened before the moment that was asked for.
+    /// The time at which the next revision was recorded, if it was read late and may therefore have been
+    /// committed before the target time.
     pub unsure: Option<Timestamp>,
 }
 
 impl fmt::Display for Replayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "as of revision {}", self.revision)?;
+        write!(f, "up to revision {}", self.revision)?;
         if let Some(time) = self.time {
-            write!(f, ", which was recorded at {time}")?;
+            write!(f, ", recorded at {time}")?;
         }
         if let Some(unsure) = self.unsure {
             write!(
                 f,
-                ". The next one was read at {unsure} only, since the recorder was away or held up, and may have been there: name it \
-                 (--at {}) if it should be",
+                ". The next revision may also predate the target: the recorder was down or delayed, and read \
+                 it only at {unsure}. To include it, restore with --at {}",
                 self.revision + 1
             )?;
         }
@@ -82,10 +83,11 @@ impl fmt::Display for Replayed {
     }
 }
 
-/// Adds what was recorded, up to a moment, to the snapshot in `file`, which is replaced. The folder `work` is made and deleted.
+/// Applies the change log up to `until` to the snapshot in `file`, and replaces that file. Creates the
+/// directory `work`, and deletes it on success.
 ///
 /// # Errors
-/// When the log can't be read, or etcd does not do what was recorded.
+/// Returns an error if the change log cannot be read, or etcd does not reproduce the recorded revisions.
 pub async fn replay(
     (store, segments): (&Store, &[SegmentName]),
     until: Option<Until>,
@@ -104,11 +106,11 @@ pub async fn replay(
         for name in segments {
             let segment = store.segment(name).await?;
             on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
-            if !add(segment, until, &leases, &mut reached).await? {
+            if !replay_segment(segment, until, &leases, &mut reached).await? {
                 break;
             }
         }
-        // The leases are still held.
+        // Save the snapshot while the leases are still being renewed.
         files::remove(file)?;
         alone.client().save_snapshot(file).await?;
         Ok::<_, ReplayError>(())
@@ -122,8 +124,8 @@ pub async fn replay(
     Ok(reached)
 }
 
-/// Does a segment again. Whether more may follow.
-async fn add(
+/// Replays one segment. Returns `false` once a revision is past the recovery target.
+async fn replay_segment(
     segment: Segment,
     until: Option<Until>,
     leases: &Leases<'_>,
@@ -131,33 +133,33 @@ async fn add(
 ) -> Result<bool, ReplayError> {
     let times: BTreeMap<_, _> = segment.leases.iter().map(|lease| (lease.id, lease.time)).collect();
     let done = reached.revision;
-    for one in segment.revisions.into_iter().filter(|one| one.revision > done) {
-        let time = Timestamp::from_millisecond(one.time).unwrap_or_default();
-        if until.is_some_and(|until| until.is_before(one.revision, time)) {
-            reached.unsure = Some(time).filter(|_| one.late && matches!(until, Some(Until::Time(_))));
+    for recorded in segment.revisions.into_iter().filter(|recorded| recorded.revision > done) {
+        let time = Timestamp::from_millisecond(recorded.time).unwrap_or_default();
+        if until.is_some_and(|until| until.is_before(recorded.revision, time)) {
+            reached.unsure = Some(time).filter(|_| recorded.late && matches!(until, Some(Until::Time(_))));
             return Ok(false);
         }
-        for id in one.changes.iter().map(|change| change.lease).filter(|id| *id != 0) {
-            leases.ensure(id, times.get(&id).copied().unwrap_or(EXPIRED)).await?;
+        for id in recorded.changes.iter().map(|change| change.lease).filter(|id| *id != 0) {
+            leases.ensure(id, times.get(&id).copied().unwrap_or(EXPIRED_LEASE_TTL)).await?;
         }
-        let revision = leases.etcd.replay(one.revision, one.changes).await?;
-        if revision != one.revision {
-            return Err(ReplayError::Shifted(one.revision, revision));
+        let revision = leases.etcd.replay(recorded.revision, recorded.changes).await?;
+        if revision != recorded.revision {
+            return Err(ReplayError::Shifted(recorded.revision, revision));
         }
         *reached = Replayed { revision, time: Some(time), unsure: None };
     }
     Ok(true)
 }
 
-/// Leases that must not run out: etcd would delete their keys, which makes a revision of its own.
+/// Keeps leases alive during a replay. An expiring lease would delete its keys and so add a revision.
 struct Leases<'e> {
     etcd: &'e MemberClient,
-    /// How long each lives, and when it was renewed.
+    /// The TTL and the last renewal time, by lease ID.
     known: Mutex<BTreeMap<i64, (Duration, Instant)>>,
 }
 
 impl<'e> Leases<'e> {
-    /// All that came with the backup.
+    /// Loads the leases that the backup contains.
     async fn of(etcd: &'e MemberClient) -> Result<Self, Failure> {
         let ids = etcd.lease_ids().await?;
         let times =
@@ -177,7 +179,7 @@ impl<'e> Leases<'e> {
         Ok(())
     }
 
-    /// Renews them as long as it is awaited.
+    /// Renews the leases until the future is dropped.
     async fn renew(&self) -> Result<Infallible, Failure> {
         loop {
             let due = |(id, (lifetime, renewed)): (&i64, &(Duration, Instant))| {

@@ -1,4 +1,4 @@
-//! From a snapshot to the data of the first member of a new cluster.
+//! Restores a snapshot into the data directory of the first member of a new cluster.
 
 use std::{
     io,
@@ -12,66 +12,68 @@ use tokio::{fs::File, io::AsyncReadExt};
 
 use super::{Alone, Programs, ToolError};
 
-/// How far revisions are moved on: further than a cluster comes in a week of 1,500 writes a second. Who watches, or remembers a
-/// revision, would otherwise take what comes for what it knows.
-const AHEAD: i64 = 1_000_000_000;
-/// Where the database lies in the folder of a seed or a copy.
+/// The minimum revision bump, which exceeds a week of 1,500 writes a second. Without it, clients that watch
+/// or cache revisions would mistake new revisions for ones that they have already seen.
+const MIN_REVISION_BUMP: i64 = 1_000_000_000;
+/// The path of the database, relative to the directory of a seed or a copy.
 pub(super) const DATABASE: &str = "data/member/snap/db";
-/// How many leases are named: a cluster may have thousands.
-const LEASES_NAMED: usize = 10;
+/// The maximum number of lease IDs in a note. A cluster may have thousands of leases.
+const MAX_LISTED_LEASES: usize = 10;
 
-/// Why a file is not restored.
+/// The reason why a snapshot file cannot be restored.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
-    /// It can't be read.
-    #[error("{0} can't be read: {1}")]
+    /// The file cannot be read.
+    #[error("cannot read {0}: {1}")]
     Unreadable(PathBuf, #[source] io::Error),
-    /// It has no hash, or another one.
+    /// The checksum is missing or wrong.
     #[error(
-        "{0} is no whole file of `etcdctl snapshot save`: its last {HASH} bytes are not the SHA-256 of the rest. It is cut off or \
-         damaged, or a copy of member/snap/db, which lacks the last writes; nothing was touched"
+        "{0} is not a complete snapshot from `etcdctl snapshot save`: its last {HASH} bytes are not a \
+         matching SHA-256 checksum. The file is truncated, damaged, or a copy of member/snap/db, which lacks \
+         the latest writes. Nothing was changed"
     )]
     Damaged(PathBuf),
 }
 
-/// The first member of a cluster that is made from a snapshot.
+/// The first member of a cluster that is restored from a snapshot.
 #[derive(Debug, Clone, Copy)]
 pub struct Seed<'s> {
-    /// Its name.
+    /// The member name.
     pub name: &'s MemberName,
-    /// Where its peers will reach it.
+    /// The peer URL to advertise.
     pub peer_url: &'s str,
-    /// Nobody else's: IDs are made from it, and a member of the former life must not be taken for one of this.
+    /// The initial cluster token. It must be unique, because etcd derives the IDs from it, and members from
+    /// before the restore must not be mistaken for members of the restored cluster.
     pub token: &'s str,
-    /// Its data gets into `data` below this folder.
+    /// The directory in which the `data` directory is created.
     pub folder: &'s Path,
 }
 
-/// What came back.
+/// The result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster_id: ClusterId,
-    /// Its only member.
+    /// The ID of its only member.
     pub member_id: MemberId,
-    /// The revision it begins with.
+    /// The revision that the new cluster starts at.
     pub revision: i64,
-    /// What a person has to know of it: a word, and a sentence about that.
+    /// Notes for the user, each a one-word label and a sentence.
     pub notes: Vec<(String, String)>,
 }
 
 impl Restored {
-    /// The notes in one line, for the condition `Restored`.
+    /// Returns the notes as one line, for the `Restored` condition.
     pub fn message(&self) -> String {
-        self.notes.iter().map(|(word, text)| format!("{word}: {text}")).collect::<Vec<_>>().join(". ")
+        self.notes.iter().map(|(label, text)| format!("{label}: {text}")).collect::<Vec<_>>().join(". ")
     }
 }
 
-/// Makes sure that a file is a whole snapshot. `etcdutl` finds not every flipped byte, and ends with a panic where the end is
-/// missing.
+/// Verifies the checksum of a snapshot file. `etcdutl` does not detect every flipped byte, and panics on a
+/// truncated file.
 ///
 /// # Errors
-/// When it is none.
+/// Returns an error if the file is unreadable or is not a complete snapshot.
 pub async fn check(file: &Path) -> Result<(), SourceError> {
     let unreadable = |error| SourceError::Unreadable(file.to_owned(), error);
     let mut bytes = File::open(file).await.map_err(unreadable)?;
@@ -86,18 +88,18 @@ pub async fn check(file: &Path) -> Result<(), SourceError> {
     }
 }
 
-/// The revision that a restored cluster begins with: beyond all that anybody may have seen. `seen` is the highest revision
-/// that was written down of its former lives.
+/// Returns the first revision of a restored cluster, which is above any revision that a client may have seen.
+/// `seen` is the highest known revision from before the restore.
 fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
     let highest = seen.unwrap_or_default().max(snapshot);
-    highest.saturating_add(AHEAD.max(highest / 5))
+    highest.saturating_add(MIN_REVISION_BUMP.max(highest / 5))
 }
 
-/// Makes the data of a seed from a file that was checked, disarms the alarms that are in it, and says what came back. The folder
-/// is worth nothing until this has ended well.
+/// Creates the data directory of the seed member from a snapshot that passed [`check`], and disarms any
+/// alarms in it. The directory is unusable unless this call succeeds.
 ///
 /// # Errors
-/// When etcd does not take the data.
+/// Returns an error if `etcdutl` or etcd rejects the data.
 pub async fn restore(
     programs: &Programs,
     file: &Path,
@@ -105,38 +107,43 @@ pub async fn restore(
     seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
     let revision = revision(programs, file).await?;
-    // All revisions before the first count as compacted, which ends the watches of clients that know older ones.
+    // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
     unpack(programs, file, seed, &[&bump, "--mark-compacted=true"]).await?;
     let alone = Alone::start(programs, seed.name, seed.folder, &[]).await?;
     let Report { cluster_id, id, revision, .. } = alone.report().await?;
-    let mut notes = vec![("revision", format!("{revision}; clients that watch are told to read anew"))];
+    let mut notes =
+        vec![("revision", format!("{revision}; watchers get a compaction error and must list again"))];
     notes.extend(leases(alone.client().lease_ids().await?).map(|text| ("leases", text)));
     let alarms = alone.disarm().await?.into_iter();
-    notes.extend(alarms.map(|alarm| ("alarm", format!("{alarm} came with the data and was disarmed"))));
+    notes.extend(alarms.map(|alarm| ("alarm", format!("disarmed the {alarm} alarm in the restored data"))));
     if alone.has_authentication().await {
-        notes.push(("users", "authentication is on, with the users and passwords of the backup".to_owned()));
+        notes.push((
+            "users",
+            "authentication is enabled, with the users and passwords from the backup".to_owned(),
+        ));
     }
     alone.end().await?;
-    let notes = notes.into_iter().map(|(word, text)| (word.to_owned(), text)).collect();
+    let notes = notes.into_iter().map(|(label, text)| (label.to_owned(), text)).collect();
     Ok(Restored { cluster_id, member_id: id, revision, notes })
 }
 
-/// Which leases came back, in hex as etcdctl names them.
+/// Describes the restored leases, with hexadecimal IDs as etcdctl shows them.
 fn leases(mut ids: Vec<i64>) -> Option<String> {
     ids.sort_unstable();
-    let named: Vec<_> = ids.iter().take(LEASES_NAMED).map(|id| format!("{id:016x}")).collect();
-    let more = if ids.len() > LEASES_NAMED { "; `etcdctl lease list` has the rest" } else { "" };
+    let named: Vec<_> = ids.iter().take(MAX_LISTED_LEASES).map(|id| format!("{id:016x}")).collect();
+    let extra = if ids.len() > MAX_LISTED_LEASES { "; run `etcdctl lease list` for the rest" } else { "" };
     (!ids.is_empty()).then(|| {
         format!(
-            "{} came back with their full time ({}{more}); keys of those that nobody renews go when that is over",
+            "{} restored with their full TTL ({}{extra}); their keys expire unless clients renew the leases",
             ids.len(),
             named.join(", ")
         )
     })
 }
 
-/// Starts an etcd on a copy of a snapshot, whose revisions stay what they are. Its SHA-256 was checked while it was fetched.
+/// Starts a temporary etcd on a copy of a snapshot, without bumping revisions. Skips the hash check, because
+/// the SHA-256 was verified during the download.
 pub(super) async fn start_copy(
     programs: &Programs,
     file: &Path,
@@ -149,18 +156,19 @@ pub(super) async fn start_copy(
     Alone::start(programs, &name, folder, flags).await
 }
 
-/// The revision of a snapshot.
+/// Returns the revision of a snapshot.
 async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
-    let said = programs.etcdutl(&arguments, None).await?;
-    let status: serde_json::Value = serde_json::from_str(&said).unwrap_or_default();
+    let output = programs.etcdutl(&arguments, None).await?;
+    let status: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
     let revision = status.get("revision").and_then(serde_json::Value::as_i64);
-    revision
-        .ok_or_else(|| ToolError::Refused(programs.etcdutl.clone(), format!("it names no revision: {said}")))
+    revision.ok_or_else(|| {
+        ToolError::Refused(programs.etcdutl.clone(), format!("no revision in its output: {output}"))
+    })
 }
 
-/// Unpacks a snapshot into the data of a seed, with these flags more.
-async fn unpack(programs: &Programs, file: &Path, seed: &Seed<'_>, more: &[&str]) -> Result<(), ToolError> {
+/// Runs `etcdutl snapshot restore` for a seed, with additional flags.
+async fn unpack(programs: &Programs, file: &Path, seed: &Seed<'_>, extra: &[&str]) -> Result<(), ToolError> {
     let mut arguments = ["snapshot", "restore", &file.display().to_string()].map(str::to_owned).to_vec();
     let flags = [
         ("data-dir", seed.folder.join("data").display().to_string()),
@@ -170,7 +178,7 @@ async fn unpack(programs: &Programs, file: &Path, seed: &Seed<'_>, more: &[&str]
         ("initial-cluster-token", seed.token.to_owned()),
     ];
     arguments.extend(flags.into_iter().map(|(name, value)| format!("--{name}={value}")));
-    arguments.extend(more.iter().map(|&flag| flag.to_owned()));
+    arguments.extend(extra.iter().map(|&flag| flag.to_owned()));
     programs.etcdutl(&arguments, Some(&seed.folder.join(DATABASE))).await.map(drop)
 }
 

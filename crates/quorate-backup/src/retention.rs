@@ -1,6 +1,7 @@
-//! Deleting what nobody needs any more, once a newer backup is verified.
+//! Deletes expired backups and change log segments after a newer backup has been verified.
 //!
-//! Only the folder of that backup's own cluster ID is looked at, and in it only what has the name of a backup or a segment.
+//! Only the directory of the verified backup's cluster ID is affected, and within it only the keys that are
+//! named like a backup or a segment.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +13,14 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// After this time, data without a manifest is no upload that still goes on.
+/// The age after which a snapshot without a manifest counts as an abandoned upload.
 const UPLOAD_TIMEOUT: SignedDuration = SignedDuration::from_hours(24);
 
-/// Deletes the backups from before `oldest`, the log that only they needed, and what crashes left. Answers how many backups went.
+/// Deletes the backups from before `oldest`, the segments that only they needed, and abandoned uploads.
+/// Returns the number of deleted backups.
 ///
 /// # Errors
-/// When the store can't be listed, or refuses.
+/// Returns an error if a request to the backup store fails.
 pub(super) async fn apply(
     store: &Store,
     verified: &Place,
@@ -27,7 +29,8 @@ pub(super) async fn apply(
     let life = verified.life();
     let keys = store.keys(life).await?;
     let Contents { mut expired, unfinished, mut log } = Contents::of(&keys, verified, oldest);
-    // A moment just after `oldest` is reached from the last verified backup before it.
+    // With a change log, keep the last verified backup before `oldest`. It is the base for a recovery target
+    // just after `oldest`.
     let mut begin = 0;
     while !log.is_empty()
         && let Some(place) = expired.pop()
@@ -42,23 +45,23 @@ pub(super) async fn apply(
         }
     }
     log.retain(|segment| segment.last <= begin);
-    // Manifests first: half a backup must not look like one.
+    // Delete the manifests first, so that a partially deleted backup never looks complete.
     store.delete(life, &expired.iter().map(Place::manifest).collect::<Vec<_>>()).await?;
     let data = expired.iter().chain(&unfinished).map(Place::snapshot).chain(log.iter().map(SegmentName::key));
     store.delete(life, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
-    store.delete_parts(life, given_up(verified))?;
+    store.delete_parts(life, abandoned_before(verified))?;
     Ok(expired.len())
 }
 
-fn given_up(verified: &Place) -> Timestamp {
+fn abandoned_before(verified: &Place) -> Timestamp {
     verified.time.checked_sub(UPLOAD_TIMEOUT).unwrap_or(Timestamp::MIN)
 }
 
-/// What may go of all that lies beside a verified backup.
+/// The candidates for deletion in the directory of a verified backup's cluster ID.
 struct Contents {
-    /// The backups that are older than wanted and than that one, the oldest first.
+    /// The backups that are older than both the retention period and the verified backup, oldest first.
     expired: Vec<Place>,
-    /// Data that will never get a manifest.
+    /// The abandoned uploads, which will never get a manifest.
     unfinished: Vec<Place>,
     /// All segments.
     log: Vec<SegmentName>,
@@ -67,12 +70,12 @@ struct Contents {
 impl Contents {
     fn of(keys: &BTreeSet<String>, verified: &Place, oldest: Option<Timestamp>) -> Self {
         let life = verified.life();
-        let folders: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
-        let places = folders.into_iter().filter_map(Place::of_folder).filter(|one| one.life() == life);
+        let dirs: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
+        let places = dirs.into_iter().filter_map(Place::of_folder).filter(|one| one.life() == life);
         let (mut expired, mut unfinished): (Vec<_>, Vec<_>) =
             places.partition(|one| keys.contains(&one.manifest()));
         expired.retain(|one| oldest.is_some_and(|oldest| one.time < oldest.min(verified.time)));
-        unfinished.retain(|one| one.time < given_up(verified));
+        unfinished.retain(|one| one.time < abandoned_before(verified));
         let log = keys.iter().filter_map(|key| SegmentName::of(key)).filter(|one| one.life == life).collect();
         Self { expired, unfinished, log }
     }
@@ -86,7 +89,7 @@ mod tests {
     use crate::layout::Owner;
 
     #[test]
-    fn only_what_is_old_and_of_the_same_cluster_may_go() {
+    fn only_old_backups_of_the_same_cluster_expire() {
         let day = |day: u8| format!("2026-12-{day:02}T06:00:00Z").parse().unwrap();
         let place =
             |prefix, owner, id, time| Place::new(prefix, Owner::named(owner), ClusterId(id), day(time));
@@ -105,7 +108,7 @@ mod tests {
         assert_eq!(
             contents(Some(30)).expired,
             [own(1), own(15)],
-            "the verified one stays, and what is newer"
+            "the verified backup and newer backups are kept"
         );
         assert_eq!((contents(None).expired, contents(None).unfinished), (vec![], vec![own(2)]));
     }

@@ -1,20 +1,20 @@
-//! Asking a slow member again.
+//! Retries requests to a slow member.
 //!
-//! The deadlines of calls suit a pass, which has to decide without a slow member. A backup or a restore would lose minutes of work
-//! to one late answer, at the very time when it keeps the member's disk busy.
+//! The request deadlines suit a reconcile pass, which must decide without waiting for a slow member. A backup
+//! or restore keeps the member's disk busy, and would lose minutes of work to one late response.
 
 use quorate_etcd::Failure;
 use tokio::time::Instant;
 
-/// How often a call may run into its deadline.
-const TRIES: usize = 20;
+/// The maximum number of attempts.
+const MAX_ATTEMPTS: usize = 20;
 
-/// Makes a call that only reads, and again while it runs into its deadline. A member that refuses or is gone is not waited for.
+/// Makes a read-only call, and retries it if it times out. Any other failure is returned immediately.
 pub(super) async fn retry_on_timeout<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
-    for _ in 1..TRIES {
+    for _ in 1..MAX_ATTEMPTS {
         let began = Instant::now();
         match call().await {
             Err(failure) if began.elapsed() >= failure.call.deadline() => {}
@@ -26,11 +26,11 @@ where
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
-async fn only_a_late_answer_is_asked_for_again_and_not_for_ever() {
+async fn only_timeouts_are_retried_and_not_forever() {
     use quorate_etcd::{Answer, Call};
 
     let deadline = Call::Status.deadline();
-    for (takes, tries) in [(deadline, TRIES), (deadline / 2, 1)] {
+    for (takes, tries) in [(deadline, MAX_ATTEMPTS), (deadline / 2, 1)] {
         let asked = std::cell::Cell::new(0);
         let failed = retry_on_timeout(async || {
             asked.set(asked.get() + 1);

@@ -1,7 +1,8 @@
-//! Saving what a member has whose cluster is gone: the majority of its voters, or all of it.
+//! Creates a snapshot from the data directory of a member whose cluster has lost quorum or no longer exists.
 //!
-//! The data folder is copied whole, since the last writes are only in the log beside the database. An etcd on the copy forgets the
-//! other members, and gives a snapshot of all that it knows to be committed. The folder itself is only read.
+//! The whole directory is copied, because the latest writes are only in the WAL. A temporary etcd starts on
+//! the copy with `--force-new-cluster`, and saves a snapshot of everything that it knows to be committed. The
+//! original directory is only read.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -15,45 +16,45 @@ use quorate_util::files::{self, FileError};
 
 use super::{Alone, OnProgress, Programs, ToolError};
 
-/// Why nothing is saved.
+/// An error creating a snapshot from a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum SalvageError {
-    /// Its etcd writes to it.
-    #[error("an etcd still runs on {0}; end it first")]
+    /// An etcd process is using the data directory.
+    #[error("etcd is still running on the data directory {0}; stop it first")]
     Runs(PathBuf),
-    /// There is too little room for the copy, or for the snapshot.
+    /// There is not enough disk space, or the snapshot cannot be saved.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// etcd does not run on the copy.
+    /// The temporary etcd failed.
     #[error(transparent)]
     Tool(#[from] ToolError),
-    /// A file can't be read or written.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// What was saved.
+/// A snapshot that was created from a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Salvaged {
-    /// The snapshot.
+    /// The path of the snapshot.
     pub file: PathBuf,
-    /// Its revision.
+    /// The revision of the snapshot.
     pub revision: i64,
 }
 
-/// The data folders of etcd in a folder or on a volume: itself, or what lies in it.
-pub fn data_in(folder: &Path) -> Vec<PathBuf> {
-    let inside = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let data = |one: &PathBuf| one.join("member/wal").is_dir() && database(one).is_file();
-    let mut found: Vec<_> = [folder.to_owned()].into_iter().chain(inside).filter(data).collect();
+/// Returns the etcd data directories among `dir` and its immediate subdirectories.
+pub fn data_in(dir: &Path) -> Vec<PathBuf> {
+    let inside = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let data = |path: &PathBuf| path.join("member/wal").is_dir() && database(path).is_file();
+    let mut found: Vec<_> = [dir.to_owned()].into_iter().chain(inside).filter(data).collect();
     found.sort();
     found
 }
 
-/// Makes a snapshot of a data folder in the folder `work`, which needs twice the room.
+/// Creates a snapshot of a data directory in `work`, which needs twice the size of the data in free space.
 ///
 /// # Errors
-/// When its etcd still runs, or the data can't be read.
+/// Returns an error if etcd is still running on the directory, or the data cannot be read.
 pub async fn salvage(
     programs: &Programs,
     data: &Path,
@@ -62,7 +63,7 @@ pub async fn salvage(
 ) -> Result<Salvaged, SalvageError> {
     let path = database(data);
     let failed = |error| FileError::io("reading", &path, error);
-    // etcd locks its database as long as it runs, and does not start while somebody else has it.
+    // A running etcd holds a lock on its database. Holding the lock also keeps etcd from starting meanwhile.
     let locked = File::open(&path).map_err(failed)?;
     match locked.try_lock_shared() {
         Ok(()) => {}
@@ -82,7 +83,7 @@ pub async fn salvage(
     let alone =
         Alone::start(programs, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"]).await?;
     let file = work.join("salvaged.db");
-    // At once: a lease that runs out makes a revision that the member did not have.
+    // Do this immediately, because an expiring lease would add a revision that the member did not have.
     let report = alone.report().await.map_err(ToolError::from)?;
     alone.client().save_snapshot(&file).await?;
     alone.end().await?;
@@ -94,8 +95,8 @@ fn database(data: &Path) -> PathBuf {
     data.join("member/snap/db")
 }
 
-fn size(folder: &Path) -> io::Result<u64> {
-    fs::read_dir(folder)?.try_fold(0, |sum, entry| {
+fn size(dir: &Path) -> io::Result<u64> {
+    fs::read_dir(dir)?.try_fold(0, |sum, entry| {
         let entry = entry?;
         let meta = entry.metadata()?;
         Ok(sum + if meta.is_dir() { size(&entry.path())? } else { meta.len() })
@@ -106,10 +107,10 @@ fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let place = to.join(entry.file_name());
+        let target = to.join(entry.file_name());
         match entry.file_type()?.is_dir() {
-            true => copy_all(&entry.path(), &place)?,
-            false => _ = fs::copy(entry.path(), place)?,
+            true => copy_all(&entry.path(), &target)?,
+            false => _ = fs::copy(entry.path(), target)?,
         }
     }
     Ok(())

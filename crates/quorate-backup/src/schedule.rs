@@ -1,9 +1,10 @@
-//! When backups are taken, and how long they are kept. Pure.
+//! Parses backup schedules and retention periods. Does no I/O.
 
 use cronexpr::{Crontab, FallbackTimezoneOption, ParseOptions, parse_crontab_with};
 use jiff::{SignedDuration, Timestamp};
 
-/// The time before which backups are deleted that are kept for so long: a number of hours or days, such as `36h` or `14d`.
+/// Returns the time before which backups expire, for a retention period such as `36h` or `14d`. Returns
+/// `None` if the period is invalid.
 pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
     let hours = match keep.split_at_checked(keep.len().checked_sub(1)?)? {
         (number, "h") => number.parse::<i64>().ok()?,
@@ -13,12 +14,13 @@ pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
     now.checked_sub(SignedDuration::try_from_hours(hours)?).ok().filter(|_| hours > 0)
 }
 
-/// When the next backup is due after a moment; `None` when the schedule can't be read.
+/// Returns the first scheduled time after `after`, or `None` if the schedule is invalid or never due.
 pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
     parse(schedule).ok()?.find_next(after).ok().map(|next| next.timestamp())
 }
 
-/// What `SpecApplied` says of a schedule that the API server takes and that is never due, such as one with an hour 25.
+/// Returns the `SpecApplied` message for a schedule that the API server accepts but that can never run, such
+/// as one with hour 25.
 pub fn not_applied(schedule: &str) -> Option<String> {
     let never =
         || next(schedule, Timestamp::UNIX_EPOCH).is_none().then(|| format!("{schedule:?} is never due"));
@@ -28,13 +30,13 @@ pub fn not_applied(schedule: &str) -> Option<String> {
 
 fn parse(text: &str) -> Result<Crontab, String> {
     let mut options = ParseOptions::default();
-    // By its name it would be looked for in a database that the images don't have.
+    // Selecting UTC by name would need a time zone database, which the images do not include.
     options.fallback_timezone_option = FallbackTimezoneOption::UTC;
-    let shown = |error: cronexpr::Error| {
-        let words = error.to_string();
-        format!("{text:?}: {}", words.rsplit('^').next().unwrap_or_default().trim())
+    let describe = |error: cronexpr::Error| {
+        let message = error.to_string();
+        format!("{text:?}: {}", message.rsplit('^').next().unwrap_or_default().trim())
     };
-    parse_crontab_with(text, options).map_err(shown)
+    parse_crontab_with(text, options).map_err(describe)
 }
 
 #[cfg(test)]
@@ -42,13 +44,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_is_one_in_utc() {
+    fn a_schedule_is_evaluated_in_utc() {
         let after: Timestamp = "2026-12-20T06:00:00Z".parse().unwrap();
         assert_eq!(next("0 3 * * MON", after).unwrap().to_string(), "2026-12-21T03:00:00Z");
         assert_eq!(not_applied("0 3 29 2 *"), None);
         for wrong in ["0 25 * * *", "0 3 31 2 *"] {
-            let said = not_applied(wrong).unwrap();
-            assert!(said.contains(wrong) && !said.contains('\n'), "{said}");
+            let output = not_applied(wrong).unwrap();
+            assert!(output.contains(wrong) && !output.contains('\n'), "{output}");
         }
     }
 

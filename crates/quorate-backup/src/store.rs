@@ -1,4 +1,4 @@
-//! Where backups are kept: an object store or a folder, named by a URL.
+//! The backup store: an object store or a local directory, identified by a URL.
 
 use std::{
     collections::BTreeSet, error::Error, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc,
@@ -23,72 +23,75 @@ use super::{
     log::{Segment, SegmentName},
 };
 
-/// The smallest part that S3 takes, and how many it takes of one object.
+/// S3's minimum part size, and its maximum number of parts in an object.
 const PART: u64 = 5 * 1024 * 1024;
 const PARTS: u64 = 10_000;
-/// How many parts are on their way while the next one is filled.
+/// The number of parts that are uploaded concurrently while the next part is filled.
 const UPLOADS: usize = 2;
-/// How much is fetched at once: each of these is tried again by itself, so a large snapshot may take as long as it takes.
+/// The size of a download range. Each range has its own timeout and retries, so a large snapshot has no
+/// overall deadline.
 const RANGE: u64 = 8 * 1024 * 1024;
-/// The same from a disk. Whichever thread is free reads it, and the allocator keeps that much for each of them.
+/// The range size for a local directory. It is smaller because any free thread may do the read, and the
+/// allocator retains this much memory for each thread.
 const DISK_RANGE: u64 = 512 * 1024;
-/// How many manifests are read at once.
+/// The maximum number of concurrent manifest reads.
 const READS: usize = 16;
-/// After this time without an end, a single request with all its retries is given up.
+/// The deadline of a single request, including its retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
-/// What stands before the keys of a store that is a folder.
+/// The `base` of a store that is a local directory.
 const DISK: &str = "/";
 
-/// Why a store does not do what it should.
+/// An error accessing the backup store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// It is not clear which store is meant.
+    /// The URL is empty or has an unsupported scheme.
     #[error(
-        "{0:?} names no store: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder"
+        "invalid backup store {0:?}; use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or a \
+         directory"
     )]
     Unknown(String),
-    /// Its settings can't be used.
-    #[error("{url} can't be used: {why}")]
+    /// The URL or the settings of the store are invalid.
+    #[error("cannot use {url} as a backup store: {why}")]
     Settings {
-        /// The URL.
+        /// The URL, or a placeholder if it may contain credentials.
         url: String,
-        /// What is wrong.
+        /// The cause.
         why: String,
     },
-    /// It refused, or did not answer.
+    /// A request was rejected or timed out.
     #[error("{doing} {place} failed: {why}")]
     Failed {
-        /// `writing`, `reading`, `listing` or `deleting`.
+        /// `writing`, `reading`, `listing`, `deleting` or `creating`.
         doing: &'static str,
-        /// What it is about.
+        /// The URL or path of the object or directory.
         place: String,
-        /// What the store said, and what helps.
+        /// The store's error message, followed by advice where there is any.
         why: String,
     },
-    /// What it has is not what was put there.
-    #[error("{place} is damaged: {why}; take another backup")]
+    /// A stored object is corrupt, or has an unsupported format.
+    #[error("{place} is damaged: {why}; use another backup or take a new one")]
     Damaged {
-        /// What.
+        /// The URL or path of the object.
         place: String,
-        /// How that shows.
+        /// The check that failed.
         why: String,
     },
-    /// A file on this machine can't be written or deleted.
+    /// A local file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// A store.
+/// A client of a backup store.
 #[derive(Debug, Clone)]
 pub struct Store {
     inner: Arc<dyn ObjectStore>,
     prefix: Path,
-    /// What stands before a key to make it a place that people know.
+    /// The scheme and bucket, or `/` for a directory. Prepending it to a key gives the key's URL or path.
     base: String,
 }
 
-/// The environment, as settings of a store: `AWS_ENDPOINT`, `AZURE_STORAGE_ACCOUNT_NAME`, `GOOGLE_APPLICATION_CREDENTIALS` and
-/// all other names that `object_store` knows.
+/// Returns the environment variables as store settings. [`Store::open`] uses those that `object_store` knows,
+/// such as `AWS_ENDPOINT`, `AZURE_STORAGE_ACCOUNT_NAME` and `GOOGLE_APPLICATION_CREDENTIALS`.
 pub fn environment() -> Vec<(String, String)> {
     let texts = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -97,10 +100,10 @@ pub fn environment() -> Vec<(String, String)> {
 }
 
 impl Store {
-    /// Opens a store; nothing is asked yet. Each kind of store takes its own from the settings.
+    /// Opens a store without sending a request. Settings for other kinds of store are ignored.
     ///
     /// # Errors
-    /// When the URL names none, or the settings can't be used.
+    /// Returns an error if the URL or the settings are invalid.
     pub fn open(url: &str, settings: &[(String, String)]) -> Result<Self, StoreError> {
         let unusable = |why: String| StoreError::Settings { url: url.to_owned(), why };
         let (scheme, rest) = match url.split_once("://") {
@@ -110,11 +113,13 @@ impl Store {
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if scheme != "file" && bucket.contains(':') {
-            // Without the URL, which may have a password.
-            let why = "keys and endpoints are settings, such as AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT, and no part of it".into();
+            // Leave the URL out of the error, because it may contain a password.
+            let why = "it must not contain credentials or an endpoint; pass them as settings, such as \
+                       AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT"
+                .into();
             return Err(StoreError::Settings { url: "the URL".into(), why });
         }
-        // object_store's builders are alike and have no trait in common.
+        // object_store's builders have the same methods but no common trait.
         macro_rules! build {
             ($builder:ty, $prefix:literal) => {{
                 let mut builder = <$builder>::new().with_url(url);
@@ -128,7 +133,7 @@ impl Store {
             }};
         }
         let inner = match scheme {
-            "file" => return Self::folder(File::new(rest)).map_err(|error| unusable(error.to_string())),
+            "file" => return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string())),
             "s3" | "s3a" => build!(AmazonS3Builder, "AWS_"),
             "gs" => build!(GoogleCloudStorageBuilder, "GOOGLE_"),
             "az" | "azure" | "abfs" | "abfss" => build!(MicrosoftAzureBuilder, "AZURE_"),
@@ -138,49 +143,52 @@ impl Store {
         Ok(Self { inner, prefix, base: format!("{scheme}://{bucket}/") })
     }
 
-    /// Keys of a folder are whole paths, so that a place is known by them wherever the folder of the URL begins.
-    fn folder(folder: &File) -> io::Result<Self> {
-        let whole = std::path::absolute(folder)?;
-        // No key may have `..` in it, and the folder need not be there yet.
-        let resolved = |known: &File| Some(known.canonicalize().ok()?.join(whole.strip_prefix(known).ok()?));
-        let whole = whole.ancestors().find_map(resolved).unwrap_or(whole.clone());
-        let prefix = Path::from_absolute_path(&whole).map_err(io::Error::other)?;
+    /// Opens a local directory as a store. Keys are absolute paths, so that a backup's key can be parsed even
+    /// if the URL points inside the layout.
+    fn local(dir: &File) -> io::Result<Self> {
+        let absolute = std::path::absolute(dir)?;
+        // Keys cannot contain `..`, and the directory may not exist yet, so resolve its closest existing
+        // ancestor.
+        let resolved =
+            |known: &File| Some(known.canonicalize().ok()?.join(absolute.strip_prefix(known).ok()?));
+        let absolute = absolute.ancestors().find_map(resolved).unwrap_or(absolute.clone());
+        let prefix = Path::from_absolute_path(&absolute).map_err(io::Error::other)?;
         let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
         Ok(Self { inner, prefix, base: DISK.to_owned() })
     }
 
-    /// What stands before the keys of new backups.
+    /// Returns the key prefix of new backups.
     pub fn prefix(&self) -> &str {
         self.prefix.as_ref()
     }
 
-    /// The place of a backup as people know it.
+    /// Returns the URL or path of a backup.
     pub fn address(&self, place: &Place) -> String {
         format!("{}{}", self.base, place.folder)
     }
 
-    /// All backups below the URL, the oldest first.
+    /// Lists all backups under the store's URL, sorted by cluster and then oldest first.
     ///
     /// # Errors
-    /// When the store can't be listed.
+    /// Returns an error if the store cannot be listed.
     pub async fn list(&self) -> Result<Vec<Place>, StoreError> {
         self.list_below(self.prefix()).await
     }
 
-    /// Those below a folder.
-    pub(super) async fn list_below(&self, folder: &str) -> Result<Vec<Place>, StoreError> {
-        let path = path(folder);
+    /// Lists the backups under a directory, in the same order as [`Self::list`].
+    pub(super) async fn list_below(&self, dir: &str) -> Result<Vec<Place>, StoreError> {
+        let path = path(dir);
         let keys = self.inner.list(Some(&path)).map_ok(|object| object.location.to_string());
         let places = keys.try_filter_map(async |key| Ok(Place::of(&key)));
-        let mut places: Vec<_> = self.bounded("listing", folder, places.try_collect()).await?;
+        let mut places: Vec<_> = self.bounded("listing", dir, places.try_collect()).await?;
         places.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
         Ok(places)
     }
 
-    /// What is known of a backup.
+    /// Reads the manifest of a backup.
     ///
     /// # Errors
-    /// When the manifest can't be read, or is of a later format.
+    /// Returns an error if the manifest cannot be read, is damaged, or has a newer format.
     pub async fn manifest(&self, place: &Place) -> Result<Manifest, StoreError> {
         let key = place.manifest();
         let path = path(&key);
@@ -191,21 +199,22 @@ impl Store {
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         match value.get("format").and_then(serde_json::Value::as_u64) {
             Some(format) if format > u64::from(FORMAT) => {
-                Err(damaged(format!("it has format {format}, which a later Quorate reads")))
+                Err(damaged(format!("format version {format} requires a newer release of Quorate")))
             }
             _ => serde_json::from_value(value).map_err(|error| damaged(error.to_string())),
         }
     }
 
-    /// The manifests of these backups, in their order.
+    /// Reads the manifests of several backups concurrently, and returns them in the same order.
     pub async fn manifests(&self, places: &[Place]) -> Vec<Result<Manifest, StoreError>> {
         futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).collect().await
     }
 
-    /// Writes a manifest: with it a backup is there. One that is there already is replaced only by what is known since.
+    /// Writes a manifest, which makes the backup visible. Only a manifest with a verification result may
+    /// overwrite an existing one.
     ///
     /// # Errors
-    /// When the store refuses, or has another backup of this very moment.
+    /// Returns an error if the write fails, or another backup has the same timestamp.
     pub async fn publish(&self, place: &Place, manifest: &Manifest) -> Result<(), StoreError> {
         let key = place.manifest();
         let damaged =
@@ -219,20 +228,21 @@ impl Store {
         self.bounded("writing", &key, written).await.map(drop)
     }
 
-    /// The keys of all objects below a folder.
-    pub(super) async fn keys(&self, folder: &str) -> Result<BTreeSet<String>, StoreError> {
-        let keys = self.inner.list(Some(&path(folder))).map_ok(|object| object.location.to_string());
-        self.bounded("listing", folder, keys.try_collect()).await
+    /// Lists the keys of all objects under a directory.
+    pub(super) async fn keys(&self, dir: &str) -> Result<BTreeSet<String>, StoreError> {
+        let keys = self.inner.list(Some(&path(dir))).map_ok(|object| object.location.to_string());
+        self.bounded("listing", dir, keys.try_collect()).await
     }
 
-    /// Deletes objects below a folder, in any order.
-    pub(super) async fn delete(&self, folder: &str, keys: &[String]) -> Result<(), StoreError> {
+    /// Deletes objects under a directory, in no particular order.
+    pub(super) async fn delete(&self, dir: &str, keys: &[String]) -> Result<(), StoreError> {
         let paths: Vec<_> = keys.iter().map(|key| Ok(path(key))).collect();
         let deleted = self.inner.delete_stream(futures::stream::iter(paths).boxed());
-        self.bounded("deleting", folder, deleted.try_for_each(async |_| Ok(()))).await
+        self.bounded("deleting", dir, deleted.try_for_each(async |_| Ok(()))).await
     }
 
-    /// Deletes what uploads left on a disk that were begun before a time and cut off. A bucket has its lifecycle rule for this.
+    /// Deletes the temporary files of interrupted uploads that started before `before`. Applies only to local
+    /// directories. A bucket needs a lifecycle rule instead.
     pub(super) fn delete_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
         if self.base != DISK {
             return Ok(());
@@ -243,36 +253,37 @@ impl Store {
             for key in [place.snapshot(), place.manifest()] {
                 files::remove(self.staged(&key).as_ref())?;
             }
-            // It stays if anything else is in it.
+            // This fails, as intended, if the directory is not empty.
             let _ = fs::remove_dir(self.address(&place));
         }
         Ok(())
     }
 
-    /// Where `object_store` writes an object on a disk until it is whole. It neither lists nor deletes such a file.
+    /// Returns the temporary path at which `object_store` writes a local object. It neither lists nor deletes
+    /// such files.
     fn staged(&self, key: &str) -> String {
         format!("{}#1", self.named(key))
     }
 
-    /// The size of the object that the URL itself names, if it names one.
+    /// Returns the size of the object that the store's URL itself names, if there is such an object.
     pub(super) async fn object_size(&self) -> Option<u64> {
         let found = self.bounded("reading", self.prefix(), self.inner.head(&self.prefix)).await;
         found.ok().map(|object| object.size).filter(|size| *size > 0)
     }
 
-    /// The segments of a life of a cluster that have changes after a revision.
+    /// Lists the segments in the cluster ID directory `life` that have changes after revision `after`.
     pub(super) async fn log(&self, life: &str, after: i64) -> Result<Vec<SegmentName>, StoreError> {
-        let folder = SegmentName::folder(life);
-        let (below, offset) = (path(&folder), path(&SegmentName::offset(life, after)));
+        let dir = SegmentName::folder(life);
+        let (below, offset) = (path(&dir), path(&SegmentName::offset(life, after)));
         let keys = self.inner.list_with_offset(Some(&below), &offset);
         let names = keys.try_filter_map(async |object| Ok(SegmentName::of(object.location.as_ref())));
-        self.bounded("listing", &folder, names.try_collect()).await
+        self.bounded("listing", &dir, names.try_collect()).await
     }
 
-    /// Adds a segment to a log, whole or not at all.
-    pub(super) async fn keep(&self, name: &SegmentName, segment: &Segment) -> Result<(), StoreError> {
+    /// Writes a segment atomically.
+    pub(super) async fn put_segment(&self, name: &SegmentName, segment: &Segment) -> Result<(), StoreError> {
         let key = name.key();
-        self.make(&SegmentName::folder(&name.life))?;
+        self.create_dir(&SegmentName::folder(&name.life))?;
         let path = path(&key);
         self.bounded("writing", &key, self.inner.put(&path, segment.write().into())).await.map(drop)
     }
@@ -286,34 +297,35 @@ impl Store {
         Segment::read(&bytes).map_err(|why| StoreError::Damaged { place: self.named(&key), why })
     }
 
-    /// Makes a folder on a disk. Other stores have none.
-    fn make(&self, folder: &str) -> Result<(), StoreError> {
+    /// Creates a directory if the store is local. Object stores have no directories.
+    fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
         if self.base != DISK {
             return Ok(());
         }
-        // They get all keys of a cluster, with the passwords of its users.
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(format!("/{folder}"));
-        made.map_err(|error| self.failed("creating", folder, error.to_string()))
+        // Restrict access, because backups contain all of a cluster's keys and its users' password hashes.
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(format!("/{dir}"));
+        created.map_err(|error| self.failed("creating", dir, error.to_string()))
     }
 
-    /// Begins to write the data of a backup, whose size is known.
+    /// Starts the upload of a snapshot of `size` bytes.
     ///
     /// # Errors
-    /// When the store refuses.
+    /// Returns an error if the store rejects the upload.
     pub(super) async fn write(&self, place: &Place, size: u64) -> Result<Upload<'_>, StoreError> {
         let key = place.snapshot();
-        self.make(&place.folder)?;
+        self.create_dir(&place.folder)?;
         let path = path(&key);
-        let begun = self.bounded("writing", &key, self.inner.put_multipart(&path)).await?;
+        let upload = self.bounded("writing", &key, self.inner.put_multipart(&path)).await?;
         let part = PART.max(size.div_ceil(PARTS));
-        let parts = WriteMultipart::new_with_chunk_size(begun, usize::try_from(part).unwrap_or(usize::MAX));
+        let parts = WriteMultipart::new_with_chunk_size(upload, usize::try_from(part).unwrap_or(usize::MAX));
         Ok(Upload { store: self, key, parts, unflushed: 0 })
     }
 
-    /// Fetches the data of a backup into a file that only its owner may read, and makes sure that it is what was put there.
+    /// Downloads a backup's snapshot into a file that only its owner can read, and checks it against the
+    /// manifest.
     ///
     /// # Errors
-    /// When it can't be fetched or written, or is damaged.
+    /// Returns an error if the snapshot cannot be downloaded or written, or is damaged.
     pub async fn fetch(
         &self,
         place: &Place,
@@ -323,13 +335,14 @@ impl Store {
     ) -> Result<(), StoreError> {
         let key = place.snapshot();
         if self.download(&key, manifest.size, file, on_progress).await? != manifest.sha256 {
-            let why = "its SHA-256 is not the one in the manifest".to_owned();
+            let why = "its SHA-256 does not match the manifest".to_owned();
             return Err(StoreError::Damaged { place: self.named(&key), why });
         }
         Ok(())
     }
 
-    /// Fetches any snapshot, makes sure that it is whole, and gives its SHA-256.
+    /// Downloads a snapshot, checks its size and trailing checksum, and returns the SHA-256 of the whole
+    /// file.
     pub(super) async fn download(
         &self,
         key: &str,
@@ -337,14 +350,14 @@ impl Store {
         file: &File,
         on_progress: OnProgress<'_>,
     ) -> Result<String, StoreError> {
-        let kept = |error| FileError::io("writing", file, error);
+        let write_error = |error| FileError::io("writing", file, error);
         let damaged = |why| Err(StoreError::Damaged { place: self.named(key), why });
         let path = path(key);
         let found = self.bounded("reading", key, self.inner.head(&path)).await?.size;
         if found != size {
             return damaged(format!("it has {found} bytes instead of {size}"));
         }
-        let mut written = snapshot::private(file).map_err(kept)?;
+        let mut written = snapshot::private(file).map_err(write_error)?;
         let mut sum = Sum::default();
         let mut done = 0;
         let length = if self.base == DISK { DISK_RANGE } else { RANGE };
@@ -352,16 +365,16 @@ impl Store {
             on_progress("fetching", done, size);
             let range = done..size.min(done + length);
             let part = self.bounded("reading", key, self.inner.get_range(&path, range.clone())).await?;
-            io::Write::write_all(&mut written, &part).map_err(kept)?;
+            io::Write::write_all(&mut written, &part).map_err(write_error)?;
             if range.end.is_multiple_of(STEP) {
-                flush(file).await.map_err(kept)?;
+                flush(file).await.map_err(write_error)?;
             }
-            // In pieces, since it copies what it is given.
+            // Hash in small chunks, because `Sum` copies its input.
             part.chunks(64 * 1024).for_each(|piece| sum.add(piece));
             done = range.end;
         }
         if !sum.fits() {
-            return damaged("its last bytes are not the SHA-256 of the rest".to_owned());
+            return damaged("the trailing SHA-256 checksum does not match".to_owned());
         }
         Ok(sum.of_all())
     }
@@ -375,7 +388,9 @@ impl Store {
         match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => Err(self.failed(doing, key, reason(&error))),
-            Err(_) => Err(self.failed(doing, key, format!("no end within {} s", REQUEST_TIMEOUT.as_secs()))),
+            Err(_) => {
+                Err(self.failed(doing, key, format!("timed out after {} s", REQUEST_TIMEOUT.as_secs())))
+            }
         }
     }
 
@@ -383,23 +398,23 @@ impl Store {
         StoreError::Failed { doing, place: self.named(key), why }
     }
 
-    /// A key as people know it.
+    /// Returns the URL or path of a key.
     pub(super) fn named(&self, key: &str) -> String {
         format!("{}{key}", self.base)
     }
 }
 
-/// Data on its way into a store. It is there only after [`Upload::finish`].
+/// An upload in progress. The object becomes visible only after [`Upload::finish`].
 pub(super) struct Upload<'s> {
     store: &'s Store,
     key: String,
     parts: WriteMultipart,
-    /// How many bytes came since a store on a disk was flushed.
+    /// The number of bytes written since the last flush, for a local store.
     unflushed: u64,
 }
 
 impl Upload<'_> {
-    /// Takes what comes next; waits while as many parts are on their way as may be in memory.
+    /// Appends bytes. Waits while [`UPLOADS`] parts are in flight, which bounds the memory use.
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         let free = self.parts.wait_for_capacity(UPLOADS);
         self.store.bounded("writing", &self.key, free).await?;
@@ -407,7 +422,7 @@ impl Upload<'_> {
         self.unflushed += bytes.len() as u64;
         if self.store.base == DISK && self.unflushed >= STEP {
             self.unflushed = 0;
-            // `finish` tells what is wrong with the disk.
+            // Ignore errors here, because `finish` reports a disk failure.
             let _ = flush(self.store.staged(&self.key).as_ref()).await;
         }
         Ok(())
@@ -417,48 +432,50 @@ impl Upload<'_> {
         self.store.bounded("writing", &self.key, self.parts.finish()).await.map(drop)
     }
 
-    /// Leaves nothing behind, if the store can.
+    /// Aborts the upload and deletes its parts, on a best-effort basis.
     pub(super) async fn abort(self) {
-        // That it can't is no second error: a store deletes what was never finished by a rule of its own.
+        // Ignore a failure. The bucket's lifecycle rule, or retention for a local store, deletes the parts
+        // later.
         let _ = self.store.bounded("writing", &self.key, self.parts.abort()).await;
     }
 }
 
-/// Less patient than the library by itself, which goes on for three minutes with a port where nobody listens.
+/// Returns a retry policy that gives up sooner than the default, which retries a closed port for three
+/// minutes.
 fn retries() -> RetryConfig {
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(5), ..BackoffConfig::default() };
     RetryConfig { backoff, max_retries: 6, retry_timeout: Duration::from_secs(120) }
 }
 
-/// What a store said, without the shell of the library, and what helps.
+/// Returns the root cause of a store error, followed by advice where there is any.
 fn reason(error: &object_store::Error) -> String {
     use object_store::Error as E;
     let mut last: &dyn Error = error;
     while let Some(source) = last.source() {
         last = source;
     }
-    let said = last.to_string();
-    // Stores answer in XML, whose other parts are for programs.
+    let output = last.to_string();
+    // Stores return XML errors, in which only the code and the message are useful to a reader.
     let part = |name: &str| {
-        let (_, rest) = said.split_once(&format!("<{name}>"))?;
+        let (_, rest) = output.split_once(&format!("<{name}>"))?;
         rest.split_once(&format!("</{name}>")).map(|(text, _)| text.trim())
     };
-    let words = match (part("Code"), part("Message")) {
+    let message = match (part("Code"), part("Message")) {
         (Some(code), Some(message)) => format!("{message} ({code})"),
-        _ => said.clone(),
+        _ => output.clone(),
     };
     let hint = match error {
         E::PermissionDenied { .. } | E::Unauthenticated { .. } => {
-            "; the store refuses these keys, or they may not do this"
+            "; check the backup store's credentials and their permissions"
         }
-        E::NotFound { .. } => "; make the bucket, container or folder first, or correct the URL",
-        E::AlreadyExists { .. } => "; another backup was begun in the same moment",
+        E::NotFound { .. } => "; check the URL, and that the bucket, container or directory exists",
+        E::AlreadyExists { .. } => "; another backup started at the same time",
         _ => "",
     };
-    format!("{words}{hint}")
+    format!("{message}{hint}")
 }
 
-/// The library's own form of a key, which is one already.
+/// Converts a key that is already encoded into an `object_store` path, without encoding it again.
 fn path(key: &str) -> Path {
     Path::parse(key).unwrap_or_else(|_| Path::from(key))
 }

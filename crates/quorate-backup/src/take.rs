@@ -1,4 +1,4 @@
-//! Taking a backup: from a member straight into a store, with a few parts in memory.
+//! Takes a backup by streaming a member's snapshot into the backup store, with only a few parts in memory.
 
 use futures::TryFutureExt;
 use jiff::Timestamp;
@@ -15,33 +15,35 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// Why there is no backup.
+/// An error taking a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The member does not answer.
+    /// A request to the member failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// It does not send its data to the end.
+    /// The snapshot stream failed.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// The store does not take it.
+    /// A request to the backup store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// The member to take a backup from: a voter that serves and is as far as any other, and the leader only if it is alone. What a
-/// backup costs is then no matter of writes.
+/// Selects the member to take a backup from: the healthy voting follower with the highest applied index. The
+/// leader is used only if there is no such follower, so that the backup does not slow down writes.
 pub fn source<'m, M>(members: impl IntoIterator<Item = (M, &'m Report)>) -> Option<M> {
     let voters = members.into_iter().filter(|(_, report)| report.ready && !report.learner);
     let rank = |report: &Report| (report.leader != Some(report.id), report.applied_index);
     voters.max_by_key(|(_, report)| rank(report)).map(|(member, _)| member)
 }
 
-/// Takes a backup through a member. It is there once its manifest is, and not verified yet. Only one that is `hashed` can
-/// be, and the member applies no write while it hashes.
+/// Takes an unverified backup from a member. The backup is complete once its manifest is written.
+///
+/// Only a `hashed` backup can be verified later. The member applies no writes while it computes the hash.
 ///
 /// # Errors
-/// When the member or the store fails. What is left in the store then has no manifest, so it is no backup.
+/// Returns an error if the member or the store fails. Any data left in the store has no manifest, so it does
+/// not count as a backup.
 pub(super) async fn take(
     member: &MemberClient,
     store: &Store,
@@ -49,10 +51,10 @@ pub(super) async fn take(
     hashed: bool,
     on_progress: OnProgress<'_>,
 ) -> Result<(Place, Manifest), BackupError> {
-    // Read linearizably, so that the member has by now all that was acknowledged before.
+    // A linearizable read ensures that the member has applied every write acknowledged so far.
     retry_on_timeout(|| member.members()).await?;
     let before = retry_on_timeout(|| member.report()).await?.revision;
-    // First, so that the snapshot has the revision of the hash.
+    // Hash before taking the snapshot, so that the snapshot contains the hashed revision.
     let mut hash_kv = None;
     if hashed {
         on_progress("hashing", 0, 0);
@@ -82,7 +84,7 @@ pub(super) async fn take(
     Ok((place, manifest))
 }
 
-/// Gives the SHA-256 of what was written.
+/// Uploads a snapshot and returns its SHA-256.
 async fn upload(
     mut snapshot: Snapshot,
     store: &Store,
@@ -115,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_that_is_up_to_date_gives_the_backup() {
+    fn the_most_up_to_date_follower_is_the_source() {
         let report = |id, applied_index, ready, learner| Report {
             id: MemberId(id),
             cluster_id: ClusterId(1),

@@ -1,4 +1,5 @@
-//! Proving a backup: it is fetched again and restored, and an etcd on it has to hold what the cluster held.
+//! Verifies a backup: downloads it, restores it into a temporary etcd, and compares its hash with the
+//! cluster's.
 
 use std::path::Path;
 
@@ -16,54 +17,56 @@ use super::{
     store::{Store, StoreError},
 };
 
-/// Why a backup is not verified.
+/// The reason why a backup was not verified.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// It can't be fetched, or is damaged in the store.
+    /// The backup cannot be downloaded, or is damaged in the store.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// There is too little room to restore it.
+    /// There is not enough disk space for the test restore.
     #[error(transparent)]
     Room(#[from] SnapshotError),
-    /// It can't be restored, or etcd does not run with it.
+    /// `etcdutl` or etcd rejected the data.
     #[error(transparent)]
     Tool(#[from] ToolError),
-    /// The etcd on it does not answer.
+    /// A request to the temporary etcd failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// The folder for it can't be made or deleted.
+    /// The scratch directory cannot be created or deleted.
     #[error(transparent)]
     File(#[from] FileError),
-    /// Nobody knows what it should hold.
+    /// The manifest has no hash to compare with.
     #[error(
-        "no member told its HashKV while the backup was taken, so there is nothing to compare with; take another one"
+        "the member did not return a HashKV during the backup, so there is no hash to compare with; take a \
+         new backup"
     )]
     Unknown,
-    /// The two can't be compared.
+    /// A compaction between the hash and the snapshot made the hashes incomparable.
     #[error(
-        "the cluster compacted its history up to revision {0} while the backup was taken, so that the two can't be compared; \
-         take another one"
+        "the cluster was compacted to revision {0} during the backup, so the hashes cannot be compared; take \
+         a new backup"
     )]
     Compacted(i64),
-    /// It holds something else.
+    /// The backup's data differs from the cluster's.
     #[error(
-        "it does not hold what the cluster held: at revision {revision} HashKV is {found:x} instead of {expected:x}. It will never \
-         be restored; compare the members (`quorate status`) and take another one"
+        "the backup does not match the cluster's data and will never be restored: HashKV at revision \
+         {revision} is {found:x}, expected {expected:x}; check the members with `quorate status`, then take \
+         a new backup"
     )]
     Differs {
         /// The revision that was compared.
         revision: i64,
         /// The hash of the restored data.
         found: u32,
-        /// That of the cluster.
+        /// The hash of the cluster's data.
         expected: u32,
     },
 }
 
-/// Verifies a backup below the folder `scratch`, and notes the result in the manifest.
+/// Verifies a backup in the directory `scratch`, and records the result in its manifest.
 ///
 /// # Errors
-/// When it can't be proven to hold what the cluster held. It stays in the store.
+/// Returns an error if the backup cannot be shown to match the cluster's data. The backup stays in the store.
 pub(super) async fn verify(
     store: &Store,
     place: &Place,
@@ -72,14 +75,14 @@ pub(super) async fn verify(
     scratch: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<Manifest, VerifyError> {
-    let folder = scratch.join("verified");
-    let file = folder.join("snapshot.db");
-    files::make_empty(&folder)?;
+    let dir = scratch.join("verified");
+    let file = dir.join("snapshot.db");
+    files::make_empty(&dir)?;
     let compared = async {
-        check_room(&folder, manifest.size)?;
+        check_room(&dir, manifest.size)?;
         store.fetch(place, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
-        compare(manifest, programs, &file, &folder).await
+        compare(manifest, programs, &file, &dir).await
     }
     .await;
     match &compared {
@@ -87,27 +90,27 @@ pub(super) async fn verify(
         Err(VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })) => {
             store.publish(place, &Manifest { bad: true, ..manifest.clone() }).await?;
         }
-        // A full disk or a store that is away says nothing against the backup.
+        // A full disk or an unreachable store does not mean that the backup is bad.
         Err(_) => {}
     }
-    for large in [file, folder.join(DATABASE)] {
-        // It may never have been made, and what is left of it goes with the folder.
+    for large in [file, dir.join(DATABASE)] {
+        // The file may not exist, and removing the directory deletes whatever remains.
         let _ = flush::shrink(&large).await;
     }
-    files::remove_folder(&folder)?;
+    files::remove_folder(&dir)?;
     compared
 }
 
-/// Runs an etcd on a snapshot, and gives the manifest with what that has shown.
+/// Starts a temporary etcd on a snapshot and compares the hashes. Returns the manifest marked as verified.
 async fn compare(
     manifest: &Manifest,
     programs: &Programs,
     file: &Path,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<Manifest, VerifyError> {
     let expected = manifest.hash_kv.ok_or(VerifyError::Unknown)?;
-    let alone = start_copy(programs, file, folder, &[]).await?;
-    // At once: a lease that runs out makes a revision that the snapshot does not have.
+    let alone = start_copy(programs, file, dir, &[]).await?;
+    // Do this immediately, because an expiring lease would add a revision that the snapshot does not have.
     let revision = alone.report().await?.revision;
     let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
     if compacted != expected.compacted {

@@ -1,6 +1,7 @@
-//! The log of changes between backups: with it a cluster comes back as it was at any revision.
+//! The change log, which allows a cluster to be restored to any revision between backups.
 //!
-//! It has one transaction a revision, in segments. A segment is a protobuf message, [`Segment`], with its SHA-256 behind it.
+//! The log holds one transaction for each revision, and is stored in segments. A stored segment is a
+//! [`Segment`] protobuf message followed by its SHA-256.
 
 mod segments;
 
@@ -13,47 +14,48 @@ use quorate_etcd::{
     snapshot::{HASH, Sum},
 };
 
-/// Revisions that follow each other.
+/// A run of consecutive revisions.
 #[derive(Clone, PartialEq, Message)]
 pub struct Segment {
-    /// The first one first, and none left out.
+    /// The revisions in ascending order, without gaps.
     #[prost(message, repeated, tag = "1")]
     pub revisions: Vec<Revision>,
-    /// The leases that are named in it, and had not run out when it was written.
+    /// The leases that the changes refer to, except those that had expired when the segment was written.
     #[prost(message, repeated, tag = "2")]
     pub leases: Vec<Lease>,
 }
 
-/// What happened at once.
+/// The changes of one transaction.
 #[derive(Clone, PartialEq, Message)]
 pub struct Revision {
-    /// Its number.
+    /// The etcd revision number.
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// When it was recorded, in milliseconds since 1970.
+    /// The time at which the revision was recorded, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "2")]
     pub time: i64,
-    /// What became of each key.
+    /// The puts and deletes.
     #[prost(message, repeated, tag = "3")]
     pub changes: Vec<Change>,
-    /// Whether it was read afterwards: it may have happened at any time since the one before it.
+    /// Whether the revision was read with a delay. If so, it may have been committed at any time since the
+    /// previous revision.
     #[prost(bool, tag = "4")]
     pub late: bool,
 }
 
-/// How long a lease lives that nobody renews.
+/// A lease and its TTL.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Lease {
-    /// Its ID.
+    /// The etcd lease ID.
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// In seconds.
+    /// The granted TTL, in seconds.
     #[prost(int64, tag = "2")]
     pub time: i64,
 }
 
 impl Segment {
-    /// As it is stored.
+    /// Encodes the segment and appends its checksum.
     pub fn write(&self) -> Vec<u8> {
         let mut bytes = self.encode_to_vec();
         let hash = digest(&SHA256, &bytes);
@@ -61,17 +63,17 @@ impl Segment {
         bytes
     }
 
-    /// Reads one; the error says how it is damaged.
+    /// Decodes a stored segment.
     ///
     /// # Errors
-    /// When it is not what was written.
+    /// Returns a description of the damage if the checksum or the encoding is invalid.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         let mut sum = Sum::default();
         sum.add(bytes);
         let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.get(..end));
         match content.filter(|_| sum.fits()) {
             Some(content) => Self::decode(content).map_err(|error| error.to_string()),
-            None => Err("its last bytes are not the SHA-256 of the rest".to_owned()),
+            None => Err("the trailing SHA-256 checksum does not match".to_owned()),
         }
     }
 }
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_segment_is_read_as_it_is_written() {
+    fn a_segment_round_trips_and_damage_is_detected() {
         let change = |key: &str, value: Option<&str>| Change {
             key: key.into(),
             value: value.map(Into::into),

@@ -1,82 +1,82 @@
-//! Which segments there are, by their names alone, and which of them lead from a backup to a moment.
+//! Names change log segments, and selects by name the segments between a backup and a recovery target.
 //!
 //! ```text
 //! PREFIX/NAMESPACE/NAME/CLUSTER-ID/log/LAST-FIRST_TIME
 //! ```
 //!
-//! The last revision comes first, so that a listing can begin behind a backup.
+//! The last revision comes first, so that a listing can start after the revision of a backup.
 
 use jiff::Timestamp;
 
-use crate::layout::{Until, moment, read_moment};
+use crate::layout::{Until, format_time, parse_time};
 
-const FOLDER: &str = "/log/";
+const LOG_DIR: &str = "/log/";
 
 /// The name of a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentName {
-    /// The folder of the life of the cluster that it is of.
+    /// The directory of the cluster ID that the segment belongs to.
     pub life: String,
-    /// Its first revision.
+    /// The first revision in the segment.
     pub first: i64,
-    /// Its last revision.
+    /// The last revision in the segment.
     pub last: i64,
-    /// When the last one was recorded.
+    /// The time at which the last revision was recorded.
     pub time: Timestamp,
 }
 
 impl SegmentName {
-    /// The key of the store.
+    /// Returns the segment's key in the backup store.
     pub fn key(&self) -> String {
         let Self { life, first, last, time } = self;
-        format!("{life}{FOLDER}{last:019}-{first:019}_{}", moment(*time))
+        format!("{life}{LOG_DIR}{last:019}-{first:019}_{}", format_time(*time))
     }
 
-    /// The name that a key of a store stands for, if it is that of a segment.
+    /// Parses the key of a segment. Returns `None` for any other key.
     pub fn of(key: &str) -> Option<Self> {
-        let (life, name) = key.rsplit_once(FOLDER)?;
+        let (life, name) = key.rsplit_once(LOG_DIR)?;
         let (revisions, time) = name.split_once('_')?;
         let (last, first) = revisions.split_once('-')?;
         Some(Self {
             life: life.to_owned(),
             first: first.parse().ok()?,
             last: last.parse().ok()?,
-            time: read_moment(time)?,
+            time: parse_time(time)?,
         })
     }
 
-    /// The folder of all segments of a life.
+    /// Returns the change log directory inside the cluster ID directory `life`.
     pub fn folder(life: &str) -> String {
-        format!("{life}{}", FOLDER.trim_end_matches('/'))
+        format!("{life}{}", LOG_DIR.trim_end_matches('/'))
     }
 
-    /// What all keys are behind whose segments have changes after a revision.
+    /// Returns the listing offset that skips all segments without changes after revision `after`.
     pub fn offset(life: &str, after: i64) -> String {
-        format!("{life}{FOLDER}{:019}", after.saturating_add(1))
+        format!("{life}{LOG_DIR}{:019}", after.saturating_add(1))
     }
 }
 
-/// Segments without a gap between them.
+/// A sequence of segments without gaps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
-    /// In the order of their revisions, which may overlap.
+    /// The segments in revision order. Their ranges may overlap.
     pub segments: Vec<SegmentName>,
-    /// Why they may not lead as far as they should.
+    /// The reason why the chain ends before the recovery target, or `None` if it reaches the target.
     pub gap: Option<Gap>,
 }
 
-/// What comes after the last segment of a chain.
+/// Describes what follows the last segment of a chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gap {
-    /// Nothing that is known.
+    /// The change log ends.
     End,
-    /// What was recorded next is of this revision and time.
+    /// Revisions are missing. Holds the first revision of the next segment, and that segment's time.
     Until(i64, Timestamp),
 }
 
-/// The segments that lead from a revision to a moment, or as far as there are any.
+/// Selects the segments from revision `after` to the target `until`, stopping at the first gap.
 pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Chain {
-    all.sort_by_key(|one| (one.first, one.last));
+    all.sort_by_key(|name| (name.first, name.last));
     let mut covered = after;
     let mut segments = Vec::new();
     let done = |segments: &[SegmentName]| match (until, segments.last()) {
@@ -84,27 +84,27 @@ pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Cha
         (Some(Until::Revision(revision)), None) => revision <= after,
         _ => false,
     };
-    for one in all {
+    for name in all {
         if done(&segments) {
             break;
         }
-        if one.first > covered + 1 {
-            return Chain { segments, gap: Some(Gap::Until(one.first, one.time)) };
+        if name.first > covered + 1 {
+            return Chain { segments, gap: Some(Gap::Until(name.first, name.time)) };
         }
-        // Two that recorded at the same time wrote the same.
-        if one.last > covered {
-            covered = one.last;
-            segments.push(one);
+        // Two recorders that ran concurrently wrote the same changes, so skip a segment that adds nothing.
+        if name.last > covered {
+            covered = name.last;
+            segments.push(name);
         }
     }
     Chain { gap: (!done(&segments)).then_some(Gap::End), segments }
 }
 
-/// Whether a segment has all that there is up to a moment.
+/// Returns whether no later segment can contain a change at or before the target.
 fn reaches(segment: &SegmentName, until: Until) -> bool {
     match until {
         Until::Revision(revision) => segment.last >= revision,
-        // More of the very moment may be in the next one.
+        // The next segment may hold more changes with the same timestamp.
         Until::Time(time) => segment.time > time,
     }
 }
@@ -119,11 +119,11 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_read_as_it_is_written() {
-        let one = segment(3, 12, 1_766_000_000);
+    fn a_name_round_trips_through_its_key() {
+        let name = segment(3, 12, 1_766_000_000);
         let key = "a/_/demo/cdf8/log/0000000000000000012-0000000000000000003_2025-12-17T19-33-20.000Z";
-        assert_eq!(one.key(), key);
-        assert_eq!(SegmentName::of(key), Some(one));
+        assert_eq!(name.key(), key);
+        assert_eq!(SegmentName::of(key), Some(name));
         for other in ["a/log/x", "a/log/1-2", "a/_/demo/cdf8/2025-12-17T19-33-20.000Z/manifest.json"] {
             assert_eq!(SegmentName::of(other), None, "{other}");
         }
@@ -132,11 +132,11 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_ends_where_something_is_missing() {
+    fn a_chain_ends_at_a_gap() {
         let all = [segment(2, 10, 10), segment(5, 12, 12), segment(13, 20, 20), segment(30, 40, 40)];
         let chained = |after, until| {
             let found = chain(all.iter().rev().cloned().collect(), after, until);
-            (found.segments.iter().map(|one| one.last).collect::<Vec<_>>(), found.gap)
+            (found.segments.iter().map(|name| name.last).collect::<Vec<_>>(), found.gap)
         };
         let time = |second| Some(Until::Time(Timestamp::from_second(second).unwrap()));
         let gap = Some(Gap::Until(30, Timestamp::from_second(40).unwrap()));
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(chained(1, Some(Until::Revision(12))), (vec![10, 12], None));
         assert_eq!(chained(1, Some(Until::Revision(21))), (vec![10, 12, 20], gap));
         assert_eq!(chained(1, time(12)), (vec![10, 12, 20], None));
-        assert_eq!(chained(1, time(20)), (vec![10, 12, 20], gap), "the next change may be of then");
+        assert_eq!(chained(1, time(20)), (vec![10, 12, 20], gap), "the next change may have the same time");
         assert_eq!(chained(29, None), (vec![40], Some(Gap::End)));
         assert_eq!(chained(29, time(39)), (vec![40], None));
         assert_eq!(chained(25, Some(Until::Revision(25))), (vec![], None));
