@@ -1,12 +1,13 @@
 //! Quorate runs etcd clusters: it scales, replaces and repairs members without losing a write.
 //!
-//! This package holds the two binaries and the command line ([`cli`]). It re-exports the other crates of the workspace:
+//! This package holds the two binaries and the command line ([`cli`]). It re-exports the other crates of the
+//! workspace:
 //!
 //! | Module | Purpose |
 //! | --- | --- |
 //! | [`plan`] | The pure planner: an observation goes in, a decision comes out |
 //! | [`engine`] | The reconciler, which runs the planner on any platform |
-//! | [`process`], [`hosts`], [`kubernetes`] | The three platforms |
+//! | [`process`], [`hosts`], [`kubernetes`] | The three platforms: local mode, Linux hosts and Kubernetes |
 //! | [`api`] | The custom resources and their validation |
 //! | [`etcd`], [`pki`], [`member`] | The etcd client, certificates, and one member's process |
 //! | [`backup`], [`join`] | Backups, restores and migration |

@@ -1,17 +1,18 @@
-//! The `quorate` command: flags in, exit code out.
+//! The `quorate` binary: parses the command line, runs the command and sets the exit code.
 
 use std::process::ExitCode;
 
 use quorate::cli::{self, Build, Cli};
 
-/// The commit that images and packages are built with, or the folder of the sources: cargo calls that of `cargo install --git`
-/// by the commit. It is read here and not in the library, so that another commit costs a link and no more.
+/// The commit of an image or package build, or else the source directory, which `cargo install --git` names
+/// after the commit. It is read here rather than in the library, so that a new commit only relinks the
+/// binary.
 const SOURCE: &str = match option_env!("QUORATE_COMMIT") {
     Some(commit) => commit,
     None => env!("CARGO_MANIFEST_DIR"),
 };
 
-/// One thread is enough: a pass is a handful of small requests, and threads cost memory.
+/// Runs on a single thread: a reconcile pass is a handful of small requests, and threads cost memory.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let done = match cli::become_etcdctl(std::env::args_os()) {

@@ -1,4 +1,4 @@
-//! The registrator: flags in, exit code out, one thread.
+//! The `quorate-registrator` binary: parses the command line and runs the registrator on a single thread.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use quorate::{
 
 fn main() -> ExitCode {
     let arguments: Vec<String> =
-        std::env::args_os().skip(1).map(|one| one.to_string_lossy().into_owned()).collect();
+        std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
     match cli::parse(&arguments, &|name| std::env::var(name).ok()) {
         Ok(Asked::Version) => {
             println!("quorate-registrator {}", env!("CARGO_PKG_VERSION"));
@@ -33,13 +33,13 @@ fn start(settings: Settings) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!("cannot start: {error}");
+            tracing::error!("cannot start the async runtime: {error}");
             return ExitCode::FAILURE;
         }
     };
     let ended = runtime.block_on(async {
-        let mut signals =
-            shutdown::StopSignals::listen().map_err(|error| format!("cannot listen to signals: {error}"))?;
+        let mut signals = shutdown::StopSignals::listen()
+            .map_err(|error| format!("cannot install signal handlers: {error}"))?;
         run(settings, async move { signals.received().await }).await.map_err(|error| error.to_string())
     });
     match ended {

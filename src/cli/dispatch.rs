@@ -1,4 +1,4 @@
-//! From a command and the place of its cluster to the function that does it.
+//! Dispatches each command to its implementation for the cluster's platform.
 
 use std::path::Path;
 
@@ -11,17 +11,17 @@ use super::{
         restore::{self, RestoreArgs},
         take::{self, BackupCommand},
     },
-    down, exit, explain, export, folder, guard, hosts, inspect, join, kubernetes, manifest, manual, operator,
-    requests, scale, status,
+    cluster_dir, down, exit, explain, export, guard, hosts, inspect, join, kubernetes, manifest, manual,
+    operator, requests, scale, status,
     target::Place::{Hosts, Kubernetes, Machine},
     up, version,
 };
 use crate::{hosts::admin::Admin, process::folder::Folder, telemetry::logs::LogFormat};
 
-/// Does what was asked for. What the build of the binary knows comes from there, since only that is compiled anew for it.
+/// Runs a parsed command. The binary passes in `build`, so that a new commit does not recompile the library.
 ///
 /// # Errors
-/// When it could not be done; the error knows the exit code.
+/// Returns an error with the exit code to use if the command fails.
 pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     match cli.command {
         Command::Up(args) => Box::pin(up(args, cli.log_format)).await,
@@ -84,7 +84,7 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
         Command::Join(command) => Box::pin(join::run(command)).await,
         Command::Export { which, to } => match which.target.folder() {
-            Some(dir) => Box::pin(export::of_folder(dir)).await?.write(&to),
+            Some(dir) => Box::pin(export::from_dir(dir)).await?.write(&to),
             None => Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to),
         },
         Command::Validate { file } => manifest::validate(&file),
@@ -106,25 +106,25 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     }
 }
 
-/// A new cluster has no folder yet that would say where it is, so its manifest does.
+/// Runs `quorate up`. A new cluster has no directory yet, so its manifest selects local mode or hosts.
 async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     let (file, on_hosts) = (args.file.as_deref(), args.dir.hosts().is_some());
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
-    let wanted = folder::wanted(&Folder::new(&args.dir.dir), file)?;
+    let wanted = cluster_dir::read_manifest(&Folder::new(&args.dir.dir), file)?;
     match on_hosts || manifest::hosts(&wanted.0, file.unwrap_or(Path::new("cluster.yaml")))?.is_some() {
         true => hosts::up(&args, Some(wanted)).await,
         false => up::run(args, wanted, format).await,
     }
 }
 
-/// The same.
+/// Runs `quorate restore` in local mode or on hosts. For a new cluster, the manifest selects the platform.
 async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
     if let (Some(folder), None) = (dir.hosts(), &args.file) {
         return hosts::data::restore(&Admin::open(folder)?, args).await;
     }
-    let wanted = folder::wanted(&Folder::new(&dir.dir), args.file.as_deref())?;
+    let wanted = cluster_dir::read_manifest(&Folder::new(&dir.dir), args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
     match dir.hosts().is_some() || manifest::hosts(&wanted.0, file)?.is_some() {
         true => hosts::restore_new(dir, args, file, &wanted).await,
@@ -132,7 +132,7 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
     }
 }
 
-/// `quorate crds`.
+/// Runs `quorate crds`.
 fn crds(plural: Option<&str>) -> Result<(), CommandError> {
     use crate::api::crds;
 

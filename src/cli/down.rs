@@ -1,4 +1,4 @@
-//! `quorate down`: the members stop; their data stays unless it is to be wiped.
+//! `quorate down` in local mode: stops the members, and deletes their data only with `--wipe`.
 
 use std::time::Duration;
 
@@ -18,11 +18,13 @@ use crate::process::{
     requests, setup,
 };
 
-/// How long the running `up` gets to stop its members; each of nine may take its whole grace.
+/// How long to wait for `quorate up` to stop its members. Each of up to nine may use its full grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// What people are told who stop members that have joined others.
-pub(super) const DURING_A_JOIN: &str = "They are voters of the cluster that is being joined, which may lose its quorum: `quorate join abandon` takes them out first";
+/// The warning shown before members are stopped during a migration.
+pub(super) const DURING_MIGRATION: &str = "a migration is in progress: these members vote in the source \
+                                           cluster, which may lose quorum; run `quorate join abandon` first \
+                                           to remove them";
 
 pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
@@ -30,19 +32,19 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
         return Err(CommandError::no_cluster(&folder));
     }
     if wipe && status::read(&folder).is_ok_and(|status| status.join.is_some_and(|join| join.is_open())) {
-        confirm(&format!("the members will be deleted with their data. {DURING_A_JOIN}"), yes)?;
+        confirm(&format!("all members and their data will be DELETED\n{DURING_MIGRATION}"), yes)?;
     }
     if Lock::is_held(&folder) {
         requests::ask(&folder.down_request(), Timestamp::now())?;
     }
     let _lock = take_lock(&folder).await?;
-    // `up` may have been killed before: then its members still run.
+    // If `quorate up` was killed, its members are still running.
     Members::new(folder.clone(), Binaries::default()).stop_all().await?;
     if wipe {
         setup::wipe(&folder)?;
-        return exit::print("the members are stopped and deleted with their data; cluster.yaml stays\n");
+        return exit::print("stopped all members and deleted their data; cluster.yaml was kept\n");
     }
-    exit::print("the members are stopped; their data stays, and `quorate up` starts them again\n")
+    exit::print("stopped all members and kept their data; run `quorate up` to start them again\n")
 }
 
 async fn take_lock(folder: &Folder) -> Result<Lock, CommandError> {
@@ -56,8 +58,9 @@ async fn take_lock(folder: &Folder) -> Result<Lock, CommandError> {
     };
     match tokio::time::timeout(STOP_TIMEOUT, waiting).await {
         Ok(result) => Ok(result?),
-        Err(_) => {
-            Err(CommandError::new(ExitCode::TimedOut, "`quorate up` did not end in time; look at its log"))
-        }
+        Err(_) => Err(CommandError::new(
+            ExitCode::TimedOut,
+            "timed out waiting for `quorate up` to exit; check its log",
+        )),
     }
 }

@@ -1,7 +1,7 @@
-//! What is called `etcdctl` in a member's Pod: it runs the image's own one.
+//! The `etcdctl` wrapper in a member's Pod, which runs the image's own etcdctl.
 //!
-//! Variables of the Pod name the member's certificate, so that etcdctl needs no flags. etcdctl ends with an error where a flag and
-//! a variable say the same, so a variable goes when its flag is there.
+//! The Pod's environment variables point to the member's certificate, so that etcdctl needs no flags. etcdctl
+//! fails if an option is set by both a flag and a variable, so the wrapper unsets the variable of each flag.
 
 use std::{
     env,
@@ -16,36 +16,37 @@ use super::exit::{CommandError, ExitCode};
 
 const NAME: &str = "etcdctl";
 
-/// Goes on as the next etcdctl in `PATH`, if this program was called by that name; answers only if it was not, or why it can't.
+/// Replaces this process with the next etcdctl in `PATH` if the binary was invoked as `etcdctl`.
+///
+/// Returns `Ok(())` if the binary was invoked under any other name.
 ///
 /// # Errors
-/// When there is no other etcdctl, or it can't be run.
-pub fn become_etcdctl(mut words: impl Iterator<Item = OsString>) -> Result<(), CommandError> {
-    let called = words.next().map(PathBuf::from);
+/// Returns an error if `PATH` has no other etcdctl or it cannot be executed.
+pub fn become_etcdctl(mut args: impl Iterator<Item = OsString>) -> Result<(), CommandError> {
+    let called = args.next().map(PathBuf::from);
     if called.as_deref().and_then(Path::file_name).is_none_or(|name| name != NAME) {
         return Ok(());
     }
     let missing =
-        || CommandError::new(ExitCode::NotFound, "there is no etcdctl in PATH: name its whole path");
+        || CommandError::new(ExitCode::NotFound, "cannot find etcdctl in PATH; run it by its full path");
     let program = program().ok_or_else(missing)?;
-    let error = command(&program, &words.collect::<Vec<_>>()).exec();
-    Err(CommandError::failed(format!("{} could not be run: {error}", program.display())))
+    let error = command(&program, &args.collect::<Vec<_>>()).exec();
+    Err(CommandError::failed(format!("cannot run {}: {error}", program.display())))
 }
 
-/// The first etcdctl in `PATH` that is another program than this one.
+/// Returns the first etcdctl in `PATH` that is not this binary.
 fn program() -> Option<PathBuf> {
     let file = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
     let own = file(Path::new("/proc/self/exe"));
     env::split_paths(&env::var_os("PATH")?)
-        .map(|folder| folder.join(NAME))
+        .map(|dir| dir.join(NAME))
         .find(|path| path.is_file() && file(path) != own)
 }
 
-fn command(program: &Path, words: &[OsString]) -> Command {
+fn command(program: &Path, args: &[OsString]) -> Command {
     let mut command = Command::new(program);
-    command.args(words);
-    let flags =
-        words.iter().take_while(|word| *word != "--").filter_map(|word| word.to_str()?.strip_prefix("--"));
+    command.args(args);
+    let flags = args.iter().take_while(|arg| *arg != "--").filter_map(|arg| arg.to_str()?.strip_prefix("--"));
     for flag in flags {
         let name = flag.split('=').next().unwrap_or_default();
         command.env_remove(format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_")));
@@ -58,16 +59,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_goes_when_its_flag_is_there() {
-        for (words, gone) in [
+    fn a_flag_unsets_its_environment_variable() {
+        for (args, gone) in [
             ("get a", &[][..]),
             ("--endpoints=http://a:1 --cacert /ca get a", &["ETCDCTL_CACERT", "ETCDCTL_ENDPOINTS"]),
             ("put a -- --key=b", &[]),
             ("--command-timeout=60s defrag", &["ETCDCTL_COMMAND_TIMEOUT"]),
         ] {
-            let words: Vec<_> = words.split(' ').map(OsString::from).collect();
-            let command = command(Path::new("/etcdctl"), &words);
-            assert_eq!(command.get_args().collect::<Vec<_>>(), words);
+            let args: Vec<_> = args.split(' ').map(OsString::from).collect();
+            let command = command(Path::new("/etcdctl"), &args);
+            assert_eq!(command.get_args().collect::<Vec<_>>(), args);
             assert_eq!(command.get_envs().map(|(name, _)| name).collect::<Vec<_>>(), gone);
         }
     }

@@ -1,4 +1,4 @@
-//! How commands end.
+//! Exit codes, command errors and terminal output.
 
 use std::{
     fmt,
@@ -10,31 +10,32 @@ use crate::{hosts::HostsError, join::JoinError, process::folder::Folder};
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
 Exit codes:
-  0  done
-  1  it failed; the message says why
-  2  the command line is wrong
-  3  the manifest or the size is refused
-  4  there is no such cluster or member, or `quorate up` does not run
-  5  what was waited for did not happen in time";
+  0  success
+  1  the command failed (see the error message)
+  2  invalid command line
+  3  refused: invalid manifest or size, unmet precondition, or not confirmed
+  4  cluster, member or backup not found, or `quorate up` is not running
+  5  timed out while waiting";
 
-/// Why a command ends the way it does.
+/// The exit code of a failed command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExitCode {
-    /// It failed.
+    /// The command failed for a reason that has no code of its own.
     Failed = 1,
-    /// What a person wrote is refused.
+    /// The input is invalid, a precondition is not met, or the user did not confirm.
     Refused = 3,
-    /// What it is about is not there.
+    /// The cluster, member, backup or file does not exist, or `quorate up` is not running.
     NotFound = 4,
-    /// It took too long.
+    /// The command timed out while waiting.
     TimedOut = 5,
 }
 
-/// A message for a person, and the exit code that goes with it. It is no [`std::error::Error`], so that `?` makes one of
-/// every error: the command failed.
+/// An error message for the user, with the exit code to use.
+///
+/// This type does not implement [`std::error::Error`], which allows `?` to convert any error into it.
 #[derive(Debug)]
 pub struct CommandError {
-    /// How the program ends.
+    /// The exit code of the process.
     pub code: ExitCode,
     message: String,
 }
@@ -47,7 +48,7 @@ impl fmt::Display for CommandError {
 
 impl<E: std::error::Error + 'static> From<E> for CommandError {
     fn from(error: E) -> Self {
-        // An agent says itself what kind of no it is.
+        // Errors from an agent carry their own category.
         let cause: &dyn std::error::Error = &error;
         let code = match cause.downcast_ref() {
             _ if cause.is::<JoinError>() => ExitCode::Refused,
@@ -70,7 +71,8 @@ impl CommandError {
 
     pub(super) fn no_cluster(folder: &Folder) -> Self {
         let root = folder.root().display();
-        Self::new(ExitCode::NotFound, format!("there is no cluster in {root}: name its folder with --dir"))
+        let message = format!("no cluster found in {root}; specify the cluster directory with --dir");
+        Self::new(ExitCode::NotFound, message)
     }
 
     pub(super) fn refused(problems: &[impl ToString]) -> Self {
@@ -79,16 +81,16 @@ impl CommandError {
     }
 }
 
-/// Says something beside the output, on standard error; that nobody may read it any more is no failure.
+/// Prints a message to standard error. Write errors, such as a closed pipe, are ignored.
 pub fn note(text: &str) {
     let _ = writeln!(io::stderr(), "quorate: {text}");
 }
 
-/// Prints to standard output. A reader that went away, as `head` does, is no failure.
+/// Prints to standard output. A closed pipe, as with `| head`, is not an error.
 pub(super) fn print(text: &str) -> Result<(), CommandError> {
     match io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(CommandError::failed(format!("standard output: {error}")))
+            Err(CommandError::failed(format!("cannot write to standard output: {error}")))
         }
         _ => Ok(()),
     }

@@ -1,4 +1,6 @@
-//! `quorate explain`: what would be done next and why, and the exact flags of each member. It changes nothing.
+//! `quorate explain`: prints the reconciler's next decision, its reason and each member's etcd flags.
+//!
+//! The command is read-only.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -32,9 +34,9 @@ pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandE
     let status = plan::status::describe(&world, &decision, None, None, now);
     let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
     let mut members = Vec::new();
-    for one in &world.incarnations {
-        let flags = site.flags(one).await?;
-        members.push(Member { name: one.name.0.clone(), version: one.version.to_string(), flags });
+    for member in &world.incarnations {
+        let flags = site.flags(member).await?;
+        members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }
     let explanation = Explanation {
         cluster: world.cluster.clone(),
@@ -54,51 +56,47 @@ pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandE
     exit::print(&explanation.text(output))
 }
 
-/// What is known of the members' data: `up` compares them, and shows a difference.
+/// Reconstructs the result of the last data comparison from the status that the reconciler published.
 fn compared(shown: &ClusterStatus) -> Divergence {
     let outcome = if shown.data_differ() { Outcome::Differ(Vec::new()) } else { Outcome::Agree };
     Divergence { at: Timestamp::now(), took: Duration::ZERO, voters: BTreeSet::new(), outcome }
 }
 
-/// What would be done next and why, on any platform.
+/// The reconciler's next decision and its reason, on any platform.
 pub(super) struct Explanation {
-    /// The cluster.
     pub cluster: String,
-    /// Who saw it so and when, unless it was looked at just now.
+    /// When the operator observed this state. `None` if this command observed the cluster itself.
     pub as_of: Option<String>,
-    /// `Act`, `Wait` or `Settled`; `InProgress` when it is not known whether it acts or waits.
+    /// `Act`, `Wait` or `Settled`, or `InProgress` if it is unknown whether the reconciler acts or waits.
     pub decision: &'static str,
-    /// The work in progress.
+    /// The kind of the operation in progress.
     pub operation: Option<String>,
-    /// Why.
     pub reason: String,
-    /// The rule that decided; `None` when everything is as wanted, or when an operator decided and did not say by which.
+    /// The rule that decided. `None` if the cluster matches the spec, and on Kubernetes, where the status
+    /// does not include the rule.
     pub rule: Option<&'static Rule>,
-    /// What is done for it.
     pub steps: Vec<Planned>,
-    /// What the spec says and is not applied.
+    /// The parts of the spec that are not applied.
     pub not_applied: Vec<String>,
-    /// The members.
     pub members: Vec<Member>,
 }
 
-/// A step.
+/// A step of the decision.
 #[derive(Serialize)]
 pub(super) struct Planned {
-    /// Its kind.
+    /// The step kind.
     pub step: String,
-    /// The member it is about; empty when it is about none.
+    /// The member that the step applies to, or an empty string.
     pub member: String,
 }
 
-/// A member and the flags it would be started with now; none while it is not admitted.
+/// A member and the etcd flags that it would start with.
 #[derive(Serialize)]
 pub(super) struct Member {
-    /// Its name.
     pub name: String,
-    /// The version of etcd it was made for.
+    /// The etcd version that the member was created with.
     pub version: String,
-    /// Each as `--name=value`.
+    /// Flags in the form `--name=value`. `None` if the member is not admitted yet or cannot be read.
     pub flags: Option<Vec<String>>,
 }
 
@@ -111,7 +109,7 @@ fn verb(decision: &Decision) -> &'static str {
 }
 
 impl Explanation {
-    /// As it is printed.
+    /// Formats the explanation for output.
     pub(super) fn text(&self, output: ExplainOutput) -> String {
         match output {
             ExplainOutput::Json => self.as_json(),
@@ -130,7 +128,7 @@ impl Explanation {
         if let (Some(rule), Some(fields)) = (self.rule, value.as_object_mut()) {
             fields.insert("rule".into(), json!({ "name": rule.name, "why": rule.why }));
         }
-        // What one sees oneself is of now, and the spec is at hand.
+        // Only on Kubernetes: a direct observation is current, and the spec is available locally.
         if let (Some(as_of), Some(fields)) = (&self.as_of, value.as_object_mut()) {
             fields.insert("asOf".into(), json!(as_of));
             fields.insert("notApplied".into(), json!(self.not_applied));
@@ -155,7 +153,7 @@ impl Explanation {
         for Member { name, version, flags } in &self.members {
             let flags = match flags {
                 Some(flags) => format!("\n  etcd {}", flags.join(" \\\n    ")),
-                None => " not admitted yet or not readable, so it has no flags".to_owned(),
+                None => " flags unavailable (the member is not admitted yet or cannot be read)".to_owned(),
             };
             text.push_str(&format!("\n{name}, etcd {version}:{flags}\n"));
         }

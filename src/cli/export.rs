@@ -1,4 +1,6 @@
-//! `quorate export`: what a cluster goes on with by hand. Members keep their data, addresses and certificates, and restart once.
+//! `quorate export`: writes the files and steps needed to run a cluster without Quorate.
+//!
+//! Members keep their data, addresses and certificates, and restart once.
 
 use std::{collections::BTreeMap, fs, os::unix::fs::DirBuilderExt, path::Path};
 
@@ -23,19 +25,21 @@ use crate::{
     programs::quoted,
 };
 
-/// Ends an agent and leaves its etcd running, under systemd and without it.
+/// A shell command that stops an agent and leaves its etcd running, with or without systemd.
 const STOP_AGENT: &str = r#"if [ -d /run/systemd/system ]; then systemctl disable --now quorate; else sed -i /quorate.agent/d /etc/rc.local; read pid </run/quorate-agent.pid; kill $(grep PPid /proc/$pid/status | cut -f2) $pid; fi"#;
 
-/// The files, by their names.
+/// The contents of an export directory.
 pub(super) struct Export {
     pub files: BTreeMap<String, String>,
-    /// The members in the order of their restarts: the leader last.
+    /// The member names in restart order, with the leader last.
     pub order: Vec<String>,
     steps: String,
 }
 
 impl Export {
-    /// Begins with what every platform has. The certificates are named as `spec.bootstrap.join.tls` reads them.
+    /// Creates an export with the files that all platforms share.
+    ///
+    /// The CA files have the names that `spec.bootstrap.join.tls` expects.
     pub fn new(
         status: &ClusterStatus,
         authorities: &Sides<Authorities>,
@@ -48,11 +52,12 @@ impl Export {
         {
             return Err(CommandError::new(
                 ExitCode::Refused,
-                "all members have to serve, with no change or join under way: see `quorate status`",
+                "cannot export the cluster: all members must be ready, with no operation or migration in \
+                 progress; check `quorate status`",
             ));
         }
         let endpoints =
-            status.members.iter().map(|one| one.client_url.as_str()).collect::<Vec<_>>().join(",");
+            status.members.iter().map(|member| member.client_url.as_str()).collect::<Vec<_>>().join(",");
         let mut files = BTreeMap::from([("endpoints".to_owned(), endpoints.clone())]);
         if authorities.client.issuer().is_some() {
             files = authorities.client.user_files(
@@ -75,38 +80,43 @@ impl Export {
         if let Some(password) = password {
             files.extend([("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())]);
         }
-        let mut steps = "# Run these in this folder, one by one or with `sh -e steps.sh`. Each member restarts once, the leader last.\n\
-                         # From then on nobody backs up, defragments or replaces. Never start a member on an emptied folder: remove it first.\n".to_owned();
+        let mut steps = "# Run these steps in this directory, one at a time or with `sh -e steps.sh`.\n\
+                         # Each member restarts once, the leader last.\n\
+                         # Afterwards, Quorate no longer takes backups, defragments or replaces members.\n\
+                         # Never start a member on an emptied data directory: remove it from the cluster first.\n"
+            .to_owned();
         let sides = status.certificates.iter().flat_map(|all| [&all.peer, &all.client]).flatten();
         if let Some(end) = sides.filter_map(|side| side.expires.as_ref()).min() {
             steps += &format!(
-                "# The members' certificates end at {end}: sign new ones before that. etcd reads them without a restart.\n"
+                "# The member certificates expire at {end}. Issue new certificates before then.\n\
+                 # etcd reloads them without a restart.\n"
             );
         }
-        let mut order: Vec<_> = status.members.iter().map(|one| one.name.clone()).collect();
+        let mut order: Vec<_> = status.members.iter().map(|member| member.name.clone()).collect();
         order.sort_by_key(|name| Some(name) == status.leader.as_ref());
         Ok(Self { files, order, steps })
     }
 
-    /// One more step.
+    /// Appends a step to `steps.sh`: a comment followed by its commands.
     pub fn step(&mut self, what: &str, commands: &[String]) {
         self.steps += &format!("\n# {what}\n{}\n", commands.join("\n"));
     }
 
-    /// Makes the folder.
+    /// Creates the directory `to` and writes the files into it, readable only by the owner.
     pub fn write(mut self, to: &Path) -> Result<(), CommandError> {
         fs::DirBuilder::new().mode(0o700).create(to).map_err(|error| FileError::io("creating", to, error))?;
         self.files.insert("steps.sh".into(), self.steps);
         self.files.iter().try_for_each(|(name, text)| files::write_private(&to.join(name), text))?;
         exit::print(&format!(
-            "nothing has changed yet: {} has the steps. Keep that folder secret\n",
+            "exported the cluster without changing it; to take it over, follow the steps in {}\n\
+             keep that directory secret: it can contain private keys and passwords\n",
             to.join("steps.sh").display()
         ))
     }
 }
 
-/// That of a cluster on this machine, or over hosts.
-pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
+/// Builds the export of a cluster in local mode or on hosts.
+pub(super) async fn from_dir(dir: &Dir) -> Result<Export, CommandError> {
     let site = Site::of(dir)?;
     let (observed, status) = site.glance().await?;
     let (folder, authorities, hosts) = match &site {
@@ -128,33 +138,36 @@ pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
             (Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts)
         }
     };
-    // Hosts have a password from the start, also where no user has it.
+    // On hosts an admin password always exists, even if no etcd user has it.
     let is_used = !observed.desired.knows_clients() || observed.record.join.is_some();
     let password = observed.credentials.login.as_ref().filter(|_| is_used).map(|login| login.password());
     let mut export = Export::new(&status.unwrap_or_default(), &authorities, password)?;
     match hosts.is_empty() {
         true => export.step(
-            "End `quorate up` alone. Ctrl-C would stop the members.",
+            "Kill `quorate up` and leave the members running. Ctrl-C would stop them too.",
             &[format!("flock -n {0} true || kill -9 \"$(cat {0})\"", quoted(folder.lock().display()))],
         ),
         false => export.step(
-            "End the agents; the members run on. All that ssh runs here needs root.",
+            "Stop the agents and leave the members running. All SSH commands in this file need root.",
             &Vec::from_iter(hosts.values().map(|ssh| format!("{ssh} {}", quoted(STOP_AGENT)))),
         ),
     }
     for name in export.order.clone() {
-        let changed = || CommandError::failed(format!("{name} changed a moment ago; try it again"));
-        let one = observed.incarnations.iter().find(|one| one.name.0 == name).ok_or_else(changed)?;
-        let metrics =
-            observed.endpoints.get(&one.name).and_then(|at| at.metrics_url.as_ref()).ok_or_else(changed)?;
-        let home = quoted(folder.member(&one.name).root().display());
+        let changed = || CommandError::failed(format!("member {name} changed during the export; try again"));
+        let member = observed.incarnations.iter().find(|member| member.name.0 == name).ok_or_else(changed)?;
+        let metrics = observed
+            .endpoints
+            .get(&member.name)
+            .and_then(|at| at.metrics_url.as_ref())
+            .ok_or_else(changed)?;
+        let home = quoted(folder.member(&member.name).root().display());
         let stop = format!(
             "pid=$(grep ^pid: {home}/pid | cut -c6-); kill $pid; while [ -e /proc/$pid/cwd ]; do sleep 0.1; done"
         );
         let start = format!("setsid -f sh {home}/start.sh </dev/null >>{home}/stderr.log 2>&1");
-        let (program, mut commands) = match hosts.get(&one.node) {
+        let (program, mut commands) = match hosts.get(&member.node) {
             None => (
-                site.etcd(one).map_err(CommandError::failed)?,
+                site.etcd(member).map_err(CommandError::failed)?,
                 vec![format!("cp {name}.sh {home}/start.sh"), stop, start],
             ),
             Some(ssh) => {
@@ -162,7 +175,7 @@ pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
                 let copy = there(format!("install -o quorate /dev/stdin {home}/start.sh"));
                 let start = there(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
                 (
-                    format!("{PROGRAMS}/{}/etcd", one.version).into(),
+                    format!("{PROGRAMS}/{}/etcd", member.version).into(),
                     vec![format!("{copy} <{name}.sh"), there(stop), start],
                 )
             }
@@ -173,20 +186,18 @@ pub(super) async fn of_folder(dir: &Dir) -> Result<Export, CommandError> {
         ));
         export.files.insert(
             format!("{name}.sh"),
-            start_script(one, &home, &program, &site.flags(one).await?.ok_or_else(changed)?),
+            start_script(member, &home, &program, &site.flags(member).await?.ok_or_else(changed)?),
         );
         export.step(
-            &format!(
-                "{name}. Have systemd, or what else starts programs there, run its start.sh from now on."
-            ),
+            &format!("Restart {name}. From now on, have systemd or another supervisor run its start.sh."),
             &commands,
         );
     }
     Ok(export)
 }
 
-fn start_script(one: &Incarnation, home: &str, program: &Path, flags: &[String]) -> String {
-    let variables = one.options.extra_env.iter().map(|(name, value)| format!("{name}={value}"));
+fn start_script(member: &Incarnation, home: &str, program: &Path, flags: &[String]) -> String {
+    let variables = member.options.extra_env.iter().map(|(name, value)| format!("{name}={value}"));
     let words: Vec<_> =
         variables.chain([program.display().to_string()]).chain(flags.iter().cloned()).map(quoted).collect();
     format!("#!/bin/sh\ncd {home} && exec env {}\n", words.join(" \\\n  "))

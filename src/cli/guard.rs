@@ -1,4 +1,4 @@
-//! `quorate member run` and `quorate member install`: what the containers of a member's Pod run.
+//! `quorate member run` and `quorate member install`: the entry points of the containers in a member's Pod.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -19,45 +19,45 @@ use crate::{
     telemetry::logs::{self, Above, LogFormat},
 };
 
-/// `quorate member run`.
+/// The arguments of `quorate member run`.
 #[derive(Debug, Args)]
 pub struct RunArgs {
-    /// What the operator says about the member, as JSON.
+    /// The member's configuration from the operator, as JSON.
     #[arg(long, env = ASSIGNMENT, hide_env_values = true, value_parser = assignment, value_name = "JSON")]
     assignment: Assignment,
     /// The etcd binary.
     #[arg(long, default_value = "/usr/local/bin/etcd", value_name = "PATH")]
     etcd: PathBuf,
-    /// The member's volume.
+    /// The mount path of the member's volume.
     #[arg(long, default_value = VOLUME, value_name = "DIR")]
     volume: PathBuf,
-    /// A folder that lives as long as the Pod.
+    /// A directory that lasts for the lifetime of the Pod.
     #[arg(long, default_value = POD_FOLDER, value_name = "DIR")]
     pod_folder: PathBuf,
-    /// The folder of the member's certificates.
+    /// The directory with the member's certificates.
     #[arg(long, default_value = CERTIFICATES, value_name = "DIR")]
     certificates: PathBuf,
-    /// The Pod's own address, which tells IPv4 from IPv6.
+    /// The Pod's IP address, which selects IPv4 or IPv6.
     #[arg(long, env = "POD_IP", value_name = "ADDRESS")]
     pod_ip: Option<IpAddr>,
-    /// Where the guard answers; without it, on all addresses.
+    /// The address that the guard listens on. Defaults to all addresses.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// Where etcd listens for clients; without it, on all addresses.
+    /// The URL that etcd listens on for clients. Defaults to all addresses.
     #[arg(long, value_name = "URL")]
     client_listen: Option<String>,
-    /// Where etcd listens for its peers; without it, on all addresses.
+    /// The URL that etcd listens on for peers. Defaults to all addresses.
     #[arg(long, value_name = "URL")]
     peer_listen: Option<String>,
-    /// Where etcd listens for health and metrics; without it, on all addresses.
+    /// The URL that etcd serves health checks and metrics on. Defaults to all addresses.
     #[arg(long, value_name = "URL")]
     metrics_listen: Option<String>,
 }
 
-/// `quorate member install`.
+/// The arguments of `quorate member install`.
 #[derive(Debug, Args)]
 pub struct InstallArgs {
-    /// The folder to copy the program to.
+    /// The directory to copy the binary to.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
 }
@@ -88,18 +88,18 @@ impl RunArgs {
     }
 }
 
-/// Guards a member, and ends the program as its etcd ends.
+/// Runs the guard and exits the process with the guard's exit code.
 pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, Above::default());
     let code = guard::run(args.setup()).await?;
-    // At once: a look-up of a name that hangs in the resolver must not hold the end of the Pod up.
+    // Exit immediately: a DNS lookup that hangs in the resolver must not delay the Pod's termination.
     std::process::exit(i32::from(code))
 }
 
-/// Copies the program into a folder.
+/// Copies this binary into a directory.
 pub(super) fn install(args: &InstallArgs) -> Result<(), CommandError> {
     let path = guard::install(&args.to)?;
-    note(&format!("the program was copied to {}", path.display()));
+    note(&format!("copied the quorate binary to {}", path.display()));
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! `quorate inspect`: what an etcd is that others run, and what stands in the way of joining it.
+//! `quorate inspect`: describes an etcd cluster that Quorate does not manage, and what blocks its migration.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -16,9 +16,9 @@ use crate::{
     plan::status::amount,
 };
 
-/// For how many seconds the calls of clients are counted.
+/// The sampling period for client requests, in seconds.
 const SECONDS: u64 = 2;
-/// Programs by the prefix that they have unless they are told another.
+/// The default key prefixes of well-known applications.
 const KNOWN: [(&str, &str); 8] = [
     ("/registry/", "Kubernetes"),
     ("/service/", "Patroni"),
@@ -30,31 +30,31 @@ const KNOWN: [(&str, &str); 8] = [
     ("by-dev/", "Milvus"),
 ];
 
-/// `quorate inspect`.
+/// The arguments of `quorate inspect`.
 #[derive(Debug, Args)]
 pub struct InspectArgs {
-    /// Client URLs of its members, such as https://10.9.17.201:2379.
+    /// The client URLs of the members, such as https://10.9.17.201:2379.
     #[arg(required = true, env = "ETCDCTL_ENDPOINTS", hide_env_values = true, value_delimiter = ',')]
     endpoints: Vec<String>,
-    /// The certificates of its authorities.
+    /// The CA certificate bundle of the cluster.
     #[arg(long, env = "ETCDCTL_CACERT", value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// The key of one of them, which a join takes.
+    /// The private key of a CA in --cacert. A migration needs it to issue certificates.
     #[arg(long, value_name = "FILE", requires = "cacert")]
     ca_key: Option<PathBuf>,
-    /// The certificates of its peers' authorities, where those are others.
+    /// The peer CA certificate bundle, if peers use a different CA.
     #[arg(long, value_name = "FILE")]
     peer_cacert: Option<PathBuf>,
-    /// The key of one of them.
+    /// The private key of a CA in --peer-cacert.
     #[arg(long, value_name = "FILE", requires = "peer_cacert")]
     peer_ca_key: Option<PathBuf>,
-    /// The certificate of a client.
+    /// The client certificate.
     #[arg(long, env = "ETCDCTL_CERT", value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// Its key.
+    /// The private key of the client certificate.
     #[arg(long, env = "ETCDCTL_KEY", value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// A user with the role root; its password is in ETCDCTL_PASSWORD.
+    /// An etcd user with the root role. The password is read from ETCDCTL_PASSWORD.
     #[arg(long, env = "ETCDCTL_USER", hide_env_values = true, default_value = "root")]
     user: String,
 }
@@ -76,7 +76,7 @@ impl InspectArgs {
                 fs::read_to_string(path).map_err(|error| FileError::io("reading", path, error))?,
             );
         }
-        // etcdctl takes USER:PASSWORD too.
+        // Accept USER:PASSWORD, as etcdctl does.
         let given = self.user.splitn(2, ':').map(str::to_owned).chain(std::env::var("ETCDCTL_PASSWORD"));
         access.0.extend(["username".into(), "password".into()].into_iter().zip(given));
         Ok(access)
@@ -90,27 +90,31 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     };
     let endpoints: Vec<_> = args.endpoints.iter().map(whole).collect();
     if !endpoints.iter().all(|url| is_client_url(url)) {
-        return Err(CommandError::new(ExitCode::Refused, "write endpoints like https://10.9.17.201:2379"));
+        let message = "invalid endpoint: expected a URL such as https://10.9.17.201:2379";
+        return Err(CommandError::new(ExitCode::Refused, message));
     }
     let old = Inspection::of(&endpoints, &args.access()?).await?;
     let rows = join_all(old.members.iter().map(row)).await;
     let header =
         ["NAME", "ID", "ROLE", "VERSION", "DB", "IN USE", "CALLS/S", "WATCHES", "CLIENT URL", "PEER URLS"];
     let facts: String =
-        facts(&old).await?.iter().map(|(name, words)| format!("{name:<12}{words}\n")).collect();
+        facts(&old).await?.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
     exit::print(&format!("{}\n{facts}\n", table::columns(&header, &rows)))?;
-    let claimed = old.claim.iter().map(|claim| format!("a Quorate is joining it already ({claim:?})"));
+    let claimed =
+        old.claim.iter().map(|claim| format!("Quorate is already migrating this cluster ({claim:?})"));
     let obstacles: Vec<_> =
-        old.obstacles.iter().cloned().chain(claimed).map(|why| format!("in the way: {why}")).collect();
+        old.obstacles.iter().cloned().chain(claimed).map(|why| format!("cannot migrate: {why}")).collect();
     if !obstacles.is_empty() {
         return Err(CommandError::refused(&obstacles));
     }
     exit::print(match old.is_local() {
         true => {
-            "Nothing stands in the way of a join on this machine. Other machines can't reach its peer URLs.\n"
+            "Nothing blocks a migration on this machine. The peer URLs are not reachable from other machines.\n"
         }
         false => {
-            "Nothing stands in the way from here. The old members have to reach the new ones too, on port 2380 (2383 for Pods under TLS):\nno new member gets a vote before they have.\n"
+            "Nothing blocks a migration, as far as can be checked from this machine.\n\
+             The source members must also reach the new members on port 2380 (2383 for Pods with TLS).\n\
+             A new member is not promoted to a voter until they do.\n"
         }
     })
 }
@@ -149,36 +153,38 @@ async fn facts(old: &Inspection) -> Result<Vec<(&'static str, String)>, CommandE
     let revision = old.reports().map(|report| report.revision).max().unwrap_or_default();
     let compaction = match old.client.compacted().await {
         Ok(up_to @ 1..) => {
-            format!("up to revision {up_to}; if the members' flags do that, copy them into spec.etcd")
+            format!(
+                "up to revision {up_to}; if the members use auto-compaction, copy its settings to spec.etcd"
+            )
         }
         Ok(_) => "never".into(),
-        Err(failure) => format!("not known: {}", failure.message),
+        Err(failure) => format!("unknown: {}", failure.message),
     };
     let login = match old.auth.enabled {
         true if old.client.signs_tokens().await == Some(true) => {
-            "on, with JSON Web Tokens: new members need the same auth-token"
+            "enabled, with JSON Web Tokens (new members need the same auth-token)"
         }
-        true => "on",
-        false => "off",
+        true => "enabled",
+        false => "disabled",
     };
     let clients = match (old.tls.client, old.takes_strangers) {
-        (false, _) => "in plain text",
-        (true, false) => "under TLS",
-        (true, true) => "under TLS, also without a certificate: new members ask for one",
+        (false, _) => "plain text",
+        (true, false) => "TLS",
+        (true, true) => "TLS, client certificate optional (new members will require one)",
     };
     let named = |prefix: &String| match KNOWN.iter().find(|(known, _)| known == prefix) {
-        Some((_, program)) => format!("{prefix:?} (seems to be {program})"),
+        Some((_, program)) => format!("{prefix:?} (probably {program})"),
         None => format!("{prefix:?}"),
     };
     Ok(vec![
         ("cluster", format!("{}, at revision {revision}", old.cluster_id)),
         ("alarms", listed(old.reports().flat_map(|report| report.alarms.clone()).collect())),
         ("compacted", compaction),
-        ("peers", if old.tls.peer { "under TLS" } else { "in plain text" }.into()),
+        ("peers", if old.tls.peer { "TLS" } else { "plain text" }.into()),
         ("clients", clients.into()),
-        ("login", login.into()),
+        ("auth", login.into()),
         ("users", listed(old.auth.users.keys().map(|user| user.escape_debug().to_string()).collect())),
         ("leases", old.client.lease_ids().await?.len().to_string()),
-        ("keys below", listed(old.client.prefixes().await?.iter().map(named).collect())),
+        ("prefixes", listed(old.client.prefixes().await?.iter().map(named).collect())),
     ])
 }

@@ -1,4 +1,5 @@
-//! `quorate join finish` and `abandon`, and the look with which `quorate up` begins a join.
+//! `quorate join finish` and `quorate join abandon`, and the inspection with which `quorate up` starts a
+//! migration.
 
 use std::time::Duration;
 
@@ -22,14 +23,14 @@ use crate::{
 };
 
 pub(super) async fn run(command: JoinCommand) -> Result<(), CommandError> {
-    let (JoinArgs { which, wait }, request, words) = match command {
+    let (JoinArgs { which, wait }, request, message) = match command {
         JoinCommand::Finish(args) => {
-            (args, JoinRequest::Finish, "the old members will be removed once all new ones serve\n")
+            (args, JoinRequest::Finish, "the source members will be removed once all new members are ready\n")
         }
         JoinCommand::Abandon(args) => (args, JoinRequest::Abandon, "the new members will be removed\n"),
     };
     let (place, name) = (which.target.place()?, which.cluster.as_deref());
-    let look = async || {
+    let poll = async || {
         let status = match &place {
             Machine(dir) => wait::check(&Folder::new(&dir.dir), &wait)
                 .and_then(|()| status::read(&Folder::new(&dir.dir)))?,
@@ -38,17 +39,17 @@ pub(super) async fn run(command: JoinCommand) -> Result<(), CommandError> {
         };
         is_done(&status, request).map(|done| (status, done))
     };
-    if look().await?.1 {
-        return exit::print("that is done already\n");
+    if poll().await?.1 {
+        return exit::print("nothing to do: the migration has already ended as requested\n");
     }
     match &place {
         Machine(dir) => files::write_yaml(&Folder::new(&dir.dir).join_request(), &request)?,
         Hosts(admin) => _ = admin.wish(Wish::Join(request)).await?,
         Kubernetes => kubernetes::end_join(&which.target, name, request).await?,
     }
-    exit::print(words)?;
+    exit::print(message)?;
     if wait.wait {
-        wait::follow(&Actor { name: "Quorate", look: Duration::from_millis(500) }, &wait, look).await
+        wait::follow(&Actor { name: "Quorate", poll_interval: Duration::from_millis(500) }, &wait, poll).await
     } else {
         Ok(())
     }
@@ -56,19 +57,22 @@ pub(super) async fn run(command: JoinCommand) -> Result<(), CommandError> {
 
 fn is_done(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
     let refused = |why: String| CommandError::new(ExitCode::Refused, why);
-    let joined = status.condition(JOINED).ok_or_else(|| refused("this cluster has begun no join".into()))?;
+    let joined = status
+        .condition(JOINED)
+        .ok_or_else(|| refused("no migration has been started for this cluster".into()))?;
     match (request, joined.reason.as_str()) {
         (JoinRequest::Finish, "Finished") | (JoinRequest::Abandon, "Abandoned") => Ok(true),
         (JoinRequest::Finish, "Abandoned")
         | (JoinRequest::Abandon, "NoWayBack" | "Retiring" | "Finished") => {
-            Err(refused(format!("it is too late: {}", joined.message)))
+            let verb = if request == JoinRequest::Finish { "finish" } else { "abandon" };
+            Err(refused(format!("too late to {verb} the migration: {}", joined.message)))
         }
         _ => Ok(false),
     }
 }
 
-/// Looks at the cluster that a manifest names. `local` is [`Joiner::local`].
-pub(super) async fn look_before_join<'m>(
+/// Inspects the source cluster that the manifest refers to. `local` sets [`Joiner::local`].
+pub(super) async fn inspect_source<'m>(
     manifest: &'m Manifest,
     folder: &Folder,
     local: bool,

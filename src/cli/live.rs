@@ -1,4 +1,4 @@
-//! The live view: a line a member, and one for what is in progress.
+//! The live terminal view: one line for each member and one for the operation in progress.
 
 use std::{collections::BTreeMap, io::stderr, time::Duration};
 
@@ -7,15 +7,15 @@ use indicatif::{HumanBytes, MultiProgress, ProgressBar, ProgressDrawTarget, Prog
 use super::table;
 use crate::plan::status::{ClusterStatus, MemberStatus};
 
-/// How a line looks while something is in progress, and while nothing is.
+/// The line templates while an operation is in progress, and while the cluster is idle.
 const BUSY: &str = "{spinner} {wide_msg}";
 const CALM: &str = "{wide_msg}";
-/// An empty line comes first: the `^C` that a terminal echoes moves the picture by a line, and the one that is then left
-/// behind should be this one.
+/// The header starts with a blank line. When the terminal echoes `^C`, the view shifts by one line and its
+/// first line stays on the screen.
 const HEAD: &str = " \n{wide_msg}";
 
-/// Draws on standard error as long as it lives, and leaves nothing there: what is worth keeping stands in the log lines
-/// above it, or is printed after it.
+/// Draws on standard error and clears itself when dropped. Anything worth keeping is logged above the view or
+/// printed afterwards.
 #[derive(Debug)]
 pub(super) struct LiveView {
     lines: MultiProgress,
@@ -32,7 +32,7 @@ impl LiveView {
         Self { lines, head, members: BTreeMap::new(), work }
     }
 
-    /// Where log lines have to go so that they appear above the view.
+    /// Returns the target that log lines must be written to in order to appear above the view.
     pub(super) fn lines(&self) -> MultiProgress {
         self.lines.clone()
     }
@@ -44,22 +44,22 @@ impl LiveView {
             status.ready_members,
             status.size,
             status.version.as_deref().unwrap_or("-"),
-            status.condition("Ready").map_or("-", |one| one.reason.as_str())
+            status.condition("Ready").map_or("-", |member| member.reason.as_str())
         ));
         self.members.retain(|name, bar| {
-            let stays = status.members.iter().any(|one| one.name == *name);
+            let stays = status.members.iter().any(|member| member.name == *name);
             if !stays {
                 bar.finish_and_clear();
                 self.lines.remove(bar);
             }
             stays
         });
-        for one in &status.members {
+        for member in &status.members {
             let bar = self
                 .members
-                .entry(one.name.clone())
+                .entry(member.name.clone())
                 .or_insert_with(|| self.lines.insert_before(&self.work, line("  {wide_msg}")));
-            bar.set_message(describe(one));
+            bar.set_message(describe(member));
         }
         match &status.operation {
             Some(operation) => {
@@ -68,13 +68,13 @@ impl LiveView {
             None => {
                 self.work.disable_steady_tick();
                 set_template(&self.work, CALM);
-                let calm = status.condition("Progressing").map_or("", |one| one.message.as_str());
+                let calm = status.condition("Progressing").map_or("", |member| member.message.as_str());
                 self.work.set_message(calm.to_owned());
             }
         }
     }
 
-    /// Shows what is in progress, with a spinner in front.
+    /// Shows the operation in progress, with a spinner.
     pub(super) fn in_progress(&self, what: String) {
         set_template(&self.work, BUSY);
         self.work.enable_steady_tick(Duration::from_millis(120));
@@ -97,22 +97,22 @@ fn line(template: &str) -> ProgressBar {
 }
 
 fn set_template(bar: &ProgressBar, template: &str) {
-    // A template that indicatif refuses would only cost the looks of a line.
+    // An invalid template only affects the appearance of the line.
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }
 }
 
-fn describe(one: &MemberStatus) -> String {
-    let mark = if one.ready { "●" } else { "○" };
-    let detail = match one.db_size.and_then(|size| u64::try_from(size).ok()) {
-        // An address would send people there.
-        _ if !one.ready => one.message.clone().unwrap_or_else(|| "does not serve clients yet".to_owned()),
-        Some(size) => format!("{}  {}", one.client_url, HumanBytes(size)),
-        None => one.client_url.clone(),
+fn describe(member: &MemberStatus) -> String {
+    let mark = if member.ready { "●" } else { "○" };
+    let detail = match member.db_size.and_then(|size| u64::try_from(size).ok()) {
+        // Hide the address of a member that is not ready, so that users do not connect to it.
+        _ if !member.ready => member.message.clone().unwrap_or_else(|| "not serving clients yet".to_owned()),
+        Some(size) => format!("{}  {}", member.client_url, HumanBytes(size)),
+        None => member.client_url.clone(),
     };
-    let text = format!("{mark} {:<24} {:<10} {detail}", one.name, one.role);
-    match (one.ready, table::colours(&stderr())) {
+    let text = format!("{mark} {:<24} {:<10} {detail}", member.name, member.role);
+    match (member.ready, table::use_colors(&stderr())) {
         (_, false) => text,
         (true, true) => text.replacen(mark, &table::green(mark), 1),
         (false, true) => text.replacen(mark, &table::red(mark), 1),

@@ -1,4 +1,4 @@
-//! Reading the manifest a person names.
+//! Reads and validates the manifest given on the command line.
 
 use std::{
     io::{ErrorKind, Read},
@@ -15,7 +15,8 @@ use crate::{
     member, yaml,
 };
 
-/// `quorate validate`: the rules of the CRD, offline, and what the operator would say in `SpecApplied`.
+/// Runs `quorate validate`: applies the CRD's rules offline, and warns about anything that the operator would
+/// report in the `SpecApplied` condition.
 pub(super) fn validate(file: &Path) -> Result<(), CommandError> {
     let (text, manifest) = read(file)?;
     check_new(&text, &manifest, file)?;
@@ -30,7 +31,7 @@ pub(super) fn validate(file: &Path) -> Result<(), CommandError> {
     exit::print(&format!("{}: etcdcluster {} is valid\n", file.display(), manifest.name))
 }
 
-/// Reads and checks a manifest; `-` is standard input.
+/// Reads and validates a manifest. The path `-` means standard input.
 pub(super) fn read(file: &Path) -> Result<(String, Manifest), CommandError> {
     let text = text(file)?;
     let manifest = parse(&text, file)?;
@@ -48,15 +49,16 @@ pub(super) fn text(file: &Path) -> Result<String, CommandError> {
     };
     let bytes = bytes.map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
-            let message = format!("{path} does not exist: name a manifest with -f, or - for standard input");
+            let message =
+                format!("{path} does not exist; specify a manifest with -f, or `-f -` for standard input");
             CommandError::new(ExitCode::NotFound, message)
         }
-        _ => CommandError::failed(format!("{path}: {error}")),
+        _ => CommandError::failed(format!("cannot read {path}: {error}")),
     })?;
     yaml::decode(&bytes).map_err(|error| CommandError::new(ExitCode::Refused, format!("{path}: {error}")))
 }
 
-/// Checks the text of a manifest.
+/// Parses and validates the text of a manifest.
 pub(super) fn parse(text: &str, file: &Path) -> Result<Manifest, CommandError> {
     let manifest = manifest::read(text)
         .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display())))?;
@@ -66,19 +68,19 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Manifest, CommandError> {
     }
 }
 
-/// The hosts of a manifest, if it names any.
+/// Returns the hosts in the manifest's EtcdHosts document, if it has one.
 pub(super) fn hosts(text: &str, file: &Path) -> Result<Option<Vec<HostSpec>>, CommandError> {
     manifest::hosts::read(text)
         .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display())))
 }
 
-/// Refuses what a cluster that is there may keep, and a new one may not have.
+/// Rejects settings that an existing cluster may keep but a new cluster may not use.
 pub(super) fn check_new(text: &str, manifest: &Manifest, file: &Path) -> Result<(), CommandError> {
     let problems = validate::check_update(&manifest.name, None, &manifest.name, &manifest.spec);
     if problems.is_empty() { Ok(()) } else { Err(refused(text, file, &problems)) }
 }
 
-/// Says what of a manifest is refused, and where it stands.
+/// Returns an error that lists each validation problem with its position in the file.
 pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -> CommandError {
     let file = file.display();
     let placed = |problem: &validate::Problem| match manifest::position(text, &problem.field) {
@@ -88,7 +90,7 @@ pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -
     CommandError::refused(&problems.iter().map(placed).collect::<Vec<_>>())
 }
 
-/// Says what of a valid manifest keeps members from serving.
+/// Warns about settings in a valid manifest that would prevent members from serving.
 pub(super) fn warn(manifest: &Manifest, file: &Path) {
     let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return };
     for warning in member::unfit(&desired.options, desired.version) {
@@ -96,7 +98,7 @@ pub(super) fn warn(manifest: &Manifest, file: &Path) {
     }
 }
 
-/// Standard error leaves the output to programs.
+/// Prints a warning to standard error, so that standard output stays machine-readable.
 fn note(warning: &str, file: &Path) {
     exit::note(&format!("warning: {}: {warning}", file.display()));
 }

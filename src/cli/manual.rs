@@ -1,22 +1,23 @@
-//! `quorate man`: a manual page for the program, and one for each of its commands.
+//! `quorate man`: generates a man page for the binary and for each command.
 
 use clap::CommandFactory;
 
 use super::Cli;
 
-/// The page `quorate`, or that of a command: `up`, `member-list`.
+/// Renders the man page `quorate`, or the page of a command such as `up` or `member-list`.
 ///
 /// # Errors
-/// When there is no such command.
+/// Returns an error if the command does not exist.
 pub(super) fn page(name: &str) -> Result<String, String> {
     let mut program = Cli::command().disable_help_subcommand(true);
-    // From then on a command knows its whole name, which the page above refers to.
+    // Building gives each subcommand its full name, which its parent's page refers to.
     program.build();
     let whole = if name.starts_with("quorate") { name.to_owned() } else { format!("quorate-{name}") };
-    let command = find(&program, &whole).ok_or("there is no such command")?;
+    let command = find(&program, &whole).ok_or("unknown command")?;
     let mut page = Vec::new();
     clap_mangen::Man::new(command.clone()).render(&mut page).map_err(|error| error.to_string())?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    // clap_mangen puts `after_help` into a section called EXTRA.
+    Ok(String::from_utf8_lossy(&page).replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n"))
 }
 
 fn find<'a>(command: &'a clap::Command, name: &str) -> Option<&'a clap::Command> {
@@ -42,6 +43,7 @@ mod tests {
         }
         assert!(seen > 15, "{seen}");
         assert!(page("up").unwrap().contains("etcd binary"));
+        assert!(page("up").unwrap().contains("\n.SH EXAMPLES\n"));
         assert!(page("member-list").is_ok() && page("lead").is_err());
     }
 }

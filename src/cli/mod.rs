@@ -1,13 +1,14 @@
-//! The commands: what a person types, and what they see.
+//! The `quorate` command line: argument definitions, help texts and the implementation of each command.
 
 mod backup;
+mod cluster_dir;
 mod dispatch;
 mod down;
 mod etcdctl;
+mod examples;
 mod exit;
 mod explain;
 mod export;
-mod folder;
 mod guard;
 mod hosts;
 mod inspect;
@@ -44,212 +45,310 @@ use crate::telemetry::logs::LogFormat;
 
 const DEFAULT_DIR: &str = "./quorate";
 
-/// Runs etcd clusters: scale, replace and repair members without losing a write.
+/// Run etcd clusters: scale, replace and repair members without losing a write.
+///
+/// Quorate runs etcd on Kubernetes, on several Linux hosts, or on this machine (local mode). A command acts
+/// on Kubernetes if you pass -n, --context or --kubeconfig, or run it as `kubectl quorate`. Otherwise it acts
+/// on the cluster in the cluster directory.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, arg_required_else_help = true, after_long_help = exit::HELP)]
 pub struct Cli {
-    /// How log lines look.
+    /// The log format.
     #[arg(long, global = true, value_enum, default_value = "text", value_name = "FORMAT")]
     pub log_format: LogFormat,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// The folder of a cluster.
+/// The directory of a cluster in local mode or on hosts.
 #[derive(Debug, Clone, Args)]
 pub struct Dir {
-    /// The cluster's folder.
+    /// The cluster directory (local mode and hosts).
     #[arg(long, env = "QUORATE_DIR", default_value = DEFAULT_DIR, value_name = "DIR")]
     pub dir: PathBuf,
 }
 
-/// A cluster of this machine or of Kubernetes.
+/// The arguments that select a cluster on any platform.
 #[derive(Debug, Clone, Args)]
 pub struct ClusterArgs {
     #[command(flatten)]
     target: Target,
-    /// The EtcdCluster, on Kubernetes; without it, the only one of the namespace.
-    // So that `quorate scale -3` reaches the rule that explains sizes.
+    /// The name of the EtcdCluster (Kubernetes only). Optional if the namespace has only one.
+    // Negative numbers are allowed so that `quorate scale -3` reaches the size validation.
     #[arg(value_name = "CLUSTER", allow_negative_numbers = true)]
     cluster: Option<String>,
 }
 
-/// What to do.
+/// The commands of `quorate`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run a cluster on this machine, and keep it as its manifest says until told to stop; with EtcdHosts in the manifest, set it
-    /// up on those, and return when it serves.
+    /// Create, start or update a cluster in local mode or on hosts.
+    ///
+    /// In local mode, the command runs the members on this machine and reconciles them with the manifest. It
+    /// stays in the foreground until you press Ctrl-C or run `quorate down`.
+    ///
+    /// If the manifest contains an EtcdHosts document, the command installs an agent on each host over SSH,
+    /// applies the manifest, and returns when the cluster is available.
+    #[command(after_help = examples::UP)]
     Up(UpArgs),
-    /// Change the hosts of a cluster that runs on several.
-    #[command(subcommand)]
+    /// Manage the hosts of a cluster that runs on several hosts.
+    #[command(subcommand, after_help = examples::HOST)]
     Host(hosts::HostCommand),
-    /// Show the cluster's status.
+    /// Show the status of a cluster.
+    ///
+    /// Prints the members, certificates, conditions and the operation in progress. The json and yaml formats
+    /// have the same fields as the status of the EtcdCluster resource.
+    #[command(after_help = examples::STATUS)]
     Status {
-        /// Which cluster.
+        /// The cluster to show.
         #[command(flatten)]
         which: ClusterArgs,
-        /// Show all clusters of all namespaces of Kubernetes, a line each.
+        /// List the clusters in all namespaces.
         #[arg(short = 'A', long, conflicts_with_all = ["namespace", "cluster"], help_heading = target::HEADING)]
         all_namespaces: bool,
-        /// How to print it; `json` and `yaml` have exactly the fields of the resource's status.
+        /// The output format.
         #[arg(short, long, value_enum, default_value = "table")]
         output: Output,
     },
-    /// Show the members as etcdctl does.
-    #[command(subcommand)]
+    /// Show the members of a cluster.
+    #[command(subcommand, after_help = examples::MEMBER_LIST)]
     Member(MemberCommand),
-    /// Change the size of the cluster: odd, 3 to 9.
-    #[command(allow_missing_positional = true)]
+    /// Change the number of members.
+    ///
+    /// Members are added or removed one at a time while the cluster stays available.
+    #[command(allow_missing_positional = true, after_help = examples::SCALE)]
     Scale {
-        /// Which cluster.
+        /// The cluster to scale.
         #[command(flatten)]
         which: ClusterArgs,
-        /// How many members.
+        /// The desired number of members: 3, 5, 7 or 9.
         #[arg(allow_negative_numbers = true, value_parser = whole)]
         size: i64,
-        /// Whether to wait for it.
+        /// Whether and how long to wait for the new size.
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Replace a member by a new one with a new name and new data.
+    /// Replace a member with a new member.
+    ///
+    /// The new member gets a new name and ID, and receives its data from the leader.
+    #[command(after_help = examples::REPLACE)]
     Replace(AskArgs),
-    /// Restart a member on its own data, or all members of a cluster one by one.
+    /// Restart one member, or all members one at a time.
+    ///
+    /// Members keep their data. A healthy member is stopped only if the other members form a quorum without
+    /// it.
+    #[command(after_help = examples::RESTART)]
     Restart(RestartArgs),
-    /// Replace the certificate authorities of a cluster by new ones, step by step, while it serves.
+    /// Replace the CAs and certificates of a cluster without downtime.
+    ///
+    /// A rolling restart makes the members trust the new CAs. Then all certificates are reissued, and a
+    /// second rolling restart removes the old CAs. The command returns immediately: follow the progress with
+    /// `quorate status`.
+    #[command(after_help = examples::ROTATE_CERTIFICATES)]
     RotateCertificates(ClusterArgs),
-    /// Take a backup of a cluster, and prove by a restore that it holds what the cluster held.
+    /// Back up a cluster and verify the backup.
+    ///
+    /// Takes a snapshot while the cluster keeps serving and writes it to a backup store. The backup is then
+    /// verified with a test restore, which must match the cluster's data. On Kubernetes, the command creates
+    /// an EtcdBackup and waits for it.
+    #[command(after_help = examples::BACKUP)]
     Backup(take::BackupArgs),
-    /// Put a backup in the place of a cluster's data, which is kept aside, or make the cluster of a folder from it.
+    /// Restore a cluster from a backup.
+    ///
+    /// Replaces ALL data in the cluster with a backup, an etcd snapshot file or an etcd data directory. With
+    /// spec.backup.continuous, --at performs point-in-time recovery to any time or revision. The command asks
+    /// for confirmation before it replaces data. The old data is kept until you delete it, unless it is in
+    /// emptyDir volumes.
+    ///
+    /// In local mode, stop the cluster with `quorate down` first and start it with `quorate up` afterwards.
+    ///
+    /// If a majority of the members is lost but one still has its data, consider `quorate recover`: a
+    /// surviving member usually has more recent data than a backup.
+    #[command(after_help = examples::RESTORE)]
     Restore(restore::RestoreArgs),
-    /// Let a cluster whose majority is gone for good go on with what is left.
+    /// Recover a cluster from a permanent loss of quorum.
+    ///
+    /// Rebuilds the cluster from the data of one surviving member. You lose every write that had not reached
+    /// that member, so use this command only if a majority of the members is permanently lost. If their
+    /// volumes or hosts can be brought back, do that instead: no writes are lost then.
+    ///
+    /// The command shows which member it will use and asks for confirmation. It refuses to run while the
+    /// cluster has a quorum. The old data is kept until you delete it.
+    ///
+    /// In local mode, stop the cluster with `quorate down` first and start it with `quorate up` afterwards.
+    /// On hosts, make sure that the lost hosts stay powered off.
+    #[command(after_help = examples::RECOVER)]
     Recover(recover::RecoverArgs),
-    /// Say what an etcd is that others run, and what stands in the way of joining it. It changes nothing.
+    /// Check whether an existing etcd cluster can be migrated.
+    ///
+    /// Describes an etcd cluster that Quorate does not manage: its members, client traffic, TLS,
+    /// authentication and key prefixes. Exits with code 3 if anything blocks a migration. The cluster is not
+    /// changed.
+    #[command(after_help = examples::INSPECT)]
     Inspect(Box<inspect::InspectArgs>),
-    /// End the join of an etcd that others run.
-    #[command(subcommand)]
+    /// Finish or abandon the migration of an existing etcd cluster.
+    ///
+    /// A migration starts when you create a cluster with spec.bootstrap.join. New members then join the
+    /// source cluster and serve alongside its members until you finish or abandon the migration.
+    #[command(subcommand, after_help = examples::JOIN)]
     Join(JoinCommand),
-    /// Write the flags, certificates and steps with which a cluster goes on without Quorate. It changes nothing.
+    /// Export the files needed to run a cluster without Quorate.
+    ///
+    /// Writes each member's etcd flags, the CAs with their private keys, and a script, steps.sh, that
+    /// detaches the cluster from Quorate. The cluster is not changed until you run those steps.
+    #[command(after_help = examples::EXPORT)]
     Export {
-        /// Which cluster.
+        /// The cluster to export.
         #[command(flatten)]
         which: ClusterArgs,
-        /// A new folder for them.
-        #[arg(long, value_name = "FOLDER")]
+        /// The directory to write to. It must not exist yet.
+        #[arg(long, value_name = "DIR")]
         to: PathBuf,
     },
-    /// Say what would be done next and why, and the exact etcd flags of each member.
+    /// Show what Quorate will do next and why.
+    ///
+    /// Prints the reconciler's current decision, its reason and the exact etcd flags of each member. The
+    /// cluster is not changed.
+    #[command(after_help = examples::EXPLAIN)]
     Explain {
-        /// Which cluster.
+        /// The cluster to explain.
         #[command(flatten)]
         which: ClusterArgs,
-        /// How to print it.
+        /// The output format.
         #[arg(short, long, value_enum, default_value = "text")]
         output: ExplainOutput,
     },
-    /// Check a manifest by the rules of the CustomResourceDefinition, without a cluster.
+    /// Validate a manifest offline.
+    ///
+    /// Applies the validation rules of the CRD, and warns about settings that would not be applied. No
+    /// cluster is needed.
+    #[command(after_help = examples::VALIDATE)]
     Validate {
-        /// The manifest; `-` for standard input.
+        /// The manifest to validate, or `-` for standard input.
         #[arg(short = 'f', long = "filename", value_name = "FILE")]
         file: PathBuf,
     },
-    /// Print the CustomResourceDefinitions.
+    /// Print the CustomResourceDefinitions (CRDs).
+    #[command(after_help = examples::CRDS)]
     Crds {
-        /// Print only that of one kind.
+        /// Print only the CRD of this resource.
         #[arg(value_name = "PLURAL", value_parser = crate::api::crds::PLURALS)]
         plural: Option<String>,
     },
-    /// Look after the EtcdClusters of a Kubernetes cluster; this runs in a Pod there.
+    /// Run the Kubernetes operator.
+    ///
+    /// The operator reconciles EtcdClusters and their related resources. It normally runs in a Pod that the
+    /// Helm chart or deploy/quorate.yaml creates.
+    #[command(after_help = examples::OPERATOR)]
     Operator(OperatorArgs),
-    /// Stop the cluster's members; their data stays.
+    /// Stop a cluster in local mode or on hosts.
+    ///
+    /// Stops all members and keeps their data, so that `quorate up` can start them again. On hosts, the
+    /// command stops the members on ALL hosts and asks for confirmation. In local mode, it asks only before
+    /// --wipe during a migration.
+    #[command(after_help = examples::DOWN)]
     Down {
-        /// Which cluster.
+        /// The cluster to stop.
         #[command(flatten)]
         dir: Dir,
-        /// Delete the members with their data too; only the manifest stays.
+        /// Also delete the members and all their data. The manifest is kept.
         #[arg(long)]
         wipe: bool,
-        /// Do it without a question: on hosts, or during a join.
+        /// Skip the confirmation prompt.
         #[arg(long)]
         yes: bool,
     },
-    /// Print a completion script for a shell.
+    /// Print a shell completion script.
+    #[command(after_help = examples::COMPLETIONS)]
     Completions {
-        /// Which shell.
+        /// The shell to generate the script for.
         shell: clap_complete::Shell,
     },
-    /// Print a manual page; `man -l -` reads it from a pipe.
+    /// Print a man page.
+    #[command(after_help = examples::MAN)]
     Man {
-        /// A command, such as `up` or `member-list`; without it, the page of the program.
+        /// The command to document, such as `up` or `member-list`. Defaults to the main page.
         #[arg(value_name = "COMMAND", value_parser = manual::page)]
         page: Option<String>,
     },
-    /// Print the version of this program, the commit it was built from, and the versions of etcd that it runs.
+    /// Print the version, the commit and the supported etcd versions.
+    #[command(after_help = examples::VERSION)]
     Version {
-        /// How to print it.
+        /// The output format.
         #[arg(short, long, value_enum, default_value = "text")]
         output: VersionOutput,
     },
 }
 
-/// `quorate up`.
+/// The arguments of `quorate up`.
 #[derive(Debug, Args)]
 pub struct UpArgs {
     #[command(flatten)]
     dir: Dir,
-    /// The EtcdCluster manifest, the document that kubectl takes; without it, the folder's cluster.yaml.
+    /// The EtcdCluster manifest, in the same format as for kubectl. Defaults to cluster.yaml in the cluster
+    /// directory.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     file: Option<PathBuf>,
-    /// An etcd binary; repeatable, one a version. Without it, `etcd` in PATH.
+    /// An etcd binary. Repeat for each version. Defaults to `etcd` in PATH.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
     etcd: Vec<PathBuf>,
-    /// Where to serve /metrics, /healthz and /readyz, for instance 127.0.0.1:9180.
+    /// The address to serve /metrics, /healthz and /readyz on, such as 127.0.0.1:9180 (local mode).
     #[arg(long, value_name = "ADDRESS")]
     http: Option<SocketAddr>,
-    /// The first port to try for members; each takes five of every ten from there on.
+    /// The first port to try for members (local mode). Each member uses five ports from a block of ten.
     #[arg(long, default_value_t = 2379, value_name = "PORT")]
     port: u16,
-    /// On hosts: give up waiting after this many seconds; the agents go on.
+    /// How many seconds to wait for a cluster on hosts. The agents continue after a timeout.
     #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
     timeout: Duration,
 }
 
-/// `quorate restart`.
+/// The arguments of `quorate restart`.
 #[derive(Debug, Args)]
 pub struct RestartArgs {
     #[command(flatten)]
     target: Target,
-    /// The member; with --all the cluster, on Kubernetes, unless it is the only one of the namespace.
+    /// The member to restart. With --all, the name of the EtcdCluster (Kubernetes only, optional if the
+    /// namespace has only one).
     #[arg(required_unless_present = "all")]
     name: Option<String>,
-    /// Restart all members, one at a time.
+    /// Perform a rolling restart of all members.
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     wait: WaitArgs,
 }
 
-/// `quorate replace`, and `quorate restart` of one member.
+/// The arguments of `quorate replace`.
 #[derive(Debug, Args)]
 pub struct AskArgs {
     #[command(flatten)]
     target: Target,
-    /// The member.
+    /// The member to replace.
     name: String,
     #[command(flatten)]
     wait: WaitArgs,
 }
 
-/// `quorate join`.
+/// The subcommands of `quorate join`.
 #[derive(Debug, Subcommand)]
 pub enum JoinCommand {
-    /// Say that all clients have moved: the old members are removed for good.
+    /// Finish a migration and remove the source members.
+    ///
+    /// Run this command after all clients use the new members. The source members are removed permanently,
+    /// and a client that only knows their addresses loses its connection to the cluster.
+    #[command(after_help = examples::JOIN_FINISH)]
     Finish(JoinArgs),
-    /// Go back: the new members are removed, and the old ones go on alone.
+    /// Abandon a migration and remove the new members.
+    ///
+    /// The source members continue on their own. This is possible until the removal of the first source
+    /// member begins.
+    #[command(after_help = examples::JOIN_ABANDON)]
     Abandon(JoinArgs),
 }
 
-/// Either of them.
+/// The arguments of `quorate join finish` and `quorate join abandon`.
 #[derive(Debug, Args)]
 pub struct JoinArgs {
     #[command(flatten)]
@@ -258,84 +357,85 @@ pub struct JoinArgs {
     wait: WaitArgs,
 }
 
-/// Whether to wait for what was asked for.
+/// The flags that make a command wait for its request to complete.
 #[derive(Debug, Clone, Args)]
 pub struct WaitArgs {
-    /// Show the progress and return when it is done.
+    /// Show progress and wait until the operation is complete.
     #[arg(long)]
     wait: bool,
-    /// Give up waiting after this many seconds; what was asked for goes on.
+    /// How many seconds to wait with --wait. The operation continues after a timeout.
     #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
     timeout: Duration,
 }
 
 fn whole(text: &str) -> Result<i64, &'static str> {
-    text.parse().map_err(|_| "it is not a whole number; use 3, 5, 7 or 9")
+    text.parse().map_err(|_| "expected a whole number: 3, 5, 7 or 9")
 }
 
 fn seconds(text: &str) -> Result<Duration, std::num::ParseIntError> {
     text.parse().map(Duration::from_secs)
 }
 
-/// `quorate member`.
+/// The subcommands of `quorate member`.
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// List the members in etcdctl's own columns.
+    /// List the members in the format of `etcdctl member list`.
+    #[command(after_help = examples::MEMBER_LIST)]
     List {
-        /// Which cluster.
+        /// The cluster whose members to list.
         #[command(flatten)]
         which: ClusterArgs,
-        /// How to print it, as etcdctl's `-w`.
+        /// The output format, as in etcdctl.
         #[arg(short = 'w', short_alias = 'o', long = "write-out", value_enum, default_value = "simple")]
         output: ListOutput,
     },
-    /// Guard a member's etcd: what the container of its Pod runs.
+    /// Run and supervise etcd (entry point of a member's Pod).
     #[command(hide = true)]
     Run(Box<guard::RunArgs>),
-    /// Copy this program into a folder: what the init container of a member's Pod runs.
+    /// Copy this binary to a directory (init container of a member's Pod).
     #[command(hide = true)]
     Install(guard::InstallArgs),
 }
 
-/// How a status is printed.
+/// The output format of `quorate status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable tables.
     Table,
-    /// For people with wide terminals.
+    /// Tables with additional columns.
     Wide,
-    /// The status of the resource.
+    /// The resource status as YAML.
     Yaml,
-    /// The status of the resource.
+    /// The resource status as JSON.
     Json,
 }
 
-/// How an explanation is printed.
+/// The output format of `quorate explain`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ExplainOutput {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs.
+    /// Machine-readable JSON.
     Json,
 }
 
-/// How the version is printed.
+/// The output format of `quorate version`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum VersionOutput {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs.
+    /// Machine-readable JSON.
     Json,
 }
 
-/// How a member list is printed.
+/// The output format of `quorate member list`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ListOutput {
-    /// A line a member, the fields behind commas.
+    /// One line of comma-separated fields for each member.
     Simple,
-    /// A table with lines.
+    /// A table with borders.
     Table,
-    /// For programs.
+    /// Machine-readable JSON.
     Json,
 }
 
@@ -367,7 +467,7 @@ mod tests {
         assert!(parse(&[]).is_err_and(|said| said.contains("--image <IMAGE>")));
         for wrong in ["0", "-1", "many"] {
             let said = parse(&["--image", "quorate:1", &format!("--workers={wrong}")]).unwrap_err();
-            assert!(said.contains("it is not a number of 1 or more"), "{said}");
+            assert!(said.contains("expected a whole number of at least 1"), "{said}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! `quorate operator`: looks after the EtcdClusters of a Kubernetes cluster until it is told to stop.
+//! `quorate operator`: reconciles the EtcdClusters of a Kubernetes cluster until it receives a stop signal.
 
-mod surroundings;
+mod environment;
 
 use std::{future::Future, net::SocketAddr, sync::Arc};
 
@@ -20,58 +20,61 @@ use crate::{
     },
 };
 
-/// Where metrics and health are served, if nobody says otherwise.
+/// The default port for metrics and health checks.
 const PORT: u16 = 9180;
 
-/// `quorate operator`.
+/// The arguments of `quorate operator`.
 #[derive(Debug, Args)]
 pub struct OperatorArgs {
-    /// A namespace to look after; repeatable. Without it, all of them.
+    /// A namespace to watch. Can be repeated. Defaults to all namespaces.
     #[arg(long = "namespace", env = "QUORATE_NAMESPACES", value_delimiter = ',', value_name = "NAMESPACE")]
     namespaces: Vec<String>,
-    /// The namespace of the Lease by which replicas agree on who leads.
+    /// The namespace of the leader election Lease.
     #[arg(long, env = "POD_NAMESPACE", default_value = "default", value_name = "NAMESPACE")]
     lease_namespace: String,
-    /// The name of that Lease. Operators that share it stand in for each other, so each installation in a namespace needs one.
+    /// The name of the leader election Lease. Each installation in a namespace needs its own.
     #[arg(long, env = "QUORATE_LEASE_NAME", default_value = "quorate", value_name = "NAME")]
     lease_name: String,
-    /// Who this replica is, unlike every other: the name of its Pod. Without it, the host's name and a random number.
+    /// The unique name of this replica, normally the Pod name. Defaults to the host name with a random
+    /// suffix.
     #[arg(long, env = "POD_NAME", value_name = "NAME")]
     identity: Option<String>,
-    /// The operator's own image, from which members' Pods get `quorate member`.
+    /// The operator's own image, from which member Pods copy the quorate binary.
     #[arg(long, env = "QUORATE_IMAGE", value_name = "IMAGE")]
     image: String,
-    /// The domain of the Kubernetes cluster. Without it, what /etc/resolv.conf says, else cluster.local.
+    /// The DNS domain of the Kubernetes cluster. Defaults to the domain in /etc/resolv.conf, or
+    /// cluster.local.
     #[arg(long, value_name = "DOMAIN")]
     cluster_domain: Option<String>,
-    /// Where to serve /metrics, /healthz and /readyz. Without it, port 9180 of all addresses, IPv4 and IPv6.
+    /// The address to serve /metrics, /healthz and /readyz on. Defaults to port 9180 on all IPv4 and IPv6
+    /// addresses.
     #[arg(long, value_name = "ADDRESS")]
     http: Option<SocketAddr>,
-    /// How many clusters are looked after at the same time.
+    /// The number of clusters to reconcile concurrently.
     #[arg(long, default_value = "8", value_name = "COUNT", value_parser = count)]
     workers: usize,
-    /// Lead without a Lease; only one replica may run then.
+    /// Disable leader election. Only one replica may run.
     #[arg(long)]
     no_leader_election: bool,
 }
 
 fn count(text: &str) -> Result<usize, &'static str> {
     match text.parse() {
-        Ok(0) | Err(_) => Err("it is not a number of 1 or more"),
+        Ok(0) | Err(_) => Err("expected a whole number of at least 1"),
         Ok(count) => Ok(count),
     }
 }
 
 pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, Above(None));
-    let open_files = surroundings::open_files();
+    let open_files = environment::raise_open_file_limit();
     let mut signals = StopSignals::listen()?;
     let metrics = Arc::new(Metrics::of_operator());
     let health = Arc::new(Health::default());
     let addresses = args.http.map_or(http::everywhere(PORT).to_vec(), |address| vec![address]);
     let listener = TcpListener::bind(&*addresses).await.map_err(|error| {
         let asked = args.http.map_or(format!("port {PORT}"), |address| format!("--http {address}"));
-        CommandError::failed(format!("{asked}: {error}; choose another address with --http"))
+        CommandError::failed(format!("cannot listen on {asked}: {error}; choose another address with --http"))
     })?;
     let serving = http::serve(listener, (Arc::clone(&metrics), Arc::clone(&health)));
     let client = client::connect(Arc::clone(&metrics)).await?;
@@ -85,14 +88,14 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
         version = env!("CARGO_PKG_VERSION"),
         identity = context.identity,
         cluster_domain = context.cluster_domain,
-        namespaces = context.namespaces.join(","),
+        namespaces = (!context.namespaces.is_empty()).then(|| context.namespaces.join(",")),
         open_files,
-        "the operator starts"
+        "starting the operator"
     );
     tokio::select! {
         result = work(context, elector, signals.received()) => result,
-        // The end of a task that serves is the end of the program: nobody would notice otherwise.
-        result = serving => Err(CommandError::failed(format!("the HTTP server ended: {result:?}"))),
+        // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
+        result = serving => Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
     }
 }
 
@@ -105,19 +108,21 @@ fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, heal
         client,
         namespaces,
         image: args.image,
-        cluster_domain: args.cluster_domain.unwrap_or_else(surroundings::cluster_domain),
-        identity: args.identity.filter(|name| !name.is_empty()).unwrap_or_else(surroundings::identity),
+        cluster_domain: args.cluster_domain.unwrap_or_else(environment::cluster_domain),
+        identity: args.identity.filter(|name| !name.is_empty()).unwrap_or_else(environment::identity),
         workers: args.workers,
         metrics,
         health,
     }
 }
 
-/// Works until told to stop: with a Lease, only while this replica has it, and gives it back then.
+/// Runs the controllers until a stop signal arrives.
+///
+/// With leader election, they run only while this replica holds the Lease, which is released on shutdown.
 async fn work(
     context: Context,
     mut elector: Option<Elector>,
-    told_to_stop: impl Future<Output = ()>,
+    stop_signal: impl Future<Output = ()>,
 ) -> Result<(), CommandError> {
     let (metrics, health) = (Arc::clone(&context.metrics), Arc::clone(&context.health));
     let work = async {
@@ -131,20 +136,20 @@ async fn work(
         health.stage(Stage::Reading);
         elector.lead(kubernetes::run(context)).await
     };
-    // The work is dropped, and with it ended, before the lease is given back.
+    // The controllers are dropped, and so stopped, before the Lease is released.
     let ended = tokio::select! {
         outcome = work => Some(outcome?),
-        () = told_to_stop => None,
+        () = stop_signal => None,
     };
     if ended.is_none() {
-        info!("told to stop; members run on");
+        info!("stopping the operator; etcd members keep running");
     }
     if let Some(elector) = &mut elector {
         elector.release().await;
     }
     match ended {
         None => Ok(()),
-        Some(Ok(())) => Err(CommandError::failed("the controllers ended without being told to")),
+        Some(Ok(())) => Err(CommandError::failed("the controllers exited unexpectedly")),
         Some(Err(error)) => Err(error.into()),
     }
 }

@@ -1,4 +1,4 @@
-//! How far a command is that takes its time: a line that changes on a terminal, else a line for each change.
+//! Progress output for long-running commands: a spinner on a terminal, otherwise one line for each change.
 
 use std::{
     io::{IsTerminal, stderr},
@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use super::exit::{self, CommandError};
 use crate::{backup::progress_text, shutdown::StopSignals};
 
-/// Shown on standard error as long as it lives.
+/// A progress indicator on standard error. The spinner is cleared on drop.
 #[derive(Debug)]
 pub(super) struct Progress {
     line: Option<ProgressBar>,
-    said: Mutex<String>,
+    last_text: Mutex<String>,
 }
 
 impl Progress {
@@ -25,17 +25,17 @@ impl Progress {
             line.enable_steady_tick(Duration::from_millis(120));
             line
         });
-        Self { line, said: Mutex::default() }
+        Self { line, last_text: Mutex::default() }
     }
 
-    /// Shows what is being done, and how much of how much is done.
+    /// Shows the current activity, with `done` out of `total` as a percentage.
     pub(super) fn show(&self, what: &'static str, done: u64, total: u64) {
         self.say(progress_text(what, done, total));
     }
 
-    /// Shows a text, unless it was the last one.
+    /// Shows `text` unless it is already shown.
     pub(super) fn say(&self, text: String) {
-        if std::mem::replace(&mut *self.said.lock(), text.clone()) != text {
+        if std::mem::replace(&mut *self.last_text.lock(), text.clone()) != text {
             match &self.line {
                 Some(line) => line.set_message(text),
                 None => exit::note(&text),
@@ -52,13 +52,14 @@ impl Drop for Progress {
     }
 }
 
-/// Does something that has to clean up after itself, also when it is told to stop.
+/// Runs `work` and cancels it on a stop signal, so that its destructors can clean up before the process
+/// exits.
 pub(super) async fn stoppable<T>(
     work: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
     let mut signals = StopSignals::listen()?;
     tokio::select! {
         done = work => done,
-        () = signals.received() => Err(CommandError::failed("stopped before it was done; nothing changed")),
+        () = signals.received() => Err(CommandError::failed("interrupted; the cluster's data was not changed")),
     }
 }

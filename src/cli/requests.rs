@@ -1,4 +1,6 @@
-//! `quorate replace` and `quorate restart`: leaves a request beside each member; the running `up` does the rest.
+//! `quorate replace`, `restart` and `rotate-certificates` in local mode.
+//!
+//! Each command writes a request file, which the running `quorate up` acts on.
 
 use jiff::Timestamp;
 
@@ -12,18 +14,19 @@ use crate::{
     process::{folder::Folder, requests},
 };
 
-/// What comes of it, since it takes a while.
-pub(super) const ROTATION: &str = "new authorities will take over: members are restarted one by one to trust them, certificates \
-                                   are made anew, and members are restarted one by one to trust the old ones no more\n";
+/// The output of `quorate rotate-certificates`, which returns before the rotation is complete.
+pub(super) const ROTATION: &str = "requested a CA rotation: a rolling restart adds the new CAs, certificates are \
+                                   reissued, and a second rolling restart removes the old CAs\n\
+                                   follow the progress with `quorate status`\n";
 
 pub(super) async fn replace(dir: &Dir, args: &AskArgs) -> Result<(), CommandError> {
     let (folder, names) = members(dir, Some(&args.name), &args.wait)?;
     for name in &names {
         requests::ask(&folder.member(name).replace_request(), Timestamp::now())?;
     }
-    exit::print(&format!("{} will be replaced by a new member\n", args.name))?;
+    exit::print(&format!("member {} will be replaced by a new member\n", args.name))?;
     wait::until(&folder, &args.wait, |status| {
-        status.is("Ready") && !status.members.iter().any(|one| one.name == args.name)
+        status.is("Ready") && !status.members.iter().any(|member| member.name == args.name)
     })
     .await
 }
@@ -36,7 +39,8 @@ pub(super) async fn restart(dir: &Dir, args: &RestartArgs) -> Result<(), Command
     }
     exit::print(&restart_text(&names, args.all))?;
     wait::until(&folder, &args.wait, |status| {
-        let ready = |name: &MemberName| status.members.iter().any(|one| one.name == name.0 && one.ready);
+        let ready =
+            |name: &MemberName| status.members.iter().any(|member| member.name == name.0 && member.ready);
         names.iter().all(|name| requests::restarted_since(&folder, name, asked) && ready(name))
     })
     .await
@@ -44,8 +48,8 @@ pub(super) async fn restart(dir: &Dir, args: &RestartArgs) -> Result<(), Command
 
 pub(super) fn restart_text(names: &[MemberName], all: bool) -> String {
     let listed: Vec<_> = names.iter().map(|name| name.0.as_str()).collect();
-    let (one_by_one, their) = if all { (" one by one", "their") } else { ("", "its") };
-    format!("{} will be restarted{one_by_one} on {their} data\n", listed.join(", "))
+    let (noun, order) = if all { ("members", " one at a time") } else { ("member", "") };
+    format!("{noun} {} will be restarted{order}\n", listed.join(", "))
 }
 
 pub(super) fn rotate_certificates(dir: &Dir) -> Result<(), CommandError> {
@@ -55,7 +59,7 @@ pub(super) fn rotate_certificates(dir: &Dir) -> Result<(), CommandError> {
     exit::print(ROTATION)
 }
 
-/// The member that was named, which must exist, or all there are.
+/// Returns the member called `named`, which must exist, or else all members.
 fn members(
     dir: &Dir,
     named: Option<&str>,
@@ -63,14 +67,14 @@ fn members(
 ) -> Result<(Folder, Vec<MemberName>), CommandError> {
     let folder = Folder::new(&dir.dir);
     let mut names: Vec<_> =
-        status::read(&folder)?.members.into_iter().map(|one| MemberName(one.name)).collect();
+        status::read(&folder)?.members.into_iter().map(|member| MemberName(member.name)).collect();
     if let Some(name) = named {
         let name = MemberName(name.to_owned());
-        // Its folder, since a member whose file was lost can still be given up.
+        // Check the directory, because a member whose state file is lost can still be replaced.
         if !folder.member(&name).root().is_dir() {
             let (root, listed): (_, Vec<_>) =
-                (folder.root().display(), names.iter().map(|one| &*one.0).collect());
-            let message = format!("there is no member {name} in {root}; there are {}", listed.join(", "));
+                (folder.root().display(), names.iter().map(|member| &*member.0).collect());
+            let message = format!("member {name} not found in {root}; the members are {}", listed.join(", "));
             return Err(CommandError::new(ExitCode::NotFound, message));
         }
         names = vec![name];

@@ -1,4 +1,4 @@
-//! `quorate scale`: edits the size in the manifest; the running `up` does the rest.
+//! `quorate scale` in local mode: edits `spec.size` in the manifest, which the running `quorate up` applies.
 
 use super::{
     Dir, WaitArgs,
@@ -23,9 +23,10 @@ pub(super) async fn run(dir: &Dir, size: i64, args: &WaitArgs) -> Result<(), Com
     let text = manifest_file::text(&path)?;
     let edited = manifest::with_size(&text, size)
         .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", path.display())))?;
-    // Which may be what is wrong with the file.
+    // The manifest may be unreadable precisely because of its old size.
     let before = manifest::read(&text).map_or(size, |before| before.spec.size);
-    // The file may hold an edit that is refused, and then nothing of it takes effect.
+    // Validate the whole file: if it contains another edit that is rejected, the new size would not apply
+    // either.
     let asked = manifest_file::parse(&edited, &path)?;
     let record = || files::read_yaml::<RecordFile>(&folder.record());
     if let Some(record) = record()? {
@@ -35,11 +36,11 @@ pub(super) async fn run(dir: &Dir, size: i64, args: &WaitArgs) -> Result<(), Com
     files::write(&path, &edited)?;
     exit::print(&format!("cluster {}: size {before} → {wanted}\n", asked.name))?;
     if !args.wait && !Lock::is_held(&folder) {
-        exit::print("`quorate up` does not run; it acts on this when it is started\n")?;
+        exit::print("`quorate up` is not running; the new size takes effect when it starts\n")?;
     }
     let members = i64::try_from(wanted.get()).unwrap_or_default();
     wait::until(&folder, args, |status| {
-        // Only a status of a spec that was accepted with this size speaks of it.
+        // The status only counts once it reflects an accepted spec with this size.
         let accepted = record().ok().flatten().filter(|record| record.spec.size == members);
         let noticed = accepted.is_some_and(|record| status.observed_generation >= Some(record.generation));
         noticed && status.size == members && status.is("Ready")

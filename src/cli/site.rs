@@ -1,4 +1,4 @@
-//! The cluster of a folder, on this machine or over hosts: for the commands that only look at it, and so are the same for both.
+//! Uniform access to a cluster in local mode or on hosts, for commands that work the same way on both.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// Where the members of a folder's cluster are.
+/// Where the members of the cluster in a directory run.
 #[derive(Debug)]
 pub enum Site {
     Machine(Folder),
@@ -30,7 +30,7 @@ impl Site {
         }
     }
 
-    /// The accepted spec and the record.
+    /// Returns the cluster record, which includes the accepted spec.
     pub async fn record(&self) -> Result<RecordFile, CommandError> {
         match self {
             Self::Machine(folder) => {
@@ -40,11 +40,11 @@ impl Site {
         }
     }
 
-    /// One look that changes nothing, and the status that the engine showed last.
+    /// Observes the cluster without changing it, and also returns the last published status.
     pub async fn glance(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         match self {
             Self::Machine(folder) => {
-                // One that can't be read tells nothing, as one that is not there.
+                // An unreadable status is treated as a missing status.
                 let shown = files::read_yaml(&folder.status()).ok().flatten();
                 Ok((ProcessPlatform::new(folder.clone(), Binaries::default(), 0).glance()?, shown))
             }
@@ -55,7 +55,7 @@ impl Site {
         }
     }
 
-    /// The flags that a member would be started with now.
+    /// Returns the etcd flags that a member would start with.
     pub async fn flags(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
         match self {
             Self::Machine(folder) => {
@@ -67,20 +67,23 @@ impl Site {
         }
     }
 
-    /// An etcd on this machine, of the very version that a member runs.
+    /// Returns the path of a local etcd binary with the exact version that `member` runs.
     pub fn etcd(&self, member: &Incarnation) -> Result<PathBuf, String> {
         let Incarnation { name, version, .. } = member;
         match self {
             Self::Machine(folder) => Members::new(folder.clone(), Binaries::default())
                 .program(name)
-                .ok_or_else(|| format!("the process of {name} ended a moment ago; try it again")),
+                .ok_or_else(|| format!("the etcd process of member {name} has just exited; try again")),
             Self::Hosts(admin) => admin.folder.binaries().get(*version).map(PathBuf::from).ok_or_else(|| {
-                format!("this folder knows no etcd {version}: name one with `quorate up --etcd PATH`, or run this on a host")
+                format!(
+                    "no etcd {version} binary is known for this cluster directory; add one with \
+                     `quorate up --etcd PATH`, or run this command on a host"
+                )
             }),
         }
     }
 
-    /// Where a backup is tried out.
+    /// Returns the scratch directory for verifying backups.
     pub fn scratch(&self) -> PathBuf {
         match self {
             Self::Machine(folder) => folder.verifying(),
@@ -88,7 +91,7 @@ impl Site {
         }
     }
 
-    /// Changes what is known of backups.
+    /// Updates the stored backup status.
     pub async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), CommandError> {
         match self {
             Self::Machine(folder) => BackupsFile::edit(folder, edit)?,

@@ -1,4 +1,4 @@
-//! `quorate status` and `quorate member list`: the status file, for people and programs.
+//! `quorate status` and `quorate member list`: the local mode commands, and the formats for all platforms.
 
 use std::io::stdout;
 
@@ -17,10 +17,10 @@ use crate::{
     yaml,
 };
 
-/// The role of a member that etcd lists and that never ran.
+/// The role of a member that etcd lists but that has never started.
 const UNSTARTED: &str = "unstarted";
 
-/// `quorate status`.
+/// Runs `quorate status` in local mode.
 pub(super) fn status(dir: &Dir, output: Output) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
     let status = read(&folder)?;
@@ -28,17 +28,17 @@ pub(super) fn status(dir: &Dir, output: Output) -> Result<(), CommandError> {
     exit::print(&status_text(&status, output)?)
 }
 
-/// A status as it is printed.
+/// Formats a status for output.
 pub(super) fn status_text(status: &ClusterStatus, output: Output) -> Result<String, CommandError> {
     Ok(match output {
         Output::Json => serde_json::to_string_pretty(status)? + "\n",
         Output::Yaml => yaml::to_string(status)?,
-        Output::Table => for_people(status, false),
-        Output::Wide => for_people(status, true),
+        Output::Table => status_table(status, false),
+        Output::Wide => status_table(status, true),
     })
 }
 
-/// `quorate member list`, in the columns of `etcdctl member list`.
+/// Runs `quorate member list` in local mode.
 pub(super) fn member_list(dir: &Dir, output: ListOutput) -> Result<(), CommandError> {
     let folder = Folder::new(&dir.dir);
     let status = read(&folder)?;
@@ -46,12 +46,13 @@ pub(super) fn member_list(dir: &Dir, output: ListOutput) -> Result<(), CommandEr
     exit::print(&list_text(&status, output)?)
 }
 
-/// A member list as it is printed.
+/// Formats the member list with the columns of `etcdctl member list`.
 pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<String, CommandError> {
-    let mut members: Vec<&MemberStatus> = status.members.iter().filter(|one| one.id.is_some()).collect();
-    // etcdctl's order: IDs as numbers, which in hex are as long as each other or shorter.
-    members.sort_by_key(|one| one.id.as_ref().map(|id| (id.len(), id)));
-    let rows: Vec<Vec<String>> = members.iter().map(|one| etcdctl_row(one)).collect();
+    let mut members: Vec<&MemberStatus> =
+        status.members.iter().filter(|member| member.id.is_some()).collect();
+    // etcdctl sorts by numeric ID. For hex strings without padding, that is by length and then by text.
+    members.sort_by_key(|member| member.id.as_ref().map(|id| (id.len(), id)));
+    let rows: Vec<Vec<String>> = members.iter().map(|member| etcdctl_row(member)).collect();
     Ok(match output {
         ListOutput::Simple => rows.iter().map(|row| row.join(", ") + "\n").collect(),
         ListOutput::Table => {
@@ -64,44 +65,49 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
     })
 }
 
-/// The status that `up` wrote last.
+/// Reads the status that `quorate up` last wrote.
 pub(super) fn read(folder: &Folder) -> Result<ClusterStatus, CommandError> {
     let status = files::read_yaml(&folder.status())?;
     status.ok_or_else(|| {
         let root = folder.root().display();
         if Lock::is_held(folder) {
             return CommandError::failed(format!(
-                "`quorate up` runs on {root} and has written no status yet; if that lasts, its log says why"
+                "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"
             ));
         }
         CommandError::new(
             ExitCode::NotFound,
-            format!("there is no status in {root}: start the cluster with `quorate up --dir {root}`, or name its folder with --dir"),
+            format!(
+                "no cluster status found in {root}; start the cluster with `quorate up --dir {root}`, or specify \
+                 another directory with --dir"
+            ),
         )
     })
 }
 
-/// A status nobody renews may be wrong; that is said where it does not disturb a program that reads the output.
+/// Warns that the status may be stale. The warning goes to standard error to keep the output
+/// machine-readable.
 fn warn_if_not_running(folder: &Folder) {
     if !Lock::is_held(folder) {
         let root = folder.root().display();
-        exit::note(&format!("`quorate up` does not run on {root}: this is the last status it wrote"));
+        exit::note(&format!("`quorate up` is not running in {root}; showing the last status that it wrote"));
     }
 }
 
-fn etcdctl_row(one: &MemberStatus) -> Vec<String> {
-    let started = one.role != UNSTARTED;
+fn etcdctl_row(member: &MemberStatus) -> Vec<String> {
+    let started = member.role != UNSTARTED;
     vec![
-        one.id.clone().unwrap_or_default(),
+        member.id.clone().unwrap_or_default(),
         if started { "started" } else { "unstarted" }.to_owned(),
-        if started { one.name.clone() } else { String::new() },
-        one.peer_url.clone(),
-        if started { one.client_url.clone() } else { String::new() },
-        (one.role == "learner").to_string(),
+        if started { member.name.clone() } else { String::new() },
+        member.peer_url.clone(),
+        if started { member.client_url.clone() } else { String::new() },
+        (member.role == "learner").to_string(),
     ]
 }
 
-/// The answer of `etcdctl member list -w json`: the same fields in the same order, false and empty ones left out.
+/// The output of `etcdctl member list -w json`: the same fields in the same order, omitting false and empty
+/// values.
 #[derive(Serialize)]
 struct EtcdctlList<'a> {
     header: EtcdctlHeader,
@@ -135,28 +141,28 @@ struct EtcdctlMember<'a> {
 
 fn etcdctl_list<'a>(status: &'a ClusterStatus, members: &[&'a MemberStatus]) -> EtcdctlList<'a> {
     let number = |id: Option<&String>| id.and_then(|id| u64::from_str_radix(id, 16).ok());
-    let leader = status.members.iter().find(|one| one.role == "leader");
-    let member = |one: &&'a MemberStatus| {
-        let started = one.role != UNSTARTED;
+    let leader = status.members.iter().find(|member| member.role == "leader");
+    let member = |member: &&'a MemberStatus| {
+        let started = member.role != UNSTARTED;
         EtcdctlMember {
-            id: number(one.id.as_ref()),
-            name: if started { &one.name } else { "" },
-            peer_urls: [&one.peer_url],
-            client_urls: started.then_some([&one.client_url]),
-            is_learner: one.role == "learner",
+            id: number(member.id.as_ref()),
+            name: if started { &member.name } else { "" },
+            peer_urls: [&member.peer_url],
+            client_urls: started.then_some([&member.client_url]),
+            is_learner: member.role == "learner",
         }
     };
     EtcdctlList {
         header: EtcdctlHeader {
             cluster_id: number(status.cluster_id.as_ref()),
-            member_id: number(leader.and_then(|one| one.id.as_ref())),
+            member_id: number(leader.and_then(|member| member.id.as_ref())),
             raft_term: status.term,
         },
         members: members.iter().map(member).collect(),
     }
 }
 
-fn for_people(status: &ClusterStatus, wide: bool) -> String {
+fn status_table(status: &ClusterStatus, wide: bool) -> String {
     let dash = || "-".to_owned();
     let mut text = format!(
         "cluster {}  version {}  ready {}/{}  leader {}  term {}\n\n",
@@ -182,7 +188,7 @@ fn for_people(status: &ClusterStatus, wide: bool) -> String {
     if wide {
         header.extend(["IN USE", "NODE", "MESSAGE"]);
     }
-    let rows: Vec<_> = status.members.iter().map(|one| row(one, wide)).collect();
+    let rows: Vec<_> = status.members.iter().map(|member| row(member, wide)).collect();
     text.push_str(&table::columns(&header, &rows));
     if let Some(certificates) = &status.certificates {
         let sides = [("peer", &certificates.peer), ("client", &certificates.client)].into_iter();
@@ -194,7 +200,7 @@ fn for_people(status: &ClusterStatus, wide: bool) -> String {
     }
     text.push('\n');
     let row = |Condition { kind, status, reason, message, .. }: &Condition| {
-        vec![coloured(kind, status), status.clone(), reason.clone(), message.clone()]
+        vec![colored(kind, status), status.clone(), reason.clone(), message.clone()]
     };
     let rows: Vec<_> = status.conditions.iter().map(row).collect();
     text.push_str(&table::columns(&["CONDITION", "STATUS", "REASON", "MESSAGE"], &rows));
@@ -218,35 +224,36 @@ fn certificates_row(name: &str, side: &SideStatus) -> Vec<String> {
     ]
 }
 
-fn row(one: &MemberStatus, wide: bool) -> Vec<String> {
+fn row(member: &MemberStatus, wide: bool) -> Vec<String> {
     let dash = || "-".to_owned();
     let bytes = |size: Option<i64>| {
         size.and_then(|size| u64::try_from(size).ok()).map_or_else(dash, |size| HumanBytes(size).to_string())
     };
     let mut cells = vec![
-        one.name.clone(),
-        one.id.clone().unwrap_or_else(dash),
-        one.role.clone(),
-        one.ready.to_string(),
-        one.version.clone().unwrap_or_else(dash),
-        one.peer_url.clone(),
-        one.client_url.clone(),
-        bytes(one.db_size),
-        one.raft_index.map_or_else(dash, |index| index.to_string()),
-        if one.alarms.is_empty() { dash() } else { one.alarms.join(",") },
+        member.name.clone(),
+        member.id.clone().unwrap_or_else(dash),
+        member.role.clone(),
+        member.ready.to_string(),
+        member.version.clone().unwrap_or_else(dash),
+        member.peer_url.clone(),
+        member.client_url.clone(),
+        bytes(member.db_size),
+        member.raft_index.map_or_else(dash, |index| index.to_string()),
+        if member.alarms.is_empty() { dash() } else { member.alarms.join(",") },
     ];
     if wide {
-        cells.push(bytes(one.db_size_in_use));
-        cells.push(if one.node.is_empty() { dash() } else { one.node.clone() });
-        cells.push(one.message.clone().unwrap_or_else(dash));
+        cells.push(bytes(member.db_size_in_use));
+        cells.push(if member.node.is_empty() { dash() } else { member.node.clone() });
+        cells.push(member.message.clone().unwrap_or_else(dash));
     }
     cells
 }
 
-/// The name of a condition, red when it is bad news. All names get the same number of invisible characters, so that the
-/// columns still line up.
-fn coloured(kind: &str, status: &str) -> String {
-    if !table::colours(&stdout()) {
+/// Colors a condition type: red if it indicates a problem, otherwise green.
+///
+/// Both colors add the same number of invisible characters, so the columns stay aligned.
+fn colored(kind: &str, status: &str) -> String {
+    if !table::use_colors(&stdout()) {
         return kind.to_owned();
     }
     let good = match kind {

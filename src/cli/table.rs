@@ -1,8 +1,8 @@
-//! Columns for people.
+//! Text tables and terminal colors.
 
 use std::io::IsTerminal;
 
-/// Sets rows under a header, each column as wide as its widest cell.
+/// Formats rows under a header, with each column as wide as its widest cell.
 pub(super) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
     let widths = widths(&header, rows);
@@ -14,7 +14,7 @@ pub(super) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     std::iter::once(&header).chain(rows).map(line).collect()
 }
 
-/// Rows in a frame, as etcdctl draws its tables: titles in the middle, cells to the right.
+/// Formats a table with borders as etcdctl does: centered titles and right-aligned cells.
 pub(super) fn framed(header: &[&str], rows: &[Vec<String>]) -> String {
     let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
     let widths = widths(&header, rows);
@@ -31,7 +31,7 @@ pub(super) fn framed(header: &[&str], rows: &[Vec<String>]) -> String {
     format!("{rule}{titles}|\n{rule}{lines}{rule}")
 }
 
-/// The width of each column: that of its widest cell, its title included.
+/// Returns the width of the widest cell in each column, including the title.
 fn widths(header: &[String], rows: &[Vec<String>]) -> Vec<usize> {
     let width = |cell: &String| cell.chars().count();
     header
@@ -44,17 +44,17 @@ fn widths(header: &[String], rows: &[Vec<String>]) -> Vec<usize> {
         .collect()
 }
 
-/// Whether a stream takes colours: a terminal, and NO_COLOR is not set (no-color.org).
-pub(super) fn colours(stream: &impl IsTerminal) -> bool {
+/// Returns whether to use colors: the stream is a terminal and `NO_COLOR` is unset or empty (no-color.org).
+pub(super) fn use_colors(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// A text in green, for what is as it should be.
+/// Colors text green, for a healthy state.
 pub(super) fn green(text: &str) -> String {
     format!("\u{1b}[32m{text}\u{1b}[0m")
 }
 
-/// A text in red, for bad news.
+/// Colors text red, for a problem.
 pub(super) fn red(text: &str) -> String {
     format!("\u{1b}[31m{text}\u{1b}[0m")
 }

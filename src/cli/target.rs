@@ -1,4 +1,4 @@
-//! Which cluster a command is about: that of a folder, on this machine or over hosts, or one on Kubernetes.
+//! Selects the cluster that a command acts on: in local mode, on hosts or on Kubernetes.
 
 use std::{
     ffi::OsString,
@@ -10,37 +10,39 @@ use clap::{
     parser::ValueSource,
 };
 
-use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand};
+use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
 use crate::hosts::{
     HostsError,
     admin::Admin,
     folder::{AGENT, HostFolder},
 };
 
-/// Over the flags in `--help`.
-pub(super) const HEADING: &str = "On Kubernetes";
-/// The name by which kubectl finds the program as its plugin.
+/// The heading of the Kubernetes flags in `--help`.
+pub(super) const HEADING: &str = "Kubernetes options";
+/// The binary name under which kubectl finds Quorate as a plugin.
 const PLUGIN: &str = "kubectl-quorate";
 
-/// Which cluster. It is one on Kubernetes if a flag of those is given, or if the program is kubectl's plugin.
+/// The flags that locate a cluster.
+///
+/// The cluster is on Kubernetes if any Kubernetes flag is given, or if the binary runs as a kubectl plugin.
 #[derive(Debug, Clone, Args)]
 pub struct Target {
     #[command(flatten)]
     dir: Dir,
-    /// The namespace; without it, that of the kubeconfig's context.
+    /// The namespace of the cluster. Defaults to the namespace of the kubeconfig context.
     #[arg(short, long, help_heading = HEADING, value_parser = NonEmptyStringValueParser::new())]
     pub(super) namespace: Option<String>,
-    /// The context of the kubeconfig; without it, its current one.
+    /// The kubeconfig context to use. Defaults to the current context.
     #[arg(long, help_heading = HEADING, value_name = "NAME")]
     pub(super) context: Option<String>,
-    /// The kubeconfig; without it, what KUBECONFIG names, else ~/.kube/config.
+    /// The kubeconfig file to use. Defaults to KUBECONFIG, or ~/.kube/config.
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub(super) kubeconfig: Option<PathBuf>,
     #[arg(skip)]
     on_kubernetes: bool,
 }
 
-/// Where a cluster is.
+/// The platform that a cluster runs on.
 pub(super) enum Place<'t> {
     Machine(&'t Dir),
     Hosts(Box<Admin>),
@@ -48,7 +50,10 @@ pub(super) enum Place<'t> {
 }
 
 impl Dir {
-    /// The folder, if its cluster is over hosts. On one of those, the agent's stands in for a default that is not there.
+    /// Returns the directory if it belongs to a cluster on hosts.
+    ///
+    /// If the default directory does not exist, the agent's directory is tried, so that commands work on a
+    /// host.
     pub(super) fn hosts(&self) -> Option<HostFolder> {
         let unnamed = self.dir == Path::new(DEFAULT_DIR) && !self.dir.is_dir();
         HostFolder::at(if unnamed { Path::new(AGENT) } else { &self.dir })
@@ -56,7 +61,7 @@ impl Dir {
 }
 
 impl Target {
-    /// Where the cluster is.
+    /// Returns the platform that the cluster runs on.
     pub(super) fn place(&self) -> Result<Place<'_>, HostsError> {
         Ok(match self.dir.hosts() {
             _ if self.on_kubernetes => Place::Kubernetes,
@@ -65,7 +70,7 @@ impl Target {
         })
     }
 
-    /// The folder; `None` when the cluster is on Kubernetes.
+    /// Returns the cluster directory, or `None` if the cluster is on Kubernetes.
     pub(super) fn folder(&self) -> Option<&Dir> {
         (!self.on_kubernetes).then_some(&self.dir)
     }
@@ -76,10 +81,11 @@ impl Target {
 }
 
 impl Cli {
-    /// Reads a command line. Its first word, the name of the program, tells whether it is kubectl's plugin.
+    /// Parses a command line. The first element, the binary name, determines whether this is the kubectl
+    /// plugin.
     ///
     /// # Errors
-    /// When it is wrong, or asks for help.
+    /// Returns an error if the command line is invalid, or if it requests help or the version.
     pub fn of(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words: Vec<_> = words.into_iter().collect();
         let program = words.first().and_then(|program| Path::new(program).file_stem());
@@ -93,23 +99,22 @@ impl Cli {
     }
 }
 
-/// The command line as people see it behind `kubectl`: what is for folders only is not shown.
+/// Adapts the help to `kubectl quorate` by hiding everything that only applies to local mode and hosts.
 fn as_plugin(command: clap::Command) -> clap::Command {
-    hide_folders(command.name(PLUGIN).bin_name("kubectl quorate"))
+    examples::for_plugin(hide_local_flags(command.name(PLUGIN).bin_name("kubectl quorate")))
         .mut_subcommand("up", |up| up.hide(true))
         .mut_subcommand("host", |host| host.hide(true))
         .mut_subcommand("down", |down| down.hide(true))
 }
 
-fn hide_folders(command: clap::Command) -> clap::Command {
-    command.mut_subcommands(hide_folders).mut_args(|one| {
-        let hidden =
-            one.is_hide_set() || ["dir", "etcd", "port"].iter().any(|of_folders| one.get_id() == of_folders);
-        one.hide(hidden)
+fn hide_local_flags(command: clap::Command) -> clap::Command {
+    command.mut_subcommands(hide_local_flags).mut_args(|arg| {
+        let hidden = arg.is_hide_set() || ["dir", "etcd", "port"].iter().any(|local| arg.get_id() == local);
+        arg.hide(hidden)
     })
 }
 
-/// Folder or Kubernetes, and whether everything that was said fits to that.
+/// Decides whether the command acts on Kubernetes, and rejects arguments that contradict that.
 fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(), &'static str> {
     let (target, named) = match command {
         Command::Status { which, all_namespaces, .. } => {
@@ -131,7 +136,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         Command::Recover(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Replace(args) => (&mut args.target, false),
         Command::Restart(args) => (&mut args.target, args.all && args.name.is_some()),
-        // Each by its name, so that a new command has to say where it belongs.
+        // No wildcard, so that adding a command forces a decision here.
         Command::Up(_)
         | Command::Host(_)
         | Command::Inspect(_)
@@ -150,15 +155,15 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
     while let Some((_, inner)) = innermost.subcommand() {
         innermost = inner;
     }
-    // A folder of the environment is for other commands of the same terminal, and no contradiction.
+    // QUORATE_DIR may be set for other commands in the same shell, so only an explicit --dir is a conflict.
     let folder = innermost.value_source("dir") == Some(ValueSource::CommandLine);
     match target.on_kubernetes {
         true if folder => Err(
-            "--dir names a cluster on this machine, and the rest one on Kubernetes: leave one of them out",
+            "--dir cannot be used for a cluster on Kubernetes: remove either --dir or the Kubernetes options",
         ),
         false if named => Err(
-            "only clusters on Kubernetes are called by name: add -n NAMESPACE, or leave the name out for \
-                               the cluster of a folder (--dir)",
+            "a cluster name is only valid on Kubernetes: add -n NAMESPACE, or omit the name and select the cluster \
+             with --dir",
         ),
         _ => Ok(()),
     }
@@ -186,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_meant_unless_something_speaks_of_kubernetes() {
+    fn kubernetes_is_selected_by_its_flags_or_the_plugin_name() {
         for (line, kubernetes) in [
             ("quorate status", false),
             ("quorate status --dir x", false),
@@ -214,14 +219,14 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_together_is_refused() {
+    fn conflicting_arguments_are_rejected() {
         for (line, words) in [
             ("quorate status demo", "add -n NAMESPACE"),
             ("quorate explain demo", "add -n NAMESPACE"),
             ("quorate rotate-certificates demo", "add -n NAMESPACE"),
             ("quorate scale demo 5", "add -n NAMESPACE"),
-            ("quorate status --dir x -n a", "leave one of them out"),
-            ("kubectl-quorate status --dir x", "leave one of them out"),
+            ("quorate status --dir x -n a", "--dir cannot be used for a cluster on Kubernetes"),
+            ("kubectl-quorate status --dir x", "--dir cannot be used for a cluster on Kubernetes"),
             ("quorate status -A -n a", "cannot be used with"),
             ("quorate status -n", "a value is required"),
         ] {
@@ -245,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn help_calls_the_program_as_people_do() {
+    fn help_uses_the_name_that_the_binary_was_invoked_with() {
         let help = |line: &str| parse(line).unwrap_err().to_string();
         let own = help("quorate status --help");
         assert!(

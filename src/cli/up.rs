@@ -1,4 +1,4 @@
-//! `quorate up`: runs a cluster on this machine until it is told to stop.
+//! `quorate up` in local mode: runs a cluster on this machine until it is stopped.
 
 use std::{io::IsTerminal, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -12,9 +12,9 @@ use super::{
         policy,
         restore::{self, PlaceArgs},
     },
+    cluster_dir::open,
     exit::CommandError,
-    folder::open,
-    join::look_before_join,
+    join::inspect_source,
     live::LiveView,
     site::Site,
 };
@@ -45,7 +45,7 @@ use crate::{
     },
 };
 
-/// How long to rest after a look that failed.
+/// The delay after a failed reconcile pass.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(
@@ -66,8 +66,13 @@ pub(super) async fn run(
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
     if let Some(from) = from.filter(|_| record.record.cluster_id.is_none()) {
         let origin = restore::find(from, &record.name).await?;
-        restore::put(&folder, &record, &origin, &PlaceArgs { etcd: args.etcd.clone(), port: args.port })
-            .await?;
+        restore::replace_data(
+            &folder,
+            &record,
+            &origin,
+            &PlaceArgs { etcd: args.etcd.clone(), port: args.port },
+        )
+        .await?;
     }
 
     let view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);
@@ -78,7 +83,7 @@ pub(super) async fn run(
     let engine = Engine::new(platform, Policy::default(), Arc::clone(&metrics), published);
     let health = Arc::new(Health::default());
     let (serves, generation) = watch::channel(None);
-    let passes = look_after(engine, lock, view, Arc::clone(&health), serves);
+    let passes = reconcile_loop(engine, lock, view, Arc::clone(&health), serves);
     let site = Site::Machine(folder);
     let backups = Box::pin(policy::follow(&site, generation, &recording));
     let work = async { tokio::join!(passes, backups).0 };
@@ -86,14 +91,14 @@ pub(super) async fn run(
         None => work.await,
         Some(listener) => tokio::select! {
             result = work => result,
-            // The end of a task that serves is the end of the program: nobody would notice otherwise.
-            result = http::serve(listener, (metrics, health)) => Err(CommandError::failed(format!("the HTTP server ended: {result:?}"))),
+            // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
+            result = http::serve(listener, (metrics, health)) => Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
         },
     }
 }
 
 async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Result<RecordFile, CommandError> {
-    let (joiner, old, access) = look_before_join(manifest, folder, true).await?;
+    let (joiner, old, access) = inspect_source(manifest, folder, true).await?;
     let (binaries, version) = (Binaries::find(&args.etcd).await?, joiner.check(&old, &access)?.join.version);
     binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;
     let begun = joiner.begin(&old, &access).await?;
@@ -102,14 +107,17 @@ async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Resu
     Ok(record)
 }
 
-/// The port of `--http`.
+/// Binds the address of `--http`, if one is given.
 pub(super) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, CommandError> {
     let Some(address) = address else { return Ok(None) };
     let bound = TcpListener::bind(address).await.map(Some);
-    bound.map_err(|error| CommandError::failed(format!("--http {address}: {error}; choose another address")))
+    bound.map_err(|error| {
+        CommandError::failed(format!("cannot listen on --http {address}: {error}; choose another address"))
+    })
 }
 
-/// A new cluster needs its binary now; for one that is there, a missing binary is shown in the status.
+/// Finds the etcd binaries. A missing version is an error for a new cluster, whereas an existing cluster
+/// reports it in its status.
 async fn find_binaries(args: &UpArgs, record: &RecordFile) -> Result<Binaries, CommandError> {
     let binaries = Binaries::find(&args.etcd).await?;
     let desired =
@@ -120,8 +128,8 @@ async fn find_binaries(args: &UpArgs, record: &RecordFile) -> Result<Binaries, C
     Ok(binaries)
 }
 
-/// Pass after pass, until a signal or `quorate down` ends it; then the members are stopped.
-async fn look_after(
+/// Reconciles until a stop signal or `quorate down` arrives, and then stops the members.
+async fn reconcile_loop(
     mut engine: Engine<ProcessPlatform>,
     mut lock: Lock,
     mut view: Option<LiveView>,
@@ -133,7 +141,7 @@ async fn look_after(
     let mut complaint = Complaint::default();
     loop {
         let pass = match lock.keep(engine.platform().folder()) {
-            // A pass that is cut short is like a crash between two steps: the next one, whenever it comes, goes on.
+            // Canceling a pass is as safe as a crash between two steps: the next pass continues the work.
             Ok(()) => {
                 let _watched = health.pass("the cluster");
                 tokio::select! {
@@ -142,10 +150,11 @@ async fn look_after(
                 }
             }
             Err(LockError::Held { .. }) => break,
-            // To stop its members would be the end of the data.
+            // Keep the members running: their open files are the only remaining copy of the data.
             Err(gone @ LockError::Gone { .. }) => Err(format!(
-                "{gone}: they run on, and their data lasts as long as they do. In plain text, `etcdctl snapshot save` still \
-                 takes a copy; under TLS the certificates are gone too. Then press Ctrl-C"
+                "{gone}: the members are still running, and their data will be lost when they stop. If the cluster \
+                 does not use TLS, save a copy with `etcdctl snapshot save` (with TLS, the certificates were \
+                 deleted too). Then press Ctrl-C"
             )),
             Err(error) => Err(error.to_string()),
         };
@@ -168,9 +177,9 @@ async fn look_after(
                     view.show(&status);
                 }
                 if complaint.is_new(&error) {
-                    error!("{error}");
+                    error!(%error, "reconcile pass failed");
                 }
-                show_blind(&mut engine, status).await;
+                publish_failure(&mut engine, status).await;
                 RETRY_INTERVAL
             }
         };
@@ -182,42 +191,45 @@ async fn look_after(
             () = signals.received() => break,
         }
     }
-    // Backups end before the members do.
+    // Stop the backups before the members.
     drop(serves);
     if let Some(view) = &view {
         view.in_progress("stopping the members".into());
     }
-    // In another one's folder there is nothing to write, and its members are not ours to stop.
+    // If the lock is lost, the directory may belong to another process. Write nothing to it, and stop only
+    // the members that this process knows.
     if let Err(error) = lock.keep(engine.platform().folder()) {
         engine.platform().members.stop_known().await?;
-        return Err(CommandError::failed(format!("the members are stopped: {error}")));
+        return Err(CommandError::failed(format!("stopped the members: {error}")));
     }
-    info!("stopping the members, the leader last; their data stays");
+    info!("stopping the members, the leader last; their data is kept");
     stop(engine).await?;
     drop(view);
-    info!("all members are stopped; `quorate up` starts them again");
+    info!("stopped all members; run `quorate up` to start them again");
     Ok(())
 }
 
-/// Publishes the status of a pass that failed. On a full disk the old one, which is not true any more, makes room for
-/// it; if there is no way to write it, the log has said why.
-async fn show_blind(engine: &mut Engine<ProcessPlatform>, status: ClusterStatus) {
+/// Publishes the status of a failed pass.
+///
+/// If the disk is full, the outdated status is deleted to free space. If writing still fails, the error is
+/// ignored, because the log already has the cause.
+async fn publish_failure(engine: &mut Engine<ProcessPlatform>, status: ClusterStatus) {
     if engine.publish(status.clone()).await.is_err() {
         let _ = files::remove(&engine.platform().folder().status());
         let _ = engine.publish(status).await;
     }
 }
 
-/// Says where clients find the cluster, once it serves.
+/// Logs the client settings when the cluster becomes available. Returns whether it is available.
 fn announce(status: &ClusterStatus, folder: &Folder, before: bool) -> bool {
     let available = status.is("Available");
     if available && !before {
-        info!("the cluster serves: {}", etcdctl(status, folder));
+        info!("the cluster is ready: {}", etcdctl(status, folder));
     }
     available
 }
 
-/// What etcdctl has to be told.
+/// Returns a shell `export` command with the variables that etcdctl needs to reach the cluster.
 pub(super) fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
     let urls: Vec<_> =
         status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();

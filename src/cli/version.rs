@@ -1,20 +1,21 @@
-//! `quorate version`: what this program is, for people and for reports of faults.
+//! `quorate version`: prints the version, the commit and the supported etcd versions.
 
 use serde_json::json;
 
 use super::{VersionOutput, exit::CommandError};
 use crate::plan::version::{DEFAULT_VERSION, Minor};
 
-/// What only the build of a binary knows.
+/// Build information that only the binary crate knows.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Build {
-    /// The commit it was built from; `None` when nobody said it to the build.
+    /// The commit that the binary was built from, if the build was given one.
     pub commit: Option<&'static str>,
 }
 
 impl Build {
-    /// What a build is told of its sources: their commit, or the folder they are in. That is `git/checkouts/NAME/COMMIT` for
-    /// `cargo install --git`.
+    /// Derives the build information from `source`, which is a commit or the path of the source directory.
+    ///
+    /// For `cargo install --git`, that path contains the commit: `git/checkouts/NAME/COMMIT`.
     pub fn of(source: &'static str) -> Self {
         let commit = match source.split_once("/git/checkouts/") {
             Some((_, checkout)) => checkout.split('/').nth(1),
@@ -24,14 +25,14 @@ impl Build {
     }
 }
 
-/// What is printed, with a newline behind it.
+/// Formats the version information, with a trailing newline.
 pub(super) fn text(build: Build, output: VersionOutput) -> Result<String, CommandError> {
     let version = env!("CARGO_PKG_VERSION");
     let commit = build.commit.unwrap_or("unknown");
     let etcd = Minor::ALL.map(|minor| minor.to_string());
     match output {
         VersionOutput::Text => Ok(format!(
-            "quorate {version}\ncommit  {commit}\netcd    {} ({DEFAULT_VERSION} when a spec names none)\n",
+            "quorate {version}\ncommit  {commit}\netcd    {} (default {DEFAULT_VERSION})\n",
             etcd.join(", ")
         )),
         VersionOutput::Json => {
@@ -48,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_commit_that_nobody_named_is_unknown() {
+    fn the_commit_is_unknown_unless_the_build_provides_it() {
         for (source, shown) in [
             ("", "unknown"),
             ("/home/me/quorate", "unknown"),
@@ -67,6 +68,6 @@ mod tests {
     #[test]
     fn every_version_that_can_be_run_is_named() {
         let said = text(Build::default(), VersionOutput::Text).unwrap();
-        assert!(said.contains("\netcd    3.5, 3.6, 3.7 (3.6.16 when a spec names none)\n"), "{said}");
+        assert!(said.contains("\netcd    3.5, 3.6, 3.7 (default 3.6.16)\n"), "{said}");
     }
 }

@@ -1,4 +1,4 @@
-//! `--wait`: watching the status until what was asked for is there.
+//! `--wait`: polls the status until a request is complete.
 
 use std::{io::IsTerminal, time::Duration};
 
@@ -17,15 +17,14 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Who acts on what was asked for, and how often it is looked whether it is done.
+/// The component that carries out a request, and how often to poll it.
 pub(super) struct Actor {
-    /// What people call it.
+    /// The name to use in messages.
     pub name: &'static str,
-    /// From one look to the next.
-    pub look: Duration,
+    pub poll_interval: Duration,
 }
 
-/// Follows the status in a folder until `done` says so, if that was asked for.
+/// With `--wait`, polls the status of a local mode cluster until `done` returns true.
 pub(super) async fn until(
     folder: &Folder,
     args: &WaitArgs,
@@ -34,7 +33,7 @@ pub(super) async fn until(
     if !args.wait {
         return Ok(());
     }
-    let actor = Actor { name: "`quorate up`", look: POLL_INTERVAL };
+    let actor = Actor { name: "`quorate up`", poll_interval: POLL_INTERVAL };
     follow(&actor, args, async || {
         check(folder, args)?;
         let status = status::read(folder)?;
@@ -44,17 +43,19 @@ pub(super) async fn until(
     .await
 }
 
-/// Looks until it is done. On a terminal with a live view, else with a line whenever the reason changes.
+/// Polls until the request is complete or the timeout expires.
+///
+/// Shows the live view on a terminal, and otherwise prints a line whenever the reason changes.
 pub(super) async fn follow(
     actor: &Actor,
     args: &WaitArgs,
-    look: impl AsyncFn() -> Result<(ClusterStatus, bool), CommandError>,
+    poll: impl AsyncFn() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<(), CommandError> {
     let mut view = std::io::stderr().is_terminal().then(LiveView::new);
     let deadline = Instant::now() + args.timeout;
-    let mut said = String::new();
+    let mut last_reason = String::new();
     loop {
-        let (status, done) = look().await?;
+        let (status, done) = poll().await?;
         if done {
             drop(view);
             return exit::print(&format!(
@@ -65,40 +66,42 @@ pub(super) async fn follow(
         let reason = reason(&status, actor);
         match &mut view {
             Some(view) => view.show(&status),
-            None if reason != said => exit::print(&format!("{reason}\n"))?,
+            None if reason != last_reason => exit::print(&format!("{reason}\n"))?,
             None => {}
         }
-        said = reason;
+        last_reason = reason;
         if Instant::now() >= deadline {
             drop(view);
             let seconds = args.timeout.as_secs();
             return Err(CommandError::new(
                 ExitCode::TimedOut,
-                format!("not done after {seconds} s: {said}; it goes on"),
+                format!(
+                    "timed out after {seconds} s, but the operation continues; last status: {last_reason}"
+                ),
             ));
         }
-        tokio::time::sleep(actor.look).await;
+        tokio::time::sleep(actor.poll_interval).await;
     }
 }
 
-/// What is done or waited for now.
+/// Describes what the reconciler is doing or waiting for.
 fn reason(status: &ClusterStatus, actor: &Actor) -> String {
     match (&status.operation, status.condition("Progressing")) {
         (Some(operation), _) => format!("{}: {}", operation.kind, operation.reason),
         (None, Some(condition)) if condition.reason == "Settled" => {
-            format!("waiting for {} to notice", actor.name)
+            format!("waiting for {} to pick up the request", actor.name)
         }
         (None, Some(condition)) => condition.message.clone(),
         (None, None) => "no status yet".to_owned(),
     }
 }
 
-/// Refuses to wait where nobody acts on what was asked for.
+/// Rejects `--wait` if `quorate up` is not running, since nothing would act on the request.
 pub(super) fn check(folder: &Folder, args: &WaitArgs) -> Result<(), CommandError> {
     if !args.wait || Lock::is_held(folder) {
         return Ok(());
     }
     let root = folder.root().display();
-    let message = format!("`quorate up` does not run on {root}: start it with `quorate up --dir {root}`");
+    let message = format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
     Err(CommandError::new(ExitCode::NotFound, message))
 }

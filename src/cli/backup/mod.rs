@@ -1,4 +1,6 @@
-//! The commands that keep data and bring it back, on one machine and in Pods. Those that ask the operator are in `kubernetes`.
+//! The backup, restore and recovery commands, for local mode and for the Pods that work with backups.
+//!
+//! The variants that send a request to the operator are in the `kubernetes` module.
 
 pub(super) mod pod;
 pub(super) mod policy;

@@ -1,5 +1,7 @@
-//! What Pods run that work with backups: `quorate backup pod` that of an EtcdBackup, beside the programs of etcd, and `quorate backup
-//! record` that of a cluster whose changes are recorded.
+//! The entry points of the Pods that work with backups.
+//!
+//! `quorate backup pod` runs in the Pod of an EtcdBackup, which also has the etcd binaries.
+//! `quorate backup record` runs in the Pod of a cluster's change log recorder.
 
 use std::{
     fs::File,
@@ -34,57 +36,57 @@ use crate::{
     telemetry::logs::{self, Above, LogFormat},
 };
 
-/// Where Kubernetes reads how a container ended.
-const LAST_MESSAGE: &str = "/dev/termination-log";
+/// The file from which Kubernetes reads a container's termination message.
+const TERMINATION_LOG: &str = "/dev/termination-log";
 
-/// Which cluster, and which store.
+/// The cluster to back up and the backup store to write to.
 #[derive(Debug, Args)]
 pub struct MemberArgs {
-    /// Whose backup it is.
+    /// The cluster that the backup belongs to.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     of: String,
-    /// Where a member is reached; repeatable.
+    /// The client URL of a member. Can be repeated.
     #[arg(long = "member", required = true, value_name = "URL")]
     members: Vec<String>,
-    /// Where the backup is put.
+    /// The URL of the backup store.
     #[arg(long, value_name = "URL")]
     to: String,
-    /// The etcd binary, with etcdutl beside it.
+    /// The etcd binary. etcdutl must be in the same directory.
     #[arg(long, value_name = "PATH")]
     etcd: PathBuf,
 }
 
-/// `quorate backup pod`.
+/// The arguments of `quorate backup pod`.
 #[derive(Debug, Args)]
 pub struct PodArgs {
     #[command(flatten)]
     of: MemberArgs,
-    /// Do not prove the backup by a restore.
+    /// Do not verify the backup with a test restore.
     #[arg(long)]
     skip_verification: bool,
-    /// How long other backups are kept.
+    /// The retention period for older backups.
     #[arg(long, value_name = "TIME")]
     keep: Option<String>,
 }
 
-/// Makes a backup, and leaves what became of it as the last message of the container.
+/// Takes a backup and writes the outcome to the container's termination message.
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let outcome = stoppable(args.of.back_up(!args.skip_verification, args.keep.as_deref())).await;
-    leave(&match &outcome {
+    write_termination_message(&match &outcome {
         Ok(outcome) => serde_json::to_string(outcome)?,
         Err(error) => error.to_string(),
     })?;
     outcome?.proven().map(drop).map_err(CommandError::failed)
 }
 
-fn leave(message: &str) -> Result<(), FileError> {
-    // It is there in every container, and nowhere else.
+fn write_termination_message(message: &str) -> Result<(), FileError> {
+    // Kubernetes provides the file in every container. It must not be created anywhere else.
     let open =
-        || File::options().write(true).truncate(true).open(LAST_MESSAGE)?.write_all(message.as_bytes());
-    open().map_err(|error| FileError::io("writing", LAST_MESSAGE.as_ref(), error))
+        || File::options().write(true).truncate(true).open(TERMINATION_LOG)?.write_all(message.as_bytes());
+    open().map_err(|error| FileError::io("writing", TERMINATION_LOG.as_ref(), error))
 }
 
-/// Records a cluster until it is stopped, or has failed for too long.
+/// Records a cluster's changes until a stop signal arrives or recording has failed for [`RECORDER_TIMEOUT`].
 pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, Above(None));
     let (store, state, mut signals) = (args.store()?, Mutex::default(), StopSignals::listen()?);
@@ -93,19 +95,19 @@ pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandE
     let why = tokio::select! {
         never = super::record::record(recorder, async || args.member().await, back_up, &state) => match never {},
         () = signals.received() => return Ok(()),
-        why = lasting_failure(&state) => why,
+        why = persistent_failure(&state) => why,
     };
-    leave(&why)?;
+    write_termination_message(&why)?;
     Err(CommandError::failed(why))
 }
 
-async fn lasting_failure(state: &Mutex<Option<Recording>>) -> String {
-    let mut well = Instant::now();
+async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
+    let mut last_healthy = Instant::now();
     loop {
         match &*state.lock() {
-            Some(Recording::Fails(why)) if well.elapsed() > RECORDER_TIMEOUT => return why.clone(),
+            Some(Recording::Fails(why)) if last_healthy.elapsed() > RECORDER_TIMEOUT => return why.clone(),
             Some(Recording::Fails(_)) => {}
-            _ => well = Instant::now(),
+            _ => last_healthy = Instant::now(),
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -129,7 +131,8 @@ impl MemberArgs {
         Ok(job.run(&self.member().await?, &|what, done, total| progress.show(what, done, total)).await?)
     }
 
-    /// The member that a backup is taken from. Certificates are read each time, since they are renewed.
+    /// Returns the member to take a backup from. Certificates are reloaded on every call, since they get
+    /// renewed.
     async fn member(&self) -> Result<MemberClient, CommandError> {
         let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
         let password = Password::of_login(login("username")?.as_ref(), login("password")?.as_ref());
@@ -142,14 +145,15 @@ impl MemberArgs {
         backup::source(answered).cloned().ok_or_else(|| {
             let why = reports.iter().find_map(|report| report.as_ref().err());
             let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-            CommandError::failed(format!("no member serves{why}"))
+            CommandError::failed(format!("no member of cluster {} is serving{why}", self.of))
         })
     }
 }
 
-/// Those in a folder as Kubernetes mounts a Secret of the type `kubernetes.io/tls`; none where there is no such folder.
-fn credentials(folder: &Path) -> Result<Credentials, CommandError> {
-    let read = |name: &str| files::read(&folder.join(name));
+/// Loads TLS credentials from a mounted `kubernetes.io/tls` Secret. Returns empty credentials if a file is
+/// missing.
+fn credentials(dir: &Path) -> Result<Credentials, CommandError> {
+    let read = |name: &str| files::read(&dir.join(name));
     let (Some(authorities), Some(certificate), Some(key)) =
         (read("ca.crt")?, read("tls.crt")?, read("tls.key")?)
     else {

@@ -1,4 +1,6 @@
-//! `spec.backup` without Kubernetes: whoever runs the engine makes the backups that are due and records changes, beside its passes.
+//! `spec.backup` in local mode and on hosts.
+//!
+//! The process that runs the reconciler also takes the scheduled backups and records the change log.
 
 use std::{pin::pin, time::Duration};
 
@@ -25,13 +27,15 @@ use crate::{
     process::state::RecordFile,
 };
 
-/// How often the time of day is looked at while a backup is not due: timers stand still while a machine sleeps.
+/// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
+/// suspended.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
-/// How soon a spec is read again that could not be.
+/// The delay before retrying a failed read of the spec.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Does what the spec in force asks for, as long as somebody sends `generation`: that of the last pass that found the cluster
-/// serving.
+/// Applies the backup policy of the current spec until the sender of `generation` is dropped.
+///
+/// `generation` is the spec generation of the last reconcile pass that found the cluster available.
 pub async fn follow(
     site: &Site,
     mut generation: watch::Receiver<Option<i64>>,
@@ -62,7 +66,7 @@ pub async fn follow(
     }
 }
 
-/// Waits until the spec in force has another policy, and gives that with the name of the cluster.
+/// Waits until the backup policy changes, and returns the cluster name with the new policy.
 async fn changed(
     site: &Site,
     policy: Option<&(String, BackupPolicy)>,
@@ -70,7 +74,7 @@ async fn changed(
 ) -> Result<Option<(String, BackupPolicy)>, watch::error::RecvError> {
     loop {
         generation.changed().await?;
-        // The pass complains about a record that can't be read.
+        // The reconcile pass already reports an unreadable cluster record.
         let Ok(RecordFile { name, spec, .. }) = site.record().await else {
             tokio::time::sleep(RETRY_INTERVAL).await;
             generation.has_changed()?;
@@ -84,27 +88,32 @@ async fn changed(
     }
 }
 
-/// Makes each backup when it is due, and one for all that were missed while no engine ran.
+/// Takes each backup when it is due. Backups that were missed while no reconciler ran result in a single
+/// backup.
 async fn on_schedule(site: &Site, schedule: &str, spec: &EtcdBackupSpec) {
     let mut last = Timestamp::now();
-    let complain = |error| error!("{error}");
+    let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
     let begun = site.edit_backups(|file| {
         last = file.scheduled.map_or(last, |before| before.min(last));
         file.scheduled = Some(last);
     });
-    begun.await.unwrap_or_else(complain);
+    begun.await.unwrap_or_else(log_error);
     while let Some(due) = schedule::next(schedule, last) {
         while Timestamp::now() < due {
             tokio::time::sleep(elapsed(Timestamp::now(), due).min(CLOCK_INTERVAL)).await;
         }
         match back_up(site, spec, &|_, _, _| {}).await {
             Ok(outcome) => {
-                info!(place = outcome.place, others = outcome.older, "a backup is made and verified")
+                info!(
+                    location = outcome.place,
+                    retention = outcome.older,
+                    "created and verified a scheduled backup"
+                )
             }
-            Err(error) => error!("a backup failed: {error}"),
+            Err(error) => error!(%error, "scheduled backup failed"),
         }
         last = Timestamp::now();
-        site.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(complain);
+        site.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(log_error);
     }
 }
 

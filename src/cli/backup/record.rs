@@ -1,4 +1,6 @@
-//! `spec.backup.continuous`, in a Pod and in `quorate up`: a recorder is kept at work through whichever member serves.
+//! `spec.backup.continuous`: keeps the change log recorder running against any member that is serving.
+//!
+//! The recorder Pod, `quorate up` and the leading agent all use this loop.
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
@@ -16,14 +18,17 @@ use crate::{
     plan::backups::Recording,
 };
 
-/// How long a member or store that fails is left alone.
+/// The delay before retrying after a member or the backup store has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// A recorder that works is heard of every ten seconds. A store that never answers takes minutes to become an error.
+/// How long the recorder may go without reporting progress. A healthy recorder reports every ten seconds,
+/// whereas an unresponsive store takes minutes to return an error.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long after a backup that failed the next one is made.
+/// The delay before retrying a failed base backup.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(120);
 
-/// Records for ever, and says in `state` how that goes. `back_up` makes a backup for the log to begin with.
+/// Records changes forever and reports the recorder's health in `state`.
+///
+/// `back_up` is called when the change log needs a base backup to start from.
 pub(super) async fn record(
     mut recorder: Recorder<'_>,
     member: impl AsyncFn() -> Result<MemberClient, CommandError>,
@@ -31,57 +36,66 @@ pub(super) async fn record(
     state: &Mutex<Option<Recording>>,
 ) -> Infallible {
     let is_new = |now: Recording| state.lock().replace(now.clone()) != Some(now);
-    let fails = |why: String| {
+    let report_failure = |why: String| {
         if is_new(Recording::Fails(why.clone())) {
-            warn!("changes are not recorded at the moment; it is tried again: {why}");
+            warn!(error = %why, "failed to record changes, retrying");
         }
     };
-    let heard = Notify::new();
-    let show = |told| match told {
+    let progress = Notify::new();
+    let show = |event| match event {
         Told::Missing(revision) => warn!(
-            "what happened after revision {revision} was compacted before it could be recorded; from there to the next backup no \
-             moment can be brought back"
+            revision,
+            "changes after this revision were compacted before they were recorded: point-in-time recovery is \
+             not possible between this revision and the next backup"
         ),
         Told::Recorded(revision) if is_new(Recording::Works) => {
-            info!("recording: everything up to revision {revision} is in the store");
+            info!(revision, "recording changes, the change log is up to date");
         }
         Told::Recorded(_) => {}
     };
-    let tell = |told| {
-        heard.notify_one();
-        show(told);
+    let on_event = |event| {
+        progress.notify_one();
+        show(event);
     };
     is_new(Recording::Starts);
     loop {
-        let (why, rest) = match member().await {
+        let (why, delay) = match member().await {
             Err(error) => (error.to_string(), RETRY_INTERVAL),
-            Ok(member) => match watched(recorder.record(&member, &tell), &heard, fails).await {
-                Err(RecordError::NoBackup) => {
-                    is_new(Recording::Starts);
-                    match back_up().await {
-                        Ok(Outcome { place, .. }) => {
-                            info!("{place} is the backup that the log begins with");
-                            continue;
+            Ok(member) => {
+                match with_watchdog(recorder.record(&member, &on_event), &progress, report_failure).await {
+                    Err(RecordError::NoBackup) => {
+                        is_new(Recording::Starts);
+                        match back_up().await {
+                            Ok(Outcome { place, .. }) => {
+                                info!(location = place, "created the base backup for the change log");
+                                continue;
+                            }
+                            Err(error) => (error.to_string(), BACKUP_INTERVAL),
                         }
-                        Err(error) => (error.to_string(), BACKUP_INTERVAL),
                     }
+                    Err(error) => (error.to_string(), RETRY_INTERVAL),
                 }
-                Err(error) => (error.to_string(), RETRY_INTERVAL),
-            },
+            }
         };
-        fails(why);
-        tokio::time::sleep(rest).await;
+        report_failure(why);
+        tokio::time::sleep(delay).await;
     }
 }
 
-/// Awaits work, and says so while nothing is heard of it. It goes on meanwhile: a slow store may still get there.
-async fn watched<T>(work: impl Future<Output = T>, heard: &Notify, fails: impl Fn(String)) -> T {
+/// Awaits `work` and reports a failure whenever it shows no progress for [`SILENCE_TIMEOUT`].
+///
+/// The work is not canceled, because a slow store may still succeed.
+async fn with_watchdog<T>(
+    work: impl Future<Output = T>,
+    progress: &Notify,
+    report_failure: impl Fn(String),
+) -> T {
     let mut work = pin!(work);
     loop {
         tokio::select! {
             done = &mut work => return done,
-            heard = timeout(SILENCE_TIMEOUT, heard.notified()) => if heard.is_err() {
-                fails(format!("nothing got into the store for {} s", SILENCE_TIMEOUT.as_secs()));
+            notified = timeout(SILENCE_TIMEOUT, progress.notified()) => if notified.is_err() {
+                report_failure(format!("nothing was written to the backup store for {} s", SILENCE_TIMEOUT.as_secs()));
             },
         }
     }
@@ -89,15 +103,15 @@ async fn watched<T>(work: impl Future<Output = T>, heard: &Notify, fails: impl F
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
-async fn a_store_that_never_answers_is_told() {
-    let (heard, told) = (Notify::new(), Mutex::new(Vec::new()));
+async fn an_unresponsive_store_is_reported() {
+    let (progress, failures) = (Notify::new(), Mutex::new(Vec::new()));
     let work = async {
         for seconds in [20, 20, 30] {
-            assert!(told.lock().is_empty());
+            assert!(failures.lock().is_empty());
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            heard.notify_one();
+            progress.notify_one();
         }
     };
-    watched(work, &heard, |why| told.lock().push(why)).await;
-    assert_eq!(*told.lock(), ["nothing got into the store for 25 s"]);
+    with_watchdog(work, &progress, |why| failures.lock().push(why)).await;
+    assert_eq!(*failures.lock(), ["nothing was written to the backup store for 25 s"]);
 }

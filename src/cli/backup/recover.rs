@@ -1,16 +1,15 @@
-//! `quorate recover`: a cluster whose majority is gone for good goes on with what one of its members still has.
+//! `quorate recover`: rebuilds a cluster from one surviving member after a permanent loss of quorum.
 
 use std::{fmt::Display, fs, sync::Arc};
 
 use clap::Args;
 
-use super::restore::{PlaceArgs, confirm, print_next, put};
+use super::restore::{PlaceArgs, confirm, print_next, replace_data};
 use crate::{
     backup::{Origin, salvage},
     cli::{
-        ClusterArgs, Dir,
+        ClusterArgs, Dir, cluster_dir,
         exit::{self, CommandError, ExitCode},
-        folder,
         progress::{Progress, stoppable},
         status,
     },
@@ -20,29 +19,33 @@ use crate::{
     telemetry::metrics::Metrics,
 };
 
-/// What may be lost, with the revisions that a survivor's is to be held against: the highest that was seen, and that of the newest backup.
-pub fn loss(seen: Option<i64>, backup: Option<&VerifiedBackup>) -> String {
-    let mut words =
-        "what the others alone had is lost: the last writes, or all since it was cut off or stopped"
-            .to_owned();
-    words.extend(seen.map(|revision| format!(". The cluster was seen at revision {revision}")));
-    words.extend(
-        backup.map(|one| format!(". `quorate restore` has revision {} of {}", one.revision, one.time)),
-    );
-    words
+/// Returns the lines of the confirmation prompt that describe the data loss of a recovery from `survivor`.
+///
+/// They include the revisions to compare the survivor's with: the highest revision that was observed (`seen`)
+/// and the revision of the newest backup.
+pub fn data_loss(survivor: &str, seen: Option<i64>, backup: Option<&VerifiedBackup>) -> String {
+    let mut text = String::new();
+    text.extend(seen.map(|revision| format!("  last observed revision: {revision}\n")));
+    text.extend(backup.map(|VerifiedBackup { revision, time, .. }| {
+        format!("  newest backup: revision {revision}, taken at {time} (to use it, run `quorate restore`)\n")
+    }));
+    text + &format!(
+        "you will LOSE every write that had not reached {survivor}: the most recent writes, or all writes \
+         since that member was stopped or disconnected"
+    )
 }
 
-/// `quorate recover`.
+/// The arguments of `quorate recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
     #[command(flatten)]
     pub which: ClusterArgs,
-    /// The member to go on with; without it, the one that knows most.
+    /// The member to recover from. Defaults to the surviving member with the most recent data.
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
     #[command(flatten)]
     place: PlaceArgs,
-    /// Do it without a question.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
 }
@@ -52,13 +55,13 @@ pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
     if !folder.record().exists() {
         return Err(CommandError::no_cluster(&folder));
     }
-    let (_lock, record) = folder::open(&folder, &folder::wanted(&folder, None)?, None)?;
+    let (_lock, record) = cluster_dir::open(&folder, &cluster_dir::read_manifest(&folder, None)?, None)?;
     let platform = ProcessPlatform::new(folder.clone(), Binaries::default(), 0);
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(platform.glance()?, &mut clients, Policy::default(), None).await;
     let (survivors, lost) = voters(&world, args)?;
     let seen = status::read(&folder).ok().and_then(|status| status.revision);
-    // Of an `up` that was killed. Without a quorum they serve nobody.
+    // Stop members that a killed `quorate up` left running. Without a quorum they serve no clients.
     platform.members.stop_all().await?;
     let (programs, _) = args.place.programs(&record).await?;
     let work = Work::begin(folder.verifying())?;
@@ -69,92 +72,111 @@ pub async fn run(dir: &Dir, args: &RecoverArgs) -> Result<(), CommandError> {
         let place = work.folder().join(&name.0);
         fs::create_dir_all(&place)?;
         let data = folder.member(&name).data();
-        let one = stoppable(async { Ok(salvage(&programs, &data, &place, &on_progress).await) }).await?;
-        saved.push((name, one.map(|one| (one.revision, one.file))));
+        let copy = stoppable(async { Ok(salvage(&programs, &data, &place, &on_progress).await) }).await?;
+        saved.push((name, copy.map(|copy| (copy.revision, copy.file))));
     }
     drop(progress);
     let (name, file, what) = choose(&world, (&lost, seen), saved)?;
     confirm(&what, args.yes)?;
-    put(&folder, &record, &Origin::Survivor(name, file), &args.place).await?;
+    replace_data(&folder, &record, &Origin::Survivor(name, file), &args.place).await?;
     print_next(&folder)
 }
 
-/// A survivor, with the revision and the place of its snapshot.
+/// A surviving member, with the revision and location of its snapshot or the error that prevented one.
 type Saved<Place, E> = (MemberName, Result<(i64, Place), E>);
 
-/// The survivor that knows most, the place of its snapshot, and what a person is asked.
+/// Picks the survivor with the highest revision. Returns its name, the location of its snapshot and the
+/// confirmation prompt.
 pub fn choose<Place>(
     world: &World,
     (lost, seen): (&[String], Option<i64>),
     tried: Vec<Saved<Place, impl Display>>,
 ) -> Result<(MemberName, Place, String), CommandError> {
     let mut saved = Vec::new();
-    for (name, one) in tried {
-        match one {
+    for (name, snapshot) in tried {
+        match snapshot {
             Ok((revision, place)) => saved.push((name, revision, place)),
-            Err(error) => exit::note(&format!("the data of {name} can't be used: {error}")),
+            Err(error) => exit::note(&format!("cannot use the data of member {name}: {error}")),
         }
     }
     let known: Vec<_> =
         saved.iter().map(|(name, revision, _)| format!("{name} (revision {revision})")).collect();
-    // What is committed is the same for all, so that the highest revision has all that the others have.
+    // Committed history is the same on every member, so the highest revision includes all the lower ones.
     let Some((name, _, place)) = saved.into_iter().max_by_key(|(_, revision, _)| *revision) else {
         return Err(CommandError::failed(
-            "nothing was changed; restore a backup: `quorate restore --from URL`",
+            "cannot recover: no candidate member has usable data, and no data was changed; restore a backup \
+             with `quorate restore --from URL`",
         ));
     };
-    let what = format!(
-        "lost: {}. Left: {}. Cluster {} will go on with the data of {name}; {}. All data that is there now is set aside, not \
-         deleted",
-        lost.join(", "),
-        known.join(", "),
-        world.cluster,
-        loss(seen, world.backups.as_ref().and_then(|backups| backups.newest.as_ref()))
-    );
+    let backup = world.backups.as_ref().and_then(|backups| backups.newest.as_ref());
+    let what = [
+        format!("cluster {} will be recovered from the data of member {name}", world.cluster),
+        format!("  lost members: {}", lost.join(", ")),
+        format!("  candidate members: {}", known.join(", ")),
+        data_loss(&name.0, seen, backup),
+        "all existing data will be moved aside, not deleted".to_owned(),
+    ]
+    .join("\n");
     Ok((name, place, what))
 }
 
-/// Why there is no recovery before a join has ended.
-pub const DURING_A_JOIN: &str = "the old members may serve on, and then there would be two clusters: bring them back, or restore a snapshot of theirs";
+/// The error for a recovery that is requested during a migration.
+pub const DURING_MIGRATION: &str = "cannot recover during a migration: the source members may still be \
+                                    serving, which would leave two clusters; bring the source members back, \
+                                    or restore a snapshot of the source cluster";
 
-/// The members that still have their data, and the others with the reason. Refuses where that is no case for this.
+/// Returns the members that still have their data, and a description of each lost member.
+///
+/// Fails if a recovery is unnecessary, impossible or unsafe.
 pub fn voters(world: &World, args: &RecoverArgs) -> Result<(Vec<MemberName>, Vec<String>), CommandError> {
     let refused = |message: String| Err(CommandError::new(ExitCode::Refused, message));
     if matches!(world.membership, Membership::Known(_)) {
-        return refused(format!("cluster {} serves: take a backup now (`quorate backup`)", world.cluster));
+        return refused(format!(
+            "cannot recover cluster {}: it still has a quorum; take a backup now with `quorate backup`",
+            world.cluster
+        ));
     }
     if world.record.open_join().is_some() {
-        return refused(DURING_A_JOIN.into());
+        return refused(DURING_MIGRATION.into());
     }
-    let admitted = world.incarnations.iter().filter(|one| one.admission.is_some());
-    // To the plan silence is no evidence, but here a person says that those hosts are gone. One that answers tells its time.
-    let silent = |one: &Incarnation| {
-        world.hosts.iter().find(|host| host.name == one.node && one.ahead.is_none())?.trouble.clone()
+    let admitted = world.incarnations.iter().filter(|member| member.admission.is_some());
+    // The planner never treats an unreachable host as data loss, but by running this command an administrator
+    // declares those hosts lost. A reachable host reports its clock, which sets `ahead`.
+    let silent = |member: &Incarnation| {
+        world.hosts.iter().find(|host| host.name == member.node && member.ahead.is_none())?.trouble.clone()
     };
-    let fault = |one: &Incarnation| silent(one).or_else(|| one.data_fault());
-    let (intact, lost): (Vec<_>, Vec<_>) = admitted.partition(|one| one.data.present && fault(one).is_none());
-    // Of a member whose folder was deleted as a whole nothing is known.
+    let fault = |member: &Incarnation| silent(member).or_else(|| member.data_fault());
+    let (intact, lost): (Vec<_>, Vec<_>) =
+        admitted.partition(|member| member.data.present && fault(member).is_none());
+    // A member whose whole directory was deleted does not appear in the observed state.
     let count = (intact.len() + lost.len()).max(world.desired.size.get());
     let unknown = count - intact.len() - lost.len();
     if intact.len() >= quorum(count) {
         return refused(format!(
-            "{} of {count} members have their data: `quorate up` starts them, and no write is lost",
+            "cluster {} does not need recovery: {} of {count} members still have their data; start them with \
+             `quorate up`, which loses no writes",
+            world.cluster,
             intact.len()
         ));
     }
     if intact.is_empty() {
-        return refused("no member has data: restore a backup, `quorate restore --from URL`".to_owned());
+        return refused(format!(
+            "cannot recover cluster {}: no member has data; restore a backup with `quorate restore --from URL`",
+            world.cluster
+        ));
     }
-    let why = |one: &Incarnation| fault(one).unwrap_or_else(|| "it has no data".to_owned());
-    let mut lost: Vec<_> = lost.into_iter().map(|one| format!("{} ({})", one.name, why(one))).collect();
+    let why = |member: &Incarnation| fault(member).unwrap_or_else(|| "no data".to_owned());
+    let mut lost: Vec<_> =
+        lost.into_iter().map(|member| format!("{} ({})", member.name, why(member))).collect();
     if unknown > 0 {
-        lost.push(format!("{unknown} whose folders are gone"));
+        lost.push(format!("{unknown} unknown (member directory missing)"));
     }
-    let mut survivors: Vec<_> = intact.into_iter().map(|one| one.name.clone()).collect();
+    let mut survivors: Vec<_> = intact.into_iter().map(|member| member.name.clone()).collect();
     if let Some(name) = &args.member {
-        survivors.retain(|one| one.0 == *name);
+        survivors.retain(|member| member.0 == *name);
         if survivors.is_empty() {
-            return Err(CommandError::new(ExitCode::NotFound, format!("{name} is no member with data")));
+            let message = format!("cannot recover from {name}: no member with that name has usable data");
+            return Err(CommandError::new(ExitCode::NotFound, message));
         }
     }
     Ok((survivors, lost))

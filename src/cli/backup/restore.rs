@@ -1,4 +1,4 @@
-//! `quorate restore`: the cluster of a folder from a backup.
+//! `quorate restore` in local mode, and the arguments and prompts that all platforms share.
 
 use std::{
     io::{IsTerminal, stdin},
@@ -16,9 +16,8 @@ use crate::{
         FindError, Origin, Programs, RestoreError, Restored, Seed, Source, layout::Until, store::environment,
     },
     cli::{
-        ClusterArgs, Dir,
+        ClusterArgs, Dir, cluster_dir,
         exit::{self, CommandError, ExitCode},
-        folder,
         progress::{Progress, stoppable},
         status,
     },
@@ -29,28 +28,29 @@ use crate::{
     telemetry::metrics::Metrics,
 };
 
-/// `quorate restore`.
+/// The arguments of `quorate restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
     pub which: ClusterArgs,
-    /// The store that `quorate backup` wrote to, a file of `etcdctl snapshot save`, or the data folder of an etcd that does not
-    /// run; without it, the store of spec.backup.
+    /// A backup store, a file from `etcdctl snapshot save`, or the data directory of a stopped etcd. Defaults
+    /// to the store in spec.backup.
     #[arg(long = "from", value_name = "URL|FILE")]
     url: Option<String>,
-    /// Whose backup, if not the cluster's own; NAME alone is a cluster of one machine.
+    /// Restore a backup of another cluster. Use NAME alone for a cluster in local mode or on hosts.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     of: Option<String>,
-    /// The data as it was then: a time such as 2026-12-19T10:04:59Z, or a revision. Without spec.backup.continuous that is the
-    /// newest backup of then or before.
+    /// The point to restore to: a time such as 2026-12-19T10:04:59Z, or a revision. Without
+    /// spec.backup.continuous, the newest backup at or before that point is restored.
     #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = moment)]
     at: Moment,
-    /// The EtcdCluster manifest of a new cluster; without it, the folder's cluster.yaml.
+    /// The manifest of a new cluster to create from the backup (not on Kubernetes). Defaults to cluster.yaml
+    /// in the cluster directory.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     pub place: PlaceArgs,
-    /// Replace the data that is there without a question.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -58,7 +58,8 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// What is to be restored into the cluster `own`. It is never another cluster's backup unless a person said so.
+    /// Returns the backup source for the cluster `own`. Another cluster's backup is used only if `--of` is
+    /// given.
     pub fn source(&self, own: &str, policy: Option<&BackupPolicy>) -> Result<BackupSource, CommandError> {
         let of = self.of.as_deref().unwrap_or(own);
         Ok(BackupSource {
@@ -69,19 +70,20 @@ impl RestoreArgs {
     }
 }
 
-/// What the first member of a folder's cluster is made with.
+/// The etcd binary and port for the first member of a restored cluster.
 #[derive(Debug, Args)]
 pub struct PlaceArgs {
-    /// An etcd binary, with etcdutl beside it; repeatable, one a version. Without it, `etcd` in PATH.
+    /// An etcd binary, with etcdutl in the same directory. Repeat for each version. Defaults to `etcd` in
+    /// PATH.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
     pub etcd: Vec<PathBuf>,
-    /// The first port to try for the first member.
+    /// The first port to try for the restored member (local mode).
     #[arg(long, default_value_t = 2379, value_name = "PORT")]
     pub port: u16,
 }
 
 impl PlaceArgs {
-    /// The programs of the version that a cluster wants, and all that there are.
+    /// Returns the etcd and etcdutl binaries of the cluster's desired version, and all etcd binaries found.
     pub async fn programs(&self, record: &RecordFile) -> Result<(Programs, Binaries), CommandError> {
         let desired = validate::check(&record.name, &record.spec)
             .map_err(|problems| CommandError::refused(&problems))?;
@@ -92,7 +94,7 @@ impl PlaceArgs {
     }
 }
 
-/// `latest`, or up to a time or revision.
+/// The value of `--at`: a time or revision, or `None` for `latest`.
 #[derive(Debug, Clone, Copy)]
 struct Moment(Option<Until>);
 
@@ -100,7 +102,9 @@ fn moment(text: &str) -> Result<Moment, String> {
     match text {
         "latest" => Ok(Moment(None)),
         time => time.parse().map(|time| Moment(Some(time))).map_err(|error| {
-            format!("{error}; use latest, a revision, or a time with its zone such as 2026-12-19T10:04:59Z")
+            format!(
+                "{error}; use `latest`, a revision, or a time with a time zone, such as 2026-12-19T10:04:59Z"
+            )
         }),
     }
 }
@@ -111,29 +115,36 @@ pub async fn run(dir: &Dir, args: &RestoreArgs, wanted: &(String, Manifest)) -> 
     let origin = find(&args.source(cluster, wanted.1.spec.backup.as_ref())?, cluster).await?;
     if !files::names(&folder.members())?.is_empty() {
         let root = folder.root().display();
-        let what = format!(
-            "the data of cluster {cluster} in {root} will be replaced by {origin}; what is there now is set aside, not deleted"
-        );
-        // A record that is damaged is told of next.
+        let what = prompt(&format!("cluster {cluster} in {root}"), &origin);
+        // A damaged cluster record is reported below, when the directory is opened.
         let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
-        warn_of_join(record.is_some_and(|file| file.record.open_join().is_some()));
+        warn_about_migration(record.is_some_and(|file| file.record.open_join().is_some()));
         confirm(&what, args.yes)?;
     }
-    let (_lock, record) = folder::open(&folder, wanted, args.file.as_deref())?;
-    put(&folder, &record, &origin, &args.place).await?;
+    let (_lock, record) = cluster_dir::open(&folder, wanted, args.file.as_deref())?;
+    replace_data(&folder, &record, &origin, &args.place).await?;
     print_next(&folder)
 }
 
-/// Says what a restore means while a join is open.
-pub fn warn_of_join(open: bool) {
+/// Returns the confirmation prompt for restoring `cluster` from `origin`, in local mode or on hosts.
+pub fn prompt(cluster: &str, origin: &Origin) -> String {
+    format!(
+        "all data of {cluster} will be REPLACED\n  restore from: {origin}\n\
+         the current data will be moved aside, not deleted"
+    )
+}
+
+/// Warns that a restore during a migration splits the cluster in two.
+pub fn warn_about_migration(open: bool) {
     if open {
         exit::note(
-            "warning: the old members keep their data, so there will be two clusters; `quorate join finish` avoids that",
+            "warning: a migration is in progress and the source members keep their data, so a restore leaves two \
+             clusters; run `quorate join finish` first to avoid that",
         );
     }
 }
 
-/// Finds the data for a cluster of this machine.
+/// Finds the data to restore for the cluster `own`, using the store settings in this process's environment.
 pub async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError> {
     let at = from.at.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?;
     let source = Source {
@@ -151,52 +162,56 @@ pub async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError
     })
 }
 
-/// Asks before data is replaced.
+/// Prints `what`, which may have several lines, and asks for confirmation unless `yes` is set.
+///
+/// Fails without asking if standard input is not a terminal.
 pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
     if yes {
         return Ok(());
     }
     if !stdin().is_terminal() {
-        return Err(CommandError::new(ExitCode::Refused, format!("{what}. Add --yes if you mean it")));
+        let message = format!("{what}\nconfirmation required: run the command again with --yes to continue");
+        return Err(CommandError::new(ExitCode::Refused, message));
     }
-    exit::note(&format!("{what}. Go on? [y/N]"));
+    what.lines().for_each(exit::note);
+    exit::note("continue? [y/N]");
     let mut answer = String::new();
     stdin().read_line(&mut answer)?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
-        _ => Err(CommandError::new(ExitCode::Refused, "nothing was changed")),
+        _ => Err(CommandError::new(ExitCode::Refused, "canceled, no data was changed")),
     }
 }
 
-/// Puts data in the place of that of a cluster, whose folder is locked, and says what came back.
-pub async fn put(
+/// Replaces a cluster's data with `origin` and prints a summary. The caller must hold the directory lock.
+pub async fn replace_data(
     folder: &Folder,
     record: &RecordFile,
     origin: &Origin,
     place: &PlaceArgs,
 ) -> Result<(), CommandError> {
-    let Restored { mut notes, .. } = stoppable(make(folder, record, origin, place)).await?;
+    let Restored { mut notes, .. } = stoppable(stage(folder, record, origin, place)).await?;
     if let Some(former) = restore::commit(folder)? {
         notes.push((
-            "before".into(),
-            format!("the former data is in {}; delete it when you are sure", former.display()),
+            "old data".into(),
+            format!("moved to {}; delete it after you have checked the cluster", former.display()),
         ));
     }
     print_notes(&notes)
 }
 
-/// Says what came back.
+/// Prints the summary of a restore, one labeled line for each note.
 pub fn print_notes(notes: &[(String, String)]) -> Result<(), CommandError> {
-    notes.iter().try_for_each(|(word, text)| exit::print(&format!("{word:<10}{text}\n")))
+    notes.iter().try_for_each(|(label, text)| exit::print(&format!("{label:<10}{text}\n")))
 }
 
-/// Says what is left to do after that.
+/// Prints the command that starts the restored cluster.
 pub fn print_next(folder: &Folder) -> Result<(), CommandError> {
     exit::print(&format!("next      quorate up --dir {}\n", folder.root().display()))
 }
 
-/// Makes the first member beside what is there, which is not touched before all is done.
-async fn make(
+/// Restores the first member into a staging directory. The existing data is untouched until that succeeds.
+async fn stage(
     folder: &Folder,
     record: &RecordFile,
     origin: &Origin,
@@ -216,13 +231,13 @@ async fn make(
     let restored =
         origin.restore(&programs, &seed, seen, &|what, done, total| progress.show(what, done, total)).await?;
     engine.platform().record_restored(&name, &token, &restored, record)?;
-    // Of an `up` that was killed: only now, when there is something to take their place.
+    // Stop members that a killed `quorate up` left running, but only once their replacement is ready.
     Members::new(folder.clone(), Binaries::default()).stop_all().await?;
     work.keep();
     Ok(restored)
 }
 
-/// Makes the place of the first member as the rules make it for a new cluster.
+/// Reserves the first member by running the planner as for a new cluster.
 async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName, CommandError> {
     loop {
         let (world, _) = engine.observe().await?;

@@ -1,4 +1,4 @@
-//! Which store a command means: the one that its flags name, else that of `spec.backup`.
+//! Selects the backup store of a command: the store in its flags, or else the store in `spec.backup`.
 
 use clap::Args;
 
@@ -10,19 +10,19 @@ use crate::{
     },
 };
 
-/// What names a store beside its URL.
+/// The Kubernetes flags that select a backup store, in addition to its URL.
 #[derive(Debug, Args)]
 pub struct StoreArgs {
-    /// The Secret with the settings of the store, such as AWS_ACCESS_KEY_ID.
+    /// The Secret with the backup store's settings, such as AWS_ACCESS_KEY_ID.
     #[arg(long, help_heading = target::HEADING, value_name = "NAME", requires = "url")]
     secret: Option<String>,
-    /// A claim whose volume is the store, in place of a URL, and a folder or file on it.
+    /// Use a PVC as the backup store instead of a URL, optionally with a path on the volume.
     #[arg(long, help_heading = target::HEADING, value_name = "NAME[/PATH]", conflicts_with_all = ["url", "secret"])]
     claim: Option<String>,
 }
 
 impl StoreArgs {
-    /// The store that is meant.
+    /// Returns the store that the flags select, or else the store of `policy`.
     pub(super) fn store(
         &self,
         url: Option<&str>,
@@ -32,7 +32,7 @@ impl StoreArgs {
             let none = || {
                 CommandError::new(
                     ExitCode::NotFound,
-                    "the cluster has no spec.backup: name a store (see --help)",
+                    "no backup store: the cluster has no spec.backup, so specify a store (see --help)",
                 )
             };
             return policy.map(|policy| policy.store.clone()).ok_or_else(none);
@@ -43,11 +43,11 @@ impl StoreArgs {
     }
 }
 
-/// The URL of a store on one machine.
+/// Returns the URL of a store for local mode or hosts. Fails if the store refers to a PVC or a Secret.
 pub(super) fn url(store: &BackupStore) -> Result<String, CommandError> {
     if store.claim_name.is_some() || store.secret_name.is_some() {
-        let message = "claims and Secrets are for Kubernetes (-n NAMESPACE); on one machine a store is a URL or a folder, and its \
-                       settings are in the environment";
+        let message = "PVCs and Secrets are only available on Kubernetes (-n NAMESPACE); in local mode and on \
+                       hosts, use a URL or a directory and set the store's settings in the environment";
         return Err(CommandError::new(ExitCode::Refused, message));
     }
     Ok(store.address(""))

@@ -1,4 +1,4 @@
-//! `quorate backup`: from a cluster into a store, and what a store has.
+//! `quorate backup` in local mode and on hosts, and `quorate backup list`.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{
         store::{Store, StoreError, environment},
     },
     cli::{
-        ClusterArgs, Dir,
+        ClusterArgs, Dir, examples,
         exit::{self, CommandError, ExitCode},
         progress::{Progress, stoppable},
         site::Site,
@@ -31,7 +31,7 @@ use crate::{
     telemetry::metrics::Metrics,
 };
 
-/// `quorate backup`.
+/// The arguments of `quorate backup`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct BackupArgs {
@@ -39,13 +39,14 @@ pub struct BackupArgs {
     pub command: Option<BackupCommand>,
     #[command(flatten)]
     pub which: ClusterArgs,
-    /// Where to: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a folder; without it, the store of spec.backup.
+    /// The backup store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or a directory.
+    /// Defaults to the store in spec.backup.
     #[arg(long = "to", value_name = "URL")]
     url: Option<String>,
-    /// Do not prove the backup by a restore. It may then turn out to be worth nothing when it is needed.
+    /// Do not verify the backup with a test restore. An unverified backup may turn out to be unusable.
     #[arg(long)]
     skip_verification: bool,
-    /// Delete other backups of this cluster that are older than this, such as 14d or 36h, once the new one is proven.
+    /// After verification, delete this cluster's backups that are older than this, such as 14d or 36h.
     #[arg(long, value_name = "TIME", value_parser = keep, conflicts_with = "skip_verification")]
     keep: Option<String>,
     #[command(flatten)]
@@ -53,7 +54,10 @@ pub struct BackupArgs {
 }
 
 impl BackupArgs {
-    /// The backup that is asked for of a cluster. Into the store of `spec.backup` it goes with the identity of that.
+    /// Returns the spec of the requested backup.
+    ///
+    /// A backup to the store in `spec.backup` inherits that policy's Pod template, and with it the identity
+    /// that has access to the store.
     pub fn spec(
         &self,
         cluster: String,
@@ -72,27 +76,32 @@ impl BackupArgs {
     }
 }
 
-/// What else there is to do with backups.
+/// The subcommands of `quorate backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// List the backups that a store has.
+    /// List the backups in a backup store.
+    ///
+    /// The store is read directly, with the settings in the environment, such as AWS_ACCESS_KEY_ID. No
+    /// running cluster is needed.
+    #[command(after_help = examples::BACKUP_LIST)]
     List {
-        /// Where they are; with /NAMESPACE/NAME behind it, those of one cluster (`_` is the namespace on one machine).
+        /// The backup store. Append /NAMESPACE/NAME to list one cluster's backups (the namespace is `_` in
+        /// local mode and on hosts).
         #[arg(long, value_name = "URL")]
         from: String,
     },
-    /// Make a backup, as the Pod of an EtcdBackup does.
+    /// Take a backup (entry point of an EtcdBackup's Pod).
     #[command(hide = true)]
     Pod(PodArgs),
-    /// Record a cluster, as the Pod for `spec.backup.continuous` does.
+    /// Record the change log (entry point of the recorder Pod).
     #[command(hide = true)]
     Record(MemberArgs),
 }
 
-/// Reads how long backups are kept.
+/// Validates the retention period of `--keep`.
 fn keep(text: &str) -> Result<String, &'static str> {
     let known = schedule::oldest(text, Timestamp::now()).map(|_| text.to_owned());
-    known.ok_or("write a number of hours or days, such as 36h or 14d")
+    known.ok_or("expected a number of hours or days, such as 36h or 14d")
 }
 
 pub async fn run(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
@@ -105,11 +114,11 @@ pub async fn run(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
     drop(progress);
     let (size, time) = (amount(manifest.size.cast_signed()), format!("{:.3}", manifest.time));
     let mut text = summary(&place, manifest.revision, &size, &time, manifest.verified.is_some());
-    text.extend(older.map(|older| format!("others    {older}\n")));
+    text.extend(older.map(|older| format!("retention {older}\n")));
     exit::print(&text)
 }
 
-/// Backs up the cluster of a folder, and leaves what became of it for the status. One that fails its verification is an error.
+/// Backs up a cluster and saves the outcome for its status. Returns an error if verification fails.
 pub async fn back_up(
     site: &Site,
     spec: &EtcdBackupSpec,
@@ -118,9 +127,10 @@ pub async fn back_up(
     let work = Work::begin_in_turn(site.scratch()).await?;
     let outcome = async {
         let store = &Store::open(&store::url(&spec.store)?, &environment())?;
-        let (one, member) = source(site).await?;
-        // Before anything is written: a backup that can't be verified is no surprise for its end.
-        let programs = (!spec.skip_verification).then(|| programs(site, &one)).transpose()?;
+        let (member, client) = source(site).await?;
+        // Look for the binaries first, so that a backup that cannot be verified fails before anything is
+        // written.
+        let programs = (!spec.skip_verification).then(|| programs(site, &member)).transpose()?;
         let job = Job {
             store,
             owner: Owner::named(&spec.cluster),
@@ -128,59 +138,59 @@ pub async fn back_up(
             scratch: work.folder(),
             keep: spec.keep.as_deref(),
         };
-        job.run(&member, on_progress).await?.proven().map_err(CommandError::failed)
+        job.run(&client, on_progress).await?.proven().map_err(CommandError::failed)
     }
     .await;
     if let Err(error) =
         site.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
     {
-        exit::note(&format!("the status will not show this backup: {error}"));
+        exit::note(&format!("warning: cannot save the result of this backup in the cluster status: {error}"));
     }
     outcome
 }
 
-/// The member to ask.
+/// Returns the member to take a backup from, and a client for it.
 pub async fn source(site: &Site) -> Result<(Incarnation, MemberClient), CommandError> {
     let (observed, _) = site.glance().await?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let world = look(observed, &mut clients, Policy::default(), None).await;
-    let reports = world.incarnations.iter().filter_map(|one| Some((one, one.report.as_ref()?)));
-    let member =
-        backup::source(reports).and_then(|one| Some((one.clone(), endpoints.get(&one.name)?.clone())));
-    let (one, endpoint) = member.ok_or_else(|| {
+    let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
+    let chosen = backup::source(reports)
+        .and_then(|member| Some((member.clone(), endpoints.get(&member.name)?.clone())));
+    let (member, endpoint) = chosen.ok_or_else(|| {
         let message = format!(
-            "no member of {} serves, so there is nobody to take a backup from: `quorate status` says why. If the majority is \
-             gone for good, see docs/backup.md",
+            "cannot back up cluster {}: no member is serving; run `quorate status` to find out why. If quorum is \
+             permanently lost, see docs/backup.md",
             world.cluster
         );
         CommandError::new(ExitCode::NotFound, message)
     })?;
-    Ok((one, MemberClient::new(endpoint, Http::with(credentials), None)))
+    Ok((member, MemberClient::new(endpoint, Http::with(credentials), None)))
 }
 
-/// Those of the very version that the member runs.
+/// Returns the etcd and etcdutl binaries of the exact version that `member` runs.
 fn programs(site: &Site, member: &Incarnation) -> Result<Programs, CommandError> {
     let etcd = site.etcd(member).map_err(CommandError::failed)?;
     Programs::beside(&etcd).map_err(|error| {
-        CommandError::failed(format!("{error}, or leave the proof out with --skip-verification"))
+        CommandError::failed(format!("{error}, or skip verification with --skip-verification"))
     })
 }
 
-/// A backup that is there, for a person.
+/// Formats the summary of a completed backup.
 pub fn summary(place: &str, revision: i64, size: &str, time: &str, verified: bool) -> String {
-    let verified = if verified { "yes: it was restored, and holds what the cluster held" } else { "no" };
+    let verified = if verified { "yes (a test restore matched the cluster's data)" } else { "no" };
     format!(
         "backup    {place}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n"
     )
 }
 
-/// `quorate backup list`.
+/// Runs `quorate backup list`.
 pub async fn list(from: &str) -> Result<(), CommandError> {
     let store = Store::open(from, &environment())?;
     let places = store.list().await?;
     if places.is_empty() {
-        return Err(CommandError::new(ExitCode::NotFound, format!("there is no backup in {from}")));
+        return Err(CommandError::new(ExitCode::NotFound, format!("no backups found in {from}")));
     }
     let mut rows = Vec::new();
     for (place, manifest) in places.iter().zip(store.manifests(&places).await) {

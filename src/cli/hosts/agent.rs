@@ -1,4 +1,4 @@
-//! `quorate host run`: the agent, with what a program has around it: logs, metrics, signals, and backups beside the engine.
+//! `quorate host run`: runs the agent with logging, metrics, signal handling and scheduled backups.
 
 use std::{fmt, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -25,21 +25,21 @@ use crate::{
     },
 };
 
-/// How long the member waits for its turn to be stopped; the compose file grants a minute.
-const TURN_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long etcd may take to hear that the engine ends.
+/// How long to wait until the member can be stopped safely. The compose file's grace period is one minute.
+const SAFE_STOP_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long to wait for etcd to confirm that this agent has resigned as the leading agent.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `quorate host run`.
+/// The arguments of `quorate host run`.
 #[derive(Debug, Args)]
 pub struct RunArgs {
-    /// The agent's folder; it has to exist.
+    /// The agent's state directory, which must exist.
     #[arg(long, default_value = AGENT, value_name = "DIR")]
     dir: PathBuf,
-    /// Where to serve /metrics, /healthz and /readyz, for instance 0.0.0.0:9180.
+    /// The address to serve /metrics, /healthz and /readyz on, such as 0.0.0.0:9180.
     #[arg(long, env = "QUORATE_HTTP", value_name = "ADDRESS")]
     http: Option<SocketAddr>,
-    /// When told to end, have the member stopped first, as in a roll: for a container, where etcd ends with its agent.
+    /// Stop the member gracefully before exiting. Use this in a container, where etcd exits with the agent.
     #[arg(long)]
     stop_member: bool,
 }
@@ -53,22 +53,22 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
         listen(args.http).await?.map(|listener| http::serve(listener, Pages(Arc::clone(&agent.metrics))));
     let backups = async |generation, recording: &_| match Admin::open(folder.clone()) {
         Ok(admin) => policy::follow(&Site::Hosts(Box::new(admin)), generation, recording).await,
-        Err(error) => error!("no backups are made: {error}"),
+        Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
     };
     let ended = async {
         signals.received().await;
         if args.stop_member
-            && !matches!(timeout(TURN_TIMEOUT, stop_in_turn(&agent, &folder)).await, Ok(Ok(())))
+            && !matches!(timeout(SAFE_STOP_TIMEOUT, stop_safely(&agent, &folder)).await, Ok(Ok(())))
         {
-            warn!("the member is stopped although the cluster could not let it go");
+            warn!("cannot stop the member safely, stopping it anyway");
         }
     };
     tokio::select! {
         Err(error) = agent.run(backups) => return Err(error.into()),
-        Some(result) = OptionFuture::from(pages) => return Err(CommandError::failed(format!("the HTTP server ended: {result:?}"))),
+        Some(result) = OptionFuture::from(pages) => return Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
         () = Box::pin(ended) => {}
     }
-    // Otherwise the lease runs out.
+    // If resigning fails, the lease expires on its own.
     let _ = timeout(RESIGN_TIMEOUT, agent.resign()).await;
     if args.stop_member {
         agent.stop_member().await?;
@@ -76,8 +76,9 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
     Ok(())
 }
 
-/// A restart goes through the gate: the others are a quorum, clients are told, and leadership is handed over.
-async fn stop_in_turn(agent: &Agent, folder: &HostFolder) -> Result<(), HostsError> {
+/// Stops the member by requesting a restart, so that the reconciler first checks the quorum, drains clients
+/// and transfers leadership.
+async fn stop_safely(agent: &Agent, folder: &HostFolder) -> Result<(), HostsError> {
     let Some(member) = agent.member() else { return Ok(()) };
     let admin = Admin::open(folder.clone())?;
     tokio::select! {
@@ -87,7 +88,7 @@ async fn stop_in_turn(agent: &Agent, folder: &HostFolder) -> Result<(), HostsErr
     }
 }
 
-/// All of an agent runs on one thread, so that one which answers here works.
+/// The agent's HTTP endpoints. The agent runs on a single thread, so any response shows that it is healthy.
 struct Pages(Arc<Mutex<Arc<Metrics>>>);
 
 impl Program for Pages {

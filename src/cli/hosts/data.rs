@@ -1,4 +1,6 @@
-//! `quorate restore` and `quorate recover`. The store is read where the command runs, with the settings of its environment.
+//! `quorate restore` and `quorate recover` on hosts.
+//!
+//! The backup store is read on the machine that runs the command, with the settings in its environment.
 
 use std::path::PathBuf;
 
@@ -29,17 +31,15 @@ pub async fn restore(admin: &Admin, args: &RestoreArgs) -> Result<(), CommandErr
     let mut replica = admin.survey().await?.replica;
     let RecordFile { name, spec, .. } = &replica.register.cluster;
     let origin = restore::find(&args.source(name, spec.backup.as_ref())?, name).await?;
-    let what = format!(
-        "the data of cluster {name} will be replaced by {origin}; what is there now is set aside, not deleted"
-    );
-    restore::warn_of_join(replica.register.cluster.record.open_join().is_some());
-    confirm(&(what + &keep_off(&admin.world(&replica).await?)), args.yes)?;
+    let what = restore::prompt(&format!("cluster {name}"), &origin);
+    restore::warn_about_migration(replica.register.cluster.record.open_join().is_some());
+    confirm(&(what + &unreachable_hosts_warning(&admin.world(&replica).await?)), args.yes)?;
     admin.renew_agents(&mut replica).await;
-    put(admin, replica, &origin, &args.place.etcd).await
+    replace_data(admin, replica, &origin, &args.place.etcd).await
 }
 
-/// Puts data in the place of that of a cluster, if it has any.
-pub(super) async fn put(
+/// Restores a cluster from `origin`, replacing any data that it has.
+pub(super) async fn replace_data(
     admin: &Admin,
     replica: Replica,
     origin: &Origin,
@@ -60,47 +60,48 @@ pub(super) async fn put(
             .await?
             .incarnations
             .iter()
-            .filter_map(|one| Some(one.report.as_ref()?.revision))
+            .filter_map(|member| Some(member.report.as_ref()?.revision))
             .max();
         let seeded = admin.seed(replica, &host, seen.max(newest), notes).await?;
         Ok((host, seeded))
     })
     .await?;
-    begin(admin, &host, seeded).await
+    commit(admin, &host, seeded).await
 }
 
 pub async fn recover(admin: &Admin, args: &RecoverArgs) -> Result<(), CommandError> {
     let mut replica = admin.survey().await?.replica;
     let world = admin.world(&replica).await?;
     let (survivors, lost) = recover::voters(&world, args)?;
-    let placed = replica.register.placed().filter(|(one, _)| survivors.contains(&one.name));
-    let saved = join_all(placed.map(async |(one, host)| {
-        let revision = admin.salvage(host, &one.name).await;
-        (one.name.clone(), revision.map(|revision| (revision, host.clone())))
+    let placed = replica.register.placed().filter(|(member, _)| survivors.contains(&member.name));
+    let saved = join_all(placed.map(async |(member, host)| {
+        let revision = admin.salvage(host, &member.name).await;
+        (member.name.clone(), revision.map(|revision| (revision, host.clone())))
     }));
     let (name, host, what) = recover::choose(&world, (&lost, None), saved.await)?;
-    confirm(&(what + &keep_off(&world)), args.yes)?;
+    confirm(&(what + &unreachable_hosts_warning(&world)), args.yes)?;
     let before = replica.clone();
     admin.renew_agents(&mut replica).await;
-    let seeded =
-        admin.seed(replica, &host, None, vec![("restored".into(), format!("what {name} had"))]).await?;
-    // Hosts may have come back meanwhile, and taken writes that the snapshot lacks.
+    let seeded = admin
+        .seed(replica, &host, None, vec![("restored".into(), format!("the data of member {name}"))])
+        .await?;
+    // Check again: lost hosts may have returned in the meantime and accepted writes that the snapshot lacks.
     recover::voters(&admin.world(&before).await?, args)?;
-    begin(admin, &host, seeded).await
+    commit(admin, &host, seeded).await
 }
 
-/// From here on the new data counts.
-async fn begin(
+/// Commits the restore: switches the cluster to the new data and waits until it is available.
+async fn commit(
     admin: &Admin,
     host: &HostEntry,
     (replica, mut restored): (Replica, Restored),
 ) -> Result<(), CommandError> {
     admin.found(&replica, host).await?;
-    // A host that is off now hears neither.
+    // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
     let _ = admin.down(&replica.register, false).await;
     restored.notes.push((
-        "before".into(),
-        "former data is in members/.removed of each host; delete it when you are sure".into(),
+        "old data".into(),
+        "moved to members/.removed on each host; delete it after you have checked the cluster".into(),
     ));
     restore::print_notes(&restored.notes)?;
     let cluster_id = Some(restored.cluster_id.to_string());
@@ -108,27 +109,34 @@ async fn begin(
     until(admin, &wait, |_, status| status.cluster_id == cluster_id && status.is("Available")).await
 }
 
-/// Hosts that hear nothing of the new data may be a quorum of the old one.
-fn keep_off(world: &World) -> String {
-    let silent: Vec<_> =
-        world.incarnations.iter().filter(|one| one.ahead.is_none()).map(|one| &*one.node).collect();
+/// Returns a prompt line that warns about unreachable hosts, or an empty string if there are none.
+///
+/// Hosts that do not learn about the new data could still form a quorum with the old data.
+fn unreachable_hosts_warning(world: &World) -> String {
+    let silent: Vec<_> = world
+        .incarnations
+        .iter()
+        .filter(|member| member.ahead.is_none())
+        .map(|member| &*member.node)
+        .collect();
     match silent.is_empty() {
         true => String::new(),
         false => format!(
-            ". Make sure that {} are off and not just cut off: they would go on with the old data",
+            "\nmake sure that these unreachable hosts are powered OFF, not just disconnected, or they may keep \
+             serving the old data: {}",
             silent.join(", ")
         ),
     }
 }
 
-/// The version of etcd that a cluster wants.
+/// Returns the cluster's desired etcd version.
 pub(super) fn version(cluster: &RecordFile) -> Result<EtcdVersion, CommandError> {
     Ok(validate::check(&cluster.name, &cluster.spec)
         .map_err(|problems| CommandError::refused(&problems))?
         .version)
 }
 
-/// The programs that were named, those that the folder knows, and that of `PATH`.
+/// Returns the etcd binaries from `--etcd`, from the cluster directory and from `PATH`.
 pub(super) async fn binaries(admin: &Admin, named: &[PathBuf]) -> Result<Binaries, CommandError> {
     let (found, known) = (Binaries::find(named).await, admin.folder.binaries());
     Ok(if named.is_empty() { known.or(found.unwrap_or_default()) } else { found?.or(known) })

@@ -1,4 +1,5 @@
-//! The commands for a cluster over several hosts. Those that only look at it are the same as on one machine: see `site`.
+//! The commands for a cluster on several hosts. Read-only commands share their code with local mode: see
+//! `site`.
 
 mod agent;
 pub(super) mod data;
@@ -11,7 +12,7 @@ use clap::{Args, Subcommand};
 
 pub(super) use self::setup::{restore_new, up};
 use super::{
-    Dir, WaitArgs,
+    Dir, WaitArgs, examples,
     exit::{self, CommandError, ExitCode},
     table,
 };
@@ -21,48 +22,70 @@ use crate::{
     telemetry::logs::LogFormat,
 };
 
-/// `quorate host`.
+/// The subcommands of `quorate host`.
 #[derive(Debug, Subcommand)]
 pub enum HostCommand {
-    /// List the hosts, each with its member.
+    /// List the hosts and their members.
+    ///
+    /// The ENGINE column shows which host runs the leading agent, which reconciles the cluster.
+    #[command(after_help = examples::HOST_LIST)]
     List(Dir),
-    /// Install the agent on a host by ssh and add that as a spare; or give a host that is there its new address.
+    /// Add a spare host, or change the address of a host.
+    ///
+    /// Installs the agent over SSH and adds the host as a spare. This needs key-based SSH access as root or
+    /// as a user with sudo. If the cluster already has a host with this name, its address is updated.
+    #[command(after_help = examples::HOST_ADD)]
     Add(AddArgs),
-    /// Move a host's member to a spare, then let the host go.
+    /// Remove a reachable host from the cluster.
+    ///
+    /// The host's member is replaced by a new member on a spare host. For a host that has failed permanently,
+    /// use `quorate host forget`.
+    #[command(after_help = examples::HOST_REMOVE)]
     Remove(HostArgs),
-    /// Give up a host that died for good: its member is replaced on a spare.
+    /// Remove a host that has failed permanently.
+    ///
+    /// The host's member is replaced by a new member on a spare host. The command is refused if the host is
+    /// still reachable.
+    #[command(after_help = examples::HOST_FORGET)]
     Forget(HostArgs),
-    /// Give the agents a new authority by ssh, which shuts out forgotten hosts and other admins' folders.
+    /// Replace the CA that the agents use.
+    ///
+    /// Installs a new agent CA on every host over SSH. Forgotten hosts and other administrators' cluster
+    /// directories lose access to the agents. To replace the CAs of etcd, use `quorate rotate-certificates`.
+    #[command(after_help = examples::HOST_REKEY)]
     Rekey(Dir),
-    /// Be the agent of this host; systemd or a container runs this.
+    /// Run the agent on this host.
+    ///
+    /// The agent keeps this host's member running. It is normally started by systemd or as a container.
+    #[command(after_help = examples::HOST_RUN)]
     Run(agent::RunArgs),
 }
 
-/// `quorate host add`.
+/// The arguments of `quorate host add`.
 #[derive(Debug, Args)]
 pub struct AddArgs {
     #[command(flatten)]
     dir: Dir,
-    /// The host, such as host4=10.9.17.204.
+    /// The name and IP address of the host, such as host4=10.9.17.204.
     #[arg(value_name = "NAME=ADDRESS")]
     host: HostSpec,
-    /// What ssh takes as its destination, such as admin@10.9.17.204; without it, the address.
+    /// The SSH destination, such as admin@10.9.17.204. Defaults to the host's address.
     #[arg(long, value_name = "DESTINATION")]
     ssh: Option<String>,
-    /// What fails together with it, such as a rack.
+    /// The failure domain of the host, such as a rack.
     #[arg(long)]
     zone: Option<String>,
-    /// An etcd binary to install; without it, the one that `up` was given.
+    /// An etcd binary to install. Defaults to the binary that was passed to `quorate up`.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
     etcd: Vec<PathBuf>,
 }
 
-/// `quorate host remove` and `quorate host forget`.
+/// The arguments of `quorate host remove` and `quorate host forget`.
 #[derive(Debug, Args)]
 pub struct HostArgs {
     #[command(flatten)]
     dir: Dir,
-    /// The host.
+    /// The name of the host.
     name: String,
     #[command(flatten)]
     wait: WaitArgs,
@@ -72,12 +95,12 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
     match command {
         HostCommand::List(dir) => list(&open(&dir)?).await,
         HostCommand::Add(args) => setup::add(open(&args.dir)?, args).await,
-        HostCommand::Remove(args) => take_out(&open(&args.dir)?, &args, false).await,
-        HostCommand::Forget(args) => take_out(&open(&args.dir)?, &args, true).await,
+        HostCommand::Remove(args) => remove_host(&open(&args.dir)?, &args, false).await,
+        HostCommand::Forget(args) => remove_host(&open(&args.dir)?, &args, true).await,
         HostCommand::Rekey(dir) => {
             open(&dir)?.rekey().await?;
             exit::print(
-                "the agents have a new authority; `quorate rotate-certificates` replaces those of etcd\n",
+                "replaced the agent CA; to replace the CAs of etcd too, run `quorate rotate-certificates`\n",
             )
         }
         HostCommand::Run(args) => agent::run(args, format).await,
@@ -87,8 +110,8 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
 fn open(dir: &Dir) -> Result<Admin, CommandError> {
     let folder = dir.hosts().ok_or_else(|| {
         let message = format!(
-            "{} is not the folder of a cluster over hosts: name that with --dir, run this as root on a host, or get a folder with \
-             `quorate up -f FILE`",
+            "{} is not the directory of a cluster on hosts; specify the directory with --dir, run this command as \
+             root on a host, or create the directory with `quorate up -f FILE`",
             dir.dir.display()
         );
         CommandError::new(ExitCode::NotFound, message)
@@ -102,9 +125,9 @@ async fn list(admin: &Admin) -> Result<(), CommandError> {
     let rows = register.hosts.iter().zip(admin.glance(&survey.replica).await?.hosts).map(|(host, seen)| {
         let leads = survey.engine.as_ref().is_ok_and(|(engine, _)| engine.address == host.spec.address);
         let state = if seen.leaving {
-            "leaves"
+            "leaving"
         } else if seen.occupied {
-            "well"
+            "healthy"
         } else {
             "spare"
         };
@@ -123,7 +146,7 @@ async fn list(admin: &Admin) -> Result<(), CommandError> {
     ))
 }
 
-async fn take_out(
+async fn remove_host(
     admin: &Admin,
     HostArgs { name, wait, .. }: &HostArgs,
     dead: bool,
@@ -131,24 +154,25 @@ async fn take_out(
     let register = admin.survey().await?.replica.register;
     let host = register.host(name)?;
     let refused = |why: String| Err(CommandError::new(ExitCode::Refused, why));
-    let wish = match (dead, admin.answers(host).await) {
+    let request = match (dead, admin.answers(host).await) {
         (true, false) => Wish::ForgetHost(name.clone()),
         (false, true) => Wish::RemoveHost(name.clone()),
         (true, true) => {
             return refused(format!(
-                "{name} answers, so it is not dead: `quorate host remove {name}` takes it out"
+                "cannot forget host {name}: it is still reachable; use `quorate host remove {name}` instead"
             ));
         }
         (false, false) => {
             return refused(format!(
-                "{name} does not answer: wait for it, or `quorate host forget {name}` if it is dead for good"
+                "cannot remove host {name}: it is unreachable; wait for it to return, or run \
+                 `quorate host forget {name}` if it has failed permanently"
             ));
         }
     };
-    admin.wish(wish).await?;
+    admin.wish(request).await?;
     let member = register
         .member_on(host)
-        .map(|one| format!(", and a new member on a spare takes the place of {}", one.name));
-    exit::print(&format!("{name} goes{}\n", member.unwrap_or_default()))?;
+        .map(|member| format!("; member {} will be replaced on a spare host", member.name));
+    exit::print(&format!("host {name} will be removed{}\n", member.unwrap_or_default()))?;
     requests::until(admin, wait, |register, status| register.host(name).is_err() && status.is("Ready")).await
 }

@@ -1,4 +1,7 @@
-//! `quorate up` and `quorate host add`: check, install, and only then tell the agents. Both may be run again at any point.
+//! `quorate up` on hosts and `quorate host add`.
+//!
+//! Both commands check the hosts, install the agents, and only then send a request. They are safe to run
+//! again after an interruption at any point.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +21,7 @@ use crate::{
         Dir, UpArgs, WaitArgs,
         backup::restore::{self, RestoreArgs},
         exit::{self, CommandError, ExitCode},
-        join::look_before_join,
+        join::inspect_source,
         manifest,
         up::etcdctl,
     },
@@ -32,11 +35,14 @@ use crate::{
     process::{folder::Folder, manifest::follow, state::RecordFile},
 };
 
-/// Makes the cluster of a manifest, or gives that manifest to the cluster that is there. Without one, its spec stays.
+/// Creates the cluster in the manifest, or applies the manifest to the existing cluster.
+///
+/// Without a manifest, the existing spec is kept.
 pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(), CommandError> {
     if args.http.is_some() || args.port != 2379 {
         return Err(refused(
-            "--http and --port are for one machine: on hosts etcd has its own ports, and agents take QUORATE_HTTP",
+            "--http and --port only apply to local mode; on hosts, etcd uses fixed ports and the agents read \
+             QUORATE_HTTP",
         ));
     }
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
@@ -50,7 +56,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         }
         wanted => update(&installation, wanted.as_ref(), file, &args.etcd).await?,
     }
-    // What can't be applied is not waited for.
+    // A settled cluster is accepted too, so that a spec that cannot be applied does not block the command.
     until(admin, &WaitArgs { wait: true, timeout: args.timeout }, |_, status| {
         let settled = status.condition("Progressing").is_some_and(|one| one.reason == "Settled");
         status.is("Available") && (status.is("Ready") || settled || status.is("Paused"))
@@ -59,11 +65,12 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     let survey = admin.survey_patiently().await?;
     let status = admin.status(&survey).await?;
     if let Some(unready) = status.condition(AUTH_READY).filter(|one| one.status != "True") {
-        exit::note(&format!("warning: not every user gets its files: {}", unready.message));
+        exit::note(&format!("warning: cannot write the credentials of every user: {}", unready.message));
     }
     if status.joining().is_none() {
         admin.hand_out(&survey.replica, &status)?;
     }
+    // If the spec is applied, any warnings follow a semicolon in the condition's message.
     if let Some(applied) =
         status.condition("SpecApplied").filter(|one| one.status != "True" || one.message.contains(';'))
     {
@@ -74,13 +81,13 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     } else if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
         admin.down(&survey.replica.register, true).await?;
         return exit::print(
-            "the cluster sleeps: `quorate up` without spec.asleep starts its members again\n",
+            "the cluster is asleep; to wake it up, remove spec.asleep and run `quorate up -f FILE`\n",
         );
     }
-    exit::print(&format!("the cluster serves: {}\n", etcdctl(&status, &admin.folder)))
+    exit::print(&format!("the cluster is ready: {}\n", etcdctl(&status, &admin.folder)))
 }
 
-/// `quorate restore -f` with hosts that have no cluster.
+/// Runs `quorate restore -f` on hosts that have no cluster yet.
 pub async fn restore_new(
     dir: &Dir,
     args: &RestoreArgs,
@@ -91,7 +98,8 @@ pub async fn restore_new(
     let (installation, named) = inspect(dir, Some((text, file))).await?;
     if installation.has_cluster() {
         return Err(refused(
-            "these hosts have a cluster: restore its data without -f, from its folder or on one of them",
+            "cannot create a cluster: these hosts already have one; to restore its data, run the command without \
+             -f, with its cluster directory or on one of the hosts",
         ));
     }
     let from = args.source(&manifest.name, manifest.spec.backup.as_ref())?;
@@ -117,12 +125,12 @@ pub(super) async fn add(admin: Admin, args: AddArgs) -> Result<(), CommandError>
         leaving: false,
         ..known.clone()
     }) {
-        // Its agent runs, at whichever address, so ssh need not know that.
+        // The agent is reachable at the new address, so SSH is not needed.
         Ok(known) if admin.answers(&known).await => enter(vec![known]).await?,
         _ => {
             let installation =
                 Installation::inspect(admin.folder.clone(), std::slice::from_ref(&host)).await?;
-            // Also one that is known has to be there for this.
+            // The host must be reachable over SSH, even if it is already part of the cluster.
             installation.check(None)?;
             let entries = install(&installation, &register.cluster, Some(&register), &args.etcd).await?;
             if let Err(error) = enter(entries).await {
@@ -132,12 +140,12 @@ pub(super) async fn add(admin: Admin, args: AddArgs) -> Result<(), CommandError>
         }
     }
     exit::print(&format!(
-        "{} at {} is a host of cluster {}\n",
+        "host {} ({}) is part of cluster {}\n",
         host.name, host.address, register.cluster.name
     ))
 }
 
-/// Looks at the hosts that a manifest names, else at those that the cluster has.
+/// Inspects the hosts in the manifest, or else the hosts of the existing cluster.
 async fn inspect(
     dir: &Dir,
     wanted: Option<(&str, &Path)>,
@@ -145,7 +153,7 @@ async fn inspect(
     let folder = dir.hosts().unwrap_or_else(|| HostFolder(Folder::new(&dir.dir)));
     if folder.record().exists() {
         return Err(refused(format!(
-            "{} has a cluster on this machine; choose another folder with --dir",
+            "directory {} already holds a local mode cluster; choose another directory with --dir",
             folder.root().display()
         )));
     }
@@ -185,21 +193,21 @@ async fn form(
         Register::new(cluster, hosts)
     };
     admin.check_ports(&register, &register.hosts).await?;
-    let first = register.hosts.first().cloned().ok_or_else(|| refused("there are no hosts"))?;
+    let first = register.hosts.first().cloned().ok_or_else(|| refused("the manifest lists no hosts"))?;
     match origin {
-        Some(origin) => data::put(admin, register.into(), &origin, etcd).await,
+        Some(origin) => data::replace_data(admin, register.into(), &origin, etcd).await,
         None => Ok(admin.found(&register.into(), &first).await?),
     }
 }
 
-/// The old cluster is written to only when the hosts are ready.
+/// Starts a migration. Nothing is written to the source cluster until the hosts are ready.
 async fn join(
     installation: &Installation,
     manifest: &Manifest,
     etcd: &[PathBuf],
 ) -> Result<(), CommandError> {
     let admin = &installation.admin;
-    let (joiner, old, access) = look_before_join(manifest, &admin.folder, false).await?;
+    let (joiner, old, access) = inspect_source(manifest, &admin.folder, false).await?;
     let cluster = RecordFile::of_join(manifest, joiner.check(&old, &access)?.join);
     let hosts = install(installation, &cluster, None, etcd).await?;
     let mut replica = Replica::from(Register::new(cluster, hosts.clone()));
@@ -207,7 +215,7 @@ async fn join(
     for (side, entries) in joiner.begin(&old, &access).await?.authorities {
         replica.change_authorities(side, entries);
     }
-    Ok(admin.found(&replica, hosts.first().ok_or_else(|| refused("there are no hosts"))?).await?)
+    Ok(admin.found(&replica, hosts.first().ok_or_else(|| refused("the manifest lists no hosts"))?).await?)
 }
 
 async fn update(
@@ -218,7 +226,7 @@ async fn update(
 ) -> Result<(), CommandError> {
     let admin = &installation.admin;
     if admin.survey().await.is_err() {
-        // No agent runs that could tell the register.
+        // No agent is running that could return the cluster state, so start the agents first.
         installation.check(None)?;
         installation.install(&admin.folder.binaries(), &BTreeSet::new(), &exit::note).await?;
         installation.entries(None).await?;
@@ -228,7 +236,7 @@ async fn update(
     if let Some((text, manifest)) = wanted {
         if manifest.name != cluster.name {
             return Err(refused(format!(
-                "these hosts have cluster {}, and the manifest is of {}",
+                "these hosts run cluster {}, but the manifest is for cluster {}",
                 cluster.name, manifest.name
             )));
         }
@@ -243,12 +251,13 @@ async fn update(
     for HostEntry { spec: HostSpec { name, .. }, .. } in &register.hosts {
         if entries.iter().all(|one| one.spec.name != *name) {
             exit::note(&format!(
-                "{name} is not in {}, and stays: `quorate host remove {name}` takes it out",
+                "host {name} is not listed in {} but remains in the cluster; to remove it, run \
+                 `quorate host remove {name}`",
                 file.display()
             ));
         }
     }
-    // One that leaves goes on leaving.
+    // Skip unchanged hosts, so that a pending removal is not canceled.
     entries
         .retain(|new| !register.hosts.iter().any(|old| (&old.spec, &old.agent) == (&new.spec, &new.agent)));
     if !entries.is_empty()
@@ -260,7 +269,7 @@ async fn update(
     if let Err(silent) = admin.down(&register, false).await {
         silent.to_string().lines().for_each(exit::note);
     }
-    // Before the spec, which may turn authentication on.
+    // Apply the users before the spec, which may enable authentication.
     if let Some((_, manifest)) = wanted.filter(|(_, manifest)| manifest.users != cluster.users) {
         admin.wish(Wish::Users(manifest.users.clone())).await?;
     }
@@ -268,7 +277,7 @@ async fn update(
     Ok(())
 }
 
-/// Gets agents running that have the version of the spec, and those that members run now.
+/// Installs and starts the agents, with the desired etcd version and every version that a member still runs.
 async fn install(
     installation: &Installation,
     cluster: &RecordFile,

@@ -1,4 +1,4 @@
-//! `quorate backup` on Kubernetes: an EtcdBackup is made and followed.
+//! `quorate backup` on Kubernetes: creates an EtcdBackup and reports its progress.
 
 use std::time::Duration;
 
@@ -23,15 +23,15 @@ pub(in crate::cli) async fn backup(args: &BackupArgs) -> Result<(), CommandError
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let spec = args.spec(cluster.name_any(), backup_policy(&cluster).as_ref())?;
     let name = format!("{}-{}", spec.cluster, Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    server.make_backup(&EtcdBackup::new(&name, spec)).await?;
-    exit::note(&format!("EtcdBackup {name} is made; it goes on if this command is stopped"));
+    server.create_backup(&EtcdBackup::new(&name, spec)).await?;
+    exit::note(&format!("created EtcdBackup {name}; the backup continues if you interrupt this command"));
     let progress = Progress::new();
     loop {
         let status = server.backup(&name).await?.status.unwrap_or_default();
         let condition = status.conditions.first();
         if status.is("Failed") {
-            let why = condition.map(|one| one.message.as_str()).unwrap_or_default();
-            return Err(CommandError::failed(format!("EtcdBackup {name}: {why}")));
+            let why = condition.map(|condition| condition.message.as_str()).unwrap_or_default();
+            return Err(CommandError::failed(format!("EtcdBackup {name} failed: {why}")));
         }
         if status.is("Complete") {
             let text = |text: &Option<String>| text.clone().unwrap_or_default();

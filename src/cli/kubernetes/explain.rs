@@ -1,4 +1,4 @@
-//! `explain` of a cluster on Kubernetes: the operator's last word on it, and the flags that the guards give to etcd.
+//! `quorate explain` on Kubernetes: the operator's last published decision and each member's etcd flags.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -27,7 +27,7 @@ use crate::{
     plan::status::ClusterStatus,
 };
 
-/// `quorate explain`.
+/// Runs `quorate explain`.
 pub(in crate::cli) async fn explain(
     target: &Target,
     name: Option<&str>,
@@ -39,11 +39,11 @@ pub(in crate::cli) async fn explain(
     let members = server.members(&cluster).await?;
     let mut pods = BTreeMap::new();
     for one in &members {
-        // They only say where etcd listens, so a reader who may not see Pods gets the flags all the same.
+        // Pods only determine the listen addresses, so a user who cannot read Pods still gets the flags.
         match server.pod(&one.name_any()).await {
             Ok(pod) => pods.extend(pod.map(|pod| (one.name_any(), pod))),
             Err(error) => {
-                exit::note(&format!("{error}; the addresses it listens on are shown as for IPv4"));
+                exit::note(&format!("warning: {error}; assuming IPv4 listen addresses"));
                 break;
             }
         }
@@ -62,7 +62,7 @@ fn explanation(
         (Some(operation), _) => ("InProgress", operation.reason.clone()),
         (None, Some(condition)) if condition.reason == "Settled" => ("Settled", condition.message.clone()),
         (None, Some(condition)) => ("Wait", condition.message.clone()),
-        (None, None) => ("Wait", "the operator has not said yet".to_owned()),
+        (None, None) => ("Wait", "the operator has not reported a decision yet".to_owned()),
     };
     let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
     let mut members: Vec<_> =
@@ -75,14 +75,16 @@ fn explanation(
         operation: status.operation.as_ref().map(|operation| operation.kind.clone()),
         reason,
         rule: None,
-        // What it does next is the operator's to know; its status has the sentence, not the steps.
+        // The status contains the reason for the decision, but not its steps.
         steps: Vec::new(),
         not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
         members,
     }
 }
 
-/// When the status was written, by what the API server notes beside it. Nothing is written while nothing changes.
+/// Describes when the status was last written, according to the object's managed fields.
+///
+/// The operator writes the status only when it changes.
 fn as_of(cluster: &Cluster) -> String {
     let written = cluster
         .metadata
@@ -94,12 +96,12 @@ fn as_of(cluster: &Cluster) -> String {
         .map(|time| time.0)
         .max();
     match written {
-        Some(at) => format!("as the operator saw it at {at:.0}; it writes again when something changes"),
-        None => "as the operator saw it last".to_owned(),
+        Some(at) => format!("as reported by the operator at {at:.0} (updated only when the status changes)"),
+        None => "as last reported by the operator".to_owned(),
     }
 }
 
-/// A member and the flags that its guard gives to etcd at the next start, as it is recorded now.
+/// Returns a member with the flags that its guard would pass to etcd at the next start.
 pub(super) fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Member {
     let name = object.name_any();
     let admitted = object.spec.admission.as_ref().filter(|_| !object.spec.discarded);
@@ -111,7 +113,7 @@ pub(super) fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&P
         let usual = guard::addresses(&assignment, pod_ip);
         let told = render::told_client_listen(object, pod);
         let addresses = Addresses { listen_client_url: told.unwrap_or(usual.listen_client_url), ..usual };
-        // A guard leaves the check out when no quorum of its peers answers.
+        // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
         let check = !started || status.is("Available");
         let data = Path::new(VOLUME).join("data");
         let certificates = Path::new(CERTIFICATES);
@@ -120,7 +122,7 @@ pub(super) fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&P
     Member { name, version: object.spec.version.to_string(), flags }
 }
 
-/// The domain of the cluster's members. Only the operator knows that of the Kubernetes cluster; it stands in the peer URLs.
+/// Extracts the members' DNS domain from their peer URLs, since only the operator knows the cluster domain.
 fn domain(object: &EtcdMember, status: &ClusterStatus) -> Option<String> {
     let listed = status.members.iter().map(|one| (&one.name, &one.peer_url));
     let told = object.spec.admission.iter().flat_map(|told| &told.initial_cluster);
@@ -196,14 +198,14 @@ mod tests {
     fn the_text_has_the_reason_the_time_and_every_flag() {
         let text = explained(None, Listen::Plain).text(ExplainOutput::Text);
         let start = "cluster demo: waiting for demo-b to answer\n\
-                     as the operator saw it at 2026-11-22T15:04:05Z; it writes again when something changes\n\
+                     as reported by the operator at 2026-11-22T15:04:05Z (updated only when the status changes)\n\
                      not applied: spec.podTemplate.spec.hostname is not applied\n\n\
                      demo-a, etcd 3.6.16:\n  etcd --name=demo-a \\\n    --data-dir=/var/lib/etcd/data \\\n";
         assert!(text.starts_with(start), "{text}");
         for flag in [
             "--listen-client-urls=http://0.0.0.0:2379",
             "--advertise-client-urls=http://demo-a.demo-peers.ns.svc.corp:2379",
-            // It formed the cluster, which is recorded, so it never forms one again.
+            // The cluster has formed, so a founding member never bootstraps again.
             "--initial-cluster-state=existing",
             "--quota-backend-bytes=1024",
             "--feature-gates=InitialCorruptCheck=true",
@@ -211,13 +213,15 @@ mod tests {
             assert!(text.contains(flag), "{flag}\n{text}");
         }
         assert!(
-            text.ends_with("\ndemo-b, etcd 3.6.16: not admitted yet or not readable, so it has no flags\n"),
+            text.ends_with(
+                "\ndemo-b, etcd 3.6.16: flags unavailable (the member is not admitted yet or cannot be read)\n"
+            ),
             "{text}"
         );
     }
 
     #[test]
-    fn the_json_has_the_shape_of_one_machine_and_says_who_saw_it() {
+    fn the_json_has_the_local_mode_fields_and_the_status_time() {
         let pod = json!({"status": {"podIP": "fd00::3"}});
         let value: Value =
             serde_json::from_str(&explained(Some(pod), Listen::Plain).text(ExplainOutput::Json)).unwrap();

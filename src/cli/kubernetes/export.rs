@@ -1,4 +1,5 @@
-//! `export` on Kubernetes: each member becomes a Deployment of plain etcd, with the host name, claim and Secret that it has.
+//! `quorate export` on Kubernetes: turns each member into a Deployment of plain etcd that keeps the member's
+//! host name, PVC and Secret.
 
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::util::intstr::IntOrString};
 use kube::ResourceExt;
@@ -20,7 +21,7 @@ use crate::{
     yaml,
 };
 
-/// `quorate export`.
+/// Builds the export of a cluster on Kubernetes.
 pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Result<Export, CommandError> {
     let server = Server::of(target).await?;
     let cluster = server.cluster(name).await?;
@@ -28,7 +29,10 @@ pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Resul
     if cluster.spec.pointer("/storage/emptyDir").is_some_and(Value::is_object) {
         return Err(CommandError::new(
             ExitCode::Refused,
-            "data in an emptyDir goes with its Pod: take a backup instead",
+            format!(
+                "cannot export EtcdCluster {name}: its data is in emptyDir volumes, which are deleted with their \
+                 Pods; take a backup instead"
+            ),
         ));
     }
     let mut authorities = Sides::default();
@@ -52,7 +56,7 @@ pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Resul
     );
     let own = format!("--selector {}={name}", labels::CLUSTER);
     export.step(
-        "Take the cluster from the operator. Pods, claims, Secrets and Services stay.",
+        "Detach the cluster from the operator. The members' Pods, PVCs, Secrets and Services are kept.",
         &[
             format!("{kubectl} delete etcdcluster {name} --cascade=orphan"),
             format!("{kubectl} delete etcdmembers {own} --cascade=orphan"),
@@ -64,20 +68,25 @@ pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Resul
         let made = member.zip(pod).and_then(|(member, pod)| {
             deployment(member, &explain::member(member, status, Some(&pod)).flags?, pod)
         });
-        let made =
-            made.ok_or_else(|| CommandError::failed(format!("{name} changed a moment ago; try it again")))?;
+        let made = made.ok_or_else(|| {
+            CommandError::failed(format!("member {name} changed during the export; try again"))
+        })?;
         export.files.insert(format!("{name}.yaml"), yaml::to_string(&made)?);
         let commands = [
             format!("delete pod {name}"),
             format!("apply --filename {name}.yaml"),
             format!("rollout status deployment/{name}"),
         ];
-        export.step(&name, &commands.map(|words| format!("{kubectl} {words}")));
+        export.step(
+            &format!("Restart {name} as a Deployment."),
+            &commands.map(|args| format!("{kubectl} {args}")),
+        );
     }
     Ok(export)
 }
 
-/// The member's Pod without its guard, and without what the API server and the scheduler added.
+/// Builds a Deployment from the member's Pod, without the guard and without the fields that the API server
+/// and the scheduler added.
 fn deployment(member: &EtcdMember, flags: &[String], pod: Pod) -> Option<Value> {
     let (name, mut spec) = (member.name_any(), pod.spec?);
     (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);

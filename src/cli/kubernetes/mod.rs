@@ -1,11 +1,12 @@
-//! The commands for clusters on Kubernetes: what the operator wrote down is shown, and what it is asked for is written.
+//! The commands for clusters on Kubernetes. They read the status that the operator publishes, and write
+//! requests into the custom resources.
 //!
-//! They talk to the API server only. The members' addresses are of a network that a laptop is not in.
+//! They only talk to the API server, because the Pod network is usually not reachable from a workstation.
 
+mod api_error;
 mod backup;
 mod explain;
 mod export;
-mod fault;
 mod replace_data;
 mod requests;
 mod server;

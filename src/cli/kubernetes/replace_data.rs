@@ -1,5 +1,7 @@
-//! `quorate restore` and `quorate recover` on Kubernetes: what a cluster is to go on with is written on its EtcdCluster, and the
-//! operator does it.
+//! `quorate restore` and `quorate recover` on Kubernetes.
+//!
+//! Both commands annotate the EtcdCluster with the source of the new data. The operator then replaces the
+//! data.
 
 use std::time::Duration;
 
@@ -12,8 +14,8 @@ use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
     cli::{
         backup::{
-            recover::{DURING_A_JOIN, RecoverArgs, loss},
-            restore::{RestoreArgs, confirm, warn_of_join},
+            recover::{DURING_MIGRATION, RecoverArgs, data_loss},
+            restore::{RestoreArgs, confirm, warn_about_migration},
         },
         exit::{self, CommandError, ExitCode},
     },
@@ -22,7 +24,7 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// `quorate restore`.
+/// Runs `quorate restore`.
 pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandError> {
     let server = Server::of(&args.which.target).await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
@@ -32,21 +34,21 @@ pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandErr
     if !problems.is_empty() {
         return Err(CommandError::refused(&problems));
     }
-    warn_of_join(cluster.status.as_ref().is_some_and(|status| status.joining().is_some()));
+    warn_about_migration(cluster.status.as_ref().is_some_and(|status| status.joining().is_some()));
     let mut place =
-        from.store.address(&format!("claim {}", from.store.claim_name.as_deref().unwrap_or_default()));
-    place.extend(from.cluster.as_ref().map(|cluster| format!(", of cluster {cluster}")));
+        from.store.address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
+    place.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
     place.extend(
-        from.at.as_ref().map(|at| format!(", as of {at} or the last moment before that the store has")),
+        from.at.as_ref().map(|at| format!("\n  restore to: {at}, or the closest earlier point in the store")),
     );
     let former = if in_empty_dirs(&cluster) {
-        "its data, which is in emptyDir volumes, is DELETED"
+        "the current data is in emptyDir volumes and will then be DELETED"
     } else {
-        "its volumes are set aside, not deleted"
+        "the current volumes will be kept, not deleted"
     };
     let what = format!(
-        "the data of EtcdCluster {} in namespace {} will be replaced by that of {place}. The cluster serves what it has until a \
-         new member serves the other data; then {former}",
+        "all data of EtcdCluster {} in namespace {} will be REPLACED\n  restore from: {place}\n\
+         the cluster keeps serving its current data until a new member serves the restored data\n{former}",
         cluster.name_any(),
         server.namespace
     );
@@ -54,37 +56,44 @@ pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandErr
     replace(&server, &cluster, from).await
 }
 
-/// `quorate recover`.
+/// Runs `quorate recover`.
 pub(in crate::cli) async fn recover(args: &RecoverArgs) -> Result<(), CommandError> {
     let server = Server::of(&args.which.target).await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let name = cluster.name_any();
     let status = cluster.status.clone().unwrap_or_default();
     if status.is("Available") {
-        let message =
-            format!("EtcdCluster {name} serves: a quorum is there; take a backup (`quorate backup`)");
+        let message = format!(
+            "cannot recover EtcdCluster {name}: it still has a quorum; take a backup now with `quorate backup`"
+        );
         return Err(CommandError::new(ExitCode::Refused, message));
     }
     if status.joining().is_some() {
-        return Err(CommandError::new(ExitCode::Refused, DURING_A_JOIN));
+        return Err(CommandError::new(ExitCode::Refused, DURING_MIGRATION));
     }
     if in_empty_dirs(&cluster) {
         let message = format!(
-            "the members of {name} keep their data in emptyDir volumes, which nobody else can read: take `etcdctl snapshot save` \
-             from one that runs, or restore a backup"
+            "cannot recover EtcdCluster {name}: its data is in emptyDir volumes, which other Pods cannot read; run \
+             `etcdctl snapshot save` against a running member, or restore a backup"
         );
         return Err(CommandError::new(ExitCode::Refused, message));
     }
     let survivor = survivor(&status.members, args.member.as_deref())?;
-    let others = status.members.iter().filter(|one| one.name != survivor.name).map(described);
-    let what = format!(
-        "{}. Cluster {name} will go on with the data of {}; {}. Do it only if the others never come back: {}. All volumes \
-         are set aside, not deleted",
-        status.condition("QuorumLost").map_or("there is no quorum", |one| one.message.trim_end_matches('.')),
-        described(survivor),
-        loss(status.revision, status.backup.as_ref()),
-        others.collect::<Vec<_>>().join(", "),
-    );
+    let others = status.members.iter().filter(|member| member.name != survivor.name).map(described);
+    let quorum_lost = status.condition("QuorumLost").map(|lost| lost.message.trim_end_matches('.'));
+    let what = [
+        quorum_lost.unwrap_or("the cluster has no quorum").to_owned(),
+        format!(
+            "EtcdCluster {name} in namespace {} will be recovered from the data of member {}",
+            server.namespace,
+            described(survivor)
+        ),
+        format!("  other members: {}", others.collect::<Vec<_>>().join(", ")),
+        data_loss(&survivor.name, status.revision, status.backup.as_ref()),
+        "all existing volumes will be kept, not deleted".to_owned(),
+        "continue only if the other members are permanently lost".to_owned(),
+    ]
+    .join("\n");
     confirm(&what, args.yes)?;
     let store = BackupStore { claim_name: Some(survivor.name.clone()), ..BackupStore::default() };
     replace(&server, &cluster, BackupSource { store, ..BackupSource::default() }).await
@@ -94,35 +103,40 @@ fn in_empty_dirs(cluster: &Cluster) -> bool {
     cluster.spec.pointer("/storage/emptyDir").is_some_and(|dir| !dir.is_null())
 }
 
-/// The member that was named, or the one that knows most by what it says.
+/// Returns the member called `named`, or else the member that reported the highest raft index.
 fn survivor<'m>(members: &'m [MemberStatus], named: Option<&str>) -> Result<&'m MemberStatus, CommandError> {
     let found = match named {
-        Some(name) => members.iter().find(|one| one.name == name),
-        None => members.iter().filter(|one| one.raft_index.is_some()).max_by_key(|one| one.raft_index),
+        Some(name) => members.iter().find(|member| member.name == name),
+        None => {
+            members.iter().filter(|member| member.raft_index.is_some()).max_by_key(|member| member.raft_index)
+        }
     };
     found.ok_or_else(|| {
-        let names: Vec<_> = members.iter().map(|one| one.name.as_str()).collect();
+        let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
         let message = match named {
-            Some(name) => format!("there is no member {name}; there are {}", names.join(", ")),
-            None => format!("no member says what it has: choose one with --member, of {}", names.join(", ")),
+            Some(name) => format!("member {name} not found; the members are {}", names.join(", ")),
+            None => format!(
+                "cannot choose a member to recover from: no member reports a raft index; use --member with one of {}",
+                names.join(", ")
+            ),
         };
         CommandError::new(ExitCode::NotFound, message)
     })
 }
 
-fn described(one: &MemberStatus) -> String {
-    let index = one.raft_index.map(|index| format!("raft index {index}"));
-    let detail = index.or_else(|| one.message.clone()).unwrap_or_else(|| one.role.clone());
-    format!("{} ({detail})", one.name)
+fn described(member: &MemberStatus) -> String {
+    let index = member.raft_index.map(|index| format!("raft index {index}"));
+    let detail = index.or_else(|| member.message.clone()).unwrap_or_else(|| member.role.clone());
+    format!("{} ({detail})", member.name)
 }
 
 async fn replace(server: &Server, cluster: &Cluster, from: BackupSource) -> Result<(), CommandError> {
     let name = cluster.name_any();
     let before = cluster.status.as_ref().and_then(|status| status.cluster_id.clone());
     let request = DataRequest { asked: Timestamp::now().to_string(), from };
-    server.ask_for_data(cluster, &request).await?;
-    exit::note("the operator does it; it goes on if this command is stopped");
-    let mut said = String::new();
+    server.request_data(cluster, &request).await?;
+    exit::note("sent the request to the operator, which continues if you interrupt this command");
+    let mut last_reason = String::new();
     loop {
         let now = server.cluster(Some(&name)).await?;
         let paused = now.spec.get("paused").and_then(Value::as_bool) == Some(true);
@@ -132,20 +146,21 @@ async fn replace(server: &Server, cluster: &Cluster, from: BackupSource) -> Resu
                 exit::print(&format!("{}\n", restored.message))?;
             }
             return exit::print(&format!(
-                "cluster   {name} has the data, and the new ID {}\nbefore    the former volumes: kubectl get pvc -n {} -l \
-                 quorate.dev/former-data-of={name}; delete them when you are sure\n",
+                "cluster   {name} is ready with the restored data and the new cluster ID {}\n\
+                 old data  list the old volumes with `kubectl get pvc -n {} -l quorate.dev/former-data-of={name}`; \
+                 delete them after you have checked the cluster\n",
                 status.cluster_id.unwrap_or_default(),
                 server.namespace
             ));
         }
         let reason = match (&status.operation, paused) {
-            (_, true) => "EtcdCluster is paused (spec.paused): nothing happens before that ends",
+            (_, true) => "the EtcdCluster is paused: the request waits until spec.paused is unset",
             (Some(operation), _) => operation.reason.as_str(),
             (None, _) => "",
         };
-        if !reason.is_empty() && reason != said {
+        if !reason.is_empty() && reason != last_reason {
             exit::note(reason);
-            reason.clone_into(&mut said);
+            reason.clone_into(&mut last_reason);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -156,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_member_that_knows_most_survives() {
+    fn the_member_with_the_highest_raft_index_survives() {
         let member = |name: &str, raft_index| MemberStatus {
             name: name.to_owned(),
             raft_index,
@@ -166,8 +181,8 @@ mod tests {
         assert_eq!(survivor(&members, None).unwrap().name, "b");
         assert_eq!(survivor(&members, Some("c")).unwrap().name, "c");
         let said = survivor(&members, Some("d")).unwrap_err().to_string();
-        assert!(said.contains("there are a, b, c"), "{said}");
+        assert!(said.contains("the members are a, b, c"), "{said}");
         let said = survivor(&members[2..], None).unwrap_err().to_string();
-        assert!(said.contains("--member, of c"), "{said}");
+        assert!(said.contains("--member with one of c"), "{said}");
     }
 }

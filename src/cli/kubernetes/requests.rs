@@ -1,4 +1,6 @@
-//! `replace`, `restart` and `scale` on Kubernetes: what is asked for is written into the objects, and the operator does it.
+//! The commands that request a change on Kubernetes, such as `replace`, `restart` and `scale`.
+//!
+//! Each command writes its request into a custom resource, and the operator carries it out.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,17 +21,17 @@ use crate::{
     plan::{ClusterSize, join::JoinRequest, status::ClusterStatus},
 };
 
-/// Rarer than for a folder: each look is a call or three.
-const OPERATOR: Actor = Actor { name: "the operator", look: Duration::from_millis(500) };
+/// Polls less often than local mode, because each poll makes several API calls.
+const OPERATOR: Actor = Actor { name: "the operator", poll_interval: Duration::from_millis(500) };
 
-/// `quorate replace`.
+/// Runs `quorate replace`.
 pub(in crate::cli) async fn replace(args: &AskArgs) -> Result<(), CommandError> {
     let server = Server::of(&args.target).await?;
     let (member, cluster) = find(&server, &args.name).await?;
-    server.ask_of_member(&member, labels::REPLACE).await?;
+    server.request_on_member(&member, labels::REPLACE).await?;
     let name = &args.name;
-    exit::print(&format!("{name} will be replaced by a new member\n"))?;
-    follow_if_asked(&args.wait, async || {
+    exit::print(&format!("member {name} will be replaced by a new member\n"))?;
+    wait_if_requested(&args.wait, async || {
         let status = status(&server, &cluster).await?;
         let listed = status.members.iter().any(|one| one.name == *name);
         let done = !listed && status.is("Ready") && server.member_opt(name).await?.is_none();
@@ -38,7 +40,7 @@ pub(in crate::cli) async fn replace(args: &AskArgs) -> Result<(), CommandError> 
     .await
 }
 
-/// `quorate restart`: of one member, or of all of a cluster, one by one.
+/// Runs `quorate restart`, for one member or as a rolling restart of the cluster.
 pub(in crate::cli) async fn restart(args: &RestartArgs) -> Result<(), CommandError> {
     let server = Server::of(&args.target).await?;
     let (one, cluster) = match args.name.as_ref().filter(|_| !args.all) {
@@ -54,24 +56,22 @@ pub(in crate::cli) async fn restart(args: &RestartArgs) -> Result<(), CommandErr
     };
     let mut before = BTreeMap::new();
     for name in members.iter().filter(|_| args.wait.wait).map(ResourceExt::name_any) {
-        let life = server.pod(&name).await?.as_ref().map(Life::of);
-        before.insert(name, life);
+        let run = server.pod(&name).await?.as_ref().map(ContainerRun::of);
+        before.insert(name, run);
     }
     if let Some(member) = &one {
-        server.ask_of_member(member, labels::RESTART).await?;
-        exit::print(&format!("{} will be restarted on its data\n", member.name_any()))?;
+        server.request_on_member(member, labels::RESTART).await?;
+        exit::print(&format!("member {} will be restarted\n", member.name_any()))?;
     } else {
-        server.ask_of_cluster(&cluster, labels::RESTART_ALL).await?;
+        server.request_on_cluster(&cluster, labels::RESTART_ALL).await?;
         let (count, name) = (members.len(), cluster.name_any());
-        exit::print(&format!(
-            "the {count} members of cluster {name} will be restarted one by one on their data\n"
-        ))?;
+        exit::print(&format!("the {count} members of cluster {name} will be restarted one at a time\n"))?;
     }
-    follow_if_asked(&args.wait, async || {
+    wait_if_requested(&args.wait, async || {
         let mut back = true;
         for (name, before) in &before {
             let pod = server.pod(name).await?;
-            back &= pod.is_some_and(|pod| before.as_ref() != Some(&Life::of(&pod)) && serves(&pod));
+            back &= pod.is_some_and(|pod| before.as_ref() != Some(&ContainerRun::of(&pod)) && serves(&pod));
         }
         let status = status(&server, &cluster).await?;
         let ready = match &one {
@@ -83,36 +83,36 @@ pub(in crate::cli) async fn restart(args: &RestartArgs) -> Result<(), CommandErr
     .await
 }
 
-/// Follows the status until it is done, if `--wait` was given.
-async fn follow_if_asked(
+/// With `--wait`, polls the status until the request is complete.
+async fn wait_if_requested(
     wait: &WaitArgs,
-    look: impl AsyncFn() -> Result<(ClusterStatus, bool), CommandError>,
+    poll: impl AsyncFn() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<(), CommandError> {
-    if wait.wait { follow(&OPERATOR, wait, look).await } else { Ok(()) }
+    if wait.wait { follow(&OPERATOR, wait, poll).await } else { Ok(()) }
 }
 
-/// `quorate rotate-certificates`.
+/// Runs `quorate rotate-certificates`.
 pub(in crate::cli) async fn rotate_certificates(
     target: &Target,
     name: Option<&str>,
 ) -> Result<(), CommandError> {
     let server = Server::of(target).await?;
     let cluster = server.cluster(name).await?;
-    server.ask_of_cluster(&cluster, labels::ROTATE).await?;
+    server.request_on_cluster(&cluster, labels::ROTATE).await?;
     exit::print(ROTATION)
 }
 
-/// `quorate join finish` and `abandon`.
+/// Sends the request of `quorate join finish` or `quorate join abandon`.
 pub(in crate::cli) async fn end_join(
     target: &Target,
     name: Option<&str>,
     request: JoinRequest,
 ) -> Result<(), CommandError> {
     let server = Server::of(target).await?;
-    server.ask_to_end_join(&server.cluster(name).await?, request).await
+    server.request_join_end(&server.cluster(name).await?, request).await
 }
 
-/// The status that the operator shows.
+/// Returns the status that the operator published.
 pub(in crate::cli) async fn status_of(
     target: &Target,
     name: Option<&str>,
@@ -120,7 +120,7 @@ pub(in crate::cli) async fn status_of(
     Ok(Server::of(target).await?.cluster(name).await?.status.unwrap_or_default())
 }
 
-/// `quorate scale`.
+/// Runs `quorate scale`.
 pub(in crate::cli) async fn scale(
     target: &Target,
     name: Option<&str>,
@@ -134,9 +134,9 @@ pub(in crate::cli) async fn scale(
     let before = cluster.spec.get("size").and_then(Value::as_i64).unwrap_or_default();
     let changed = server.resize(&cluster, size).await?;
     exit::print(&format!("cluster {}: size {before} → {wanted}\n", changed.name_any()))?;
-    follow_if_asked(args, async || {
+    wait_if_requested(args, async || {
         let status = status(&server, &changed).await?;
-        // Only a status of this spec or a later one speaks of it.
+        // A status for an earlier generation does not reflect the new size.
         let noticed = status.observed_generation >= changed.metadata.generation;
         let done = noticed && status.size == size && status.is("Ready");
         Ok((status, done))
@@ -144,7 +144,7 @@ pub(in crate::cli) async fn scale(
     .await
 }
 
-/// The member that was named, and its cluster.
+/// Returns the member called `name` and its cluster.
 async fn find(server: &Server, name: &str) -> Result<(EtcdMember, Cluster), CommandError> {
     let member = server.member(name).await?;
     let cluster = server.cluster(Some(&member.spec.cluster)).await?;
@@ -152,40 +152,39 @@ async fn find(server: &Server, name: &str) -> Result<(EtcdMember, Cluster), Comm
         return Err(CommandError::new(
             ExitCode::NotFound,
             format!(
-                "member {name} belongs to a former EtcdCluster {} that is gone; it goes with it",
+                "member {name} belongs to a deleted EtcdCluster {} and will be deleted with it",
                 member.spec.cluster
             ),
         ));
     }
     if cluster.spec.get("paused").and_then(Value::as_bool) == Some(true) {
         exit::note(&format!(
-            "EtcdCluster {} is paused (spec.paused): nothing happens before that ends",
+            "EtcdCluster {} is paused: the request waits until spec.paused is unset",
             cluster.name_any()
         ));
     }
     Ok((member, cluster))
 }
 
-/// The status of a cluster as it is now; one that took its place is another.
+/// Returns the current status of a cluster. Fails if the cluster was recreated under the same name.
 async fn status(server: &Server, cluster: &Cluster) -> Result<ClusterStatus, CommandError> {
     let name = cluster.name_any();
     let now = server.cluster(Some(&name)).await?;
     if now.uid() != cluster.uid() {
-        let message =
-            format!("EtcdCluster {name} was deleted and made anew meanwhile, so nothing is waited for");
+        let message = format!("stopped waiting: EtcdCluster {name} was deleted and recreated");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
     Ok(now.status.unwrap_or_default())
 }
 
-/// What tells one life of a Pod's etcd from the next.
+/// Identifies one run of a Pod's etcd container, so that a restart can be detected.
 #[derive(Debug, PartialEq, Eq)]
-struct Life {
+struct ContainerRun {
     pod: Option<String>,
     restarts: i32,
 }
 
-impl Life {
+impl ContainerRun {
     fn of(pod: &Pod) -> Self {
         Self { pod: pod.uid(), restarts: etcd(pod).map(|one| one.restart_count).unwrap_or_default() }
     }
@@ -196,7 +195,8 @@ fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
     statuses.iter().find(|one| one.name == labels::CONTAINER)
 }
 
-/// Whether clients are sent to it: the new life of a member says so itself, the status may still speak of the old one.
+/// Returns whether the Pod receives client traffic. The cluster status may still describe the member before
+/// its restart, so the Pod's own readiness is checked.
 fn serves(pod: &Pod) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
@@ -225,10 +225,10 @@ mod tests {
 
     #[test]
     fn a_restart_is_another_pod_or_another_container() {
-        let before = Life::of(&pod("a", 1, "True"));
-        assert_eq!(before, Life::of(&pod("a", 1, "False")));
-        assert_ne!(before, Life::of(&pod("a", 2, "True")));
-        assert_ne!(before, Life::of(&pod("b", 1, "True")));
+        let before = ContainerRun::of(&pod("a", 1, "True"));
+        assert_eq!(before, ContainerRun::of(&pod("a", 1, "False")));
+        assert_ne!(before, ContainerRun::of(&pod("a", 2, "True")));
+        assert_ne!(before, ContainerRun::of(&pod("b", 1, "True")));
         assert!(serves(&pod("b", 0, "True")) && !serves(&pod("b", 0, "False")));
         let mut ending = pod("b", 0, "True");
         ending.metadata.deletion_timestamp = serde_json::from_value(json!("2026-11-22T15:00:00Z")).unwrap();

@@ -1,4 +1,4 @@
-//! The API server, asked for the objects of a cluster.
+//! Reads and updates the objects of a cluster through the Kubernetes API server.
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -17,7 +17,7 @@ use kube::{
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::fault;
+use super::api_error;
 use crate::{
     api::{BackupPolicy, DataRequest, EtcdBackup, EtcdCluster, EtcdMember},
     cli::{
@@ -30,30 +30,29 @@ use crate::{
     telemetry::metrics::Metrics,
 };
 
-/// An EtcdCluster whose spec may be anything: its status is worth reading above all when the spec is no good.
+/// An EtcdCluster with an untyped spec, so that its status is readable even if the spec is invalid.
 pub(super) type Cluster = Object<Value, ClusterStatus>;
 
-/// Its `spec.backup`.
+/// Returns the cluster's `spec.backup`, if it is present and valid.
 pub(super) fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {
     serde_json::from_value(cluster.spec.get("backup")?.clone()).ok()
 }
 
-/// The API server and the namespace that are meant.
+/// A client for the selected API server and namespace.
 pub(super) struct Server {
     client: Client,
-    /// Its address, and that of the proxy before it.
+    /// The server's URL and its proxy, if any, for error messages.
     url: String,
-    /// The namespace.
     pub namespace: String,
 }
 
 impl Server {
-    /// Reads the kubeconfig, or the account of the Pod that this runs in. No call is made yet.
+    /// Loads the kubeconfig, or the service account when running in a Pod. Makes no API call.
     pub(super) async fn of(target: &Target) -> Result<Self, CommandError> {
         let config = config(target).await?;
         let mut url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         if let Some(proxy) = config.proxy_url.as_ref().and_then(Uri::authority) {
-            // Without the password before it.
+            // Strip the proxy credentials.
             let address = proxy.as_str().rsplit('@').next().unwrap_or_default();
             url = format!("{url} through the proxy {address}");
         }
@@ -76,26 +75,26 @@ impl Server {
     }
 
     fn failed(&self, what: &str) -> impl Fn(kube::Error) -> CommandError {
-        move |error| fault::of_call(&self.url, what, &error)
+        move |error| api_error::of_call(&self.url, what, &error)
     }
 
-    /// All clusters of all namespaces.
+    /// Lists the clusters in all namespaces.
     pub(super) async fn all(&self) -> Result<Vec<Cluster>, CommandError> {
         let api = Api::all_with(self.client.clone(), &ApiResource::erase::<EtcdCluster>(&()));
         let list = api.list(&ListParams::default()).await;
-        Ok(list.map_err(self.failed("listing the EtcdClusters of all namespaces"))?.items)
+        Ok(list.map_err(self.failed("cannot list EtcdClusters in all namespaces"))?.items)
     }
 
-    /// The cluster of that name, or the only one of the namespace.
+    /// Returns the cluster called `name`, or else the only cluster in the namespace.
     pub(super) async fn cluster(&self, name: Option<&str>) -> Result<Cluster, CommandError> {
         let namespace = &self.namespace;
         if let Some(name) = name.filter(|name| is_name(name)) {
-            let what = format!("reading EtcdCluster {name} in namespace {namespace}");
+            let what = format!("cannot read EtcdCluster {name} in namespace {namespace}");
             if let Some(found) = self.clusters().get_opt(name).await.map_err(self.failed(&what))? {
                 return Ok(found);
             }
         }
-        let what = format!("listing the EtcdClusters of namespace {namespace}");
+        let what = format!("cannot list EtcdClusters in namespace {namespace}");
         let mut found = self.clusters().list(&ListParams::default()).await.map_err(self.failed(&what))?.items;
         match (name, found.len()) {
             (None, 1) => found.pop().ok_or_else(|| CommandError::failed(what)),
@@ -104,33 +103,35 @@ impl Server {
         }
     }
 
-    /// Why there is no cluster at all.
+    /// Returns the error for a namespace that has no clusters or does not exist.
     async fn nothing(&self, name: Option<&str>) -> CommandError {
         let namespace = &self.namespace;
         let known = Api::<Namespace>::all(self.client.clone()).get_metadata_opt(namespace).await;
         let message = match (known, name) {
-            // Not everybody may look at namespaces; then it is only said that nothing is in it.
+            // A user who cannot read namespaces is only told that the namespace has no clusters.
             (Ok(None), _) => {
                 format!(
-                    "there is no namespace {namespace}: name another one with -n, `kubectl get namespaces` lists them"
+                    "namespace {namespace} not found; list namespaces with `kubectl get namespaces` and select one \
+                     with -n"
                 )
             }
             (_, Some(name)) => format!(
-                "there is no EtcdCluster {name} in namespace {namespace}, and no other one: name another namespace with -n"
+                "EtcdCluster {name} not found: namespace {namespace} has no EtcdClusters; select another namespace \
+                 with -n"
             ),
             (_, None) => {
                 format!(
-                    "there is no EtcdCluster in namespace {namespace}: make one, or name another namespace with -n"
+                    "no EtcdCluster found in namespace {namespace}; create one, or select another namespace with -n"
                 )
             }
         };
         CommandError::new(ExitCode::NotFound, message)
     }
 
-    /// The members of a cluster, by name.
+    /// Lists the members of a cluster, sorted by name.
     pub(super) async fn members(&self, cluster: &Cluster) -> Result<Vec<EtcdMember>, CommandError> {
         let (name, uid) = (cluster.name_any(), cluster.uid());
-        let what = format!("listing the EtcdMembers of {name} in namespace {}", self.namespace);
+        let what = format!("cannot list the EtcdMembers of cluster {name} in namespace {}", self.namespace);
         let only = ListParams::default().labels(&format!("{}={name}", labels::CLUSTER));
         let list = self.api::<EtcdMember>().list(&only).await.map_err(self.failed(&what))?;
         let mut members = list.items;
@@ -139,83 +140,92 @@ impl Server {
         Ok(members)
     }
 
-    /// The member of that name.
+    /// Returns the member called `name`, or an error that lists the existing members.
     pub(super) async fn member(&self, name: &str) -> Result<EtcdMember, CommandError> {
         let namespace = &self.namespace;
         if let Some(found) = self.member_opt(name).await? {
             return Ok(found);
         }
-        let what = format!("listing the EtcdMembers of namespace {namespace}");
+        let what = format!("cannot list EtcdMembers in namespace {namespace}");
         let list = self.api::<EtcdMember>().list_metadata(&ListParams::default()).await;
         let names: Vec<_> =
             list.map_err(self.failed(&what))?.items.iter().map(ResourceExt::name_any).collect();
         let others = match names.is_empty() {
-            true => "there is none: name its namespace with -n".to_owned(),
-            false => format!("there are {}", names.join(", ")),
+            true => "the namespace has no members, so select another with -n".to_owned(),
+            false => format!("the members are {}", names.join(", ")),
         };
         Err(CommandError::new(
             ExitCode::NotFound,
-            format!("there is no member {name} in namespace {namespace}; {others}"),
+            format!("member {name} not found in namespace {namespace}; {others}"),
         ))
     }
 
-    /// The member of that name, if it exists.
+    /// Returns the member called `name`, if it exists.
     pub(super) async fn member_opt(&self, name: &str) -> Result<Option<EtcdMember>, CommandError> {
         if !is_name(name) {
             return Ok(None);
         }
-        let what = format!("reading EtcdMember {name} in namespace {}", self.namespace);
+        let what = format!("cannot read EtcdMember {name} in namespace {}", self.namespace);
         self.api::<EtcdMember>().get_opt(name).await.map_err(self.failed(&what))
     }
 
-    /// The Pod of that name, if it exists.
+    /// Returns the Pod called `name`, if it exists.
     pub(super) async fn pod(&self, name: &str) -> Result<Option<Pod>, CommandError> {
-        let what = format!("reading Pod {name} in namespace {}", self.namespace);
+        let what = format!("cannot read Pod {name} in namespace {}", self.namespace);
         self.api::<Pod>().get_opt(name).await.map_err(self.failed(&what))
     }
 
-    /// What a container logged last; nothing before it runs, and for those who may not read logs.
+    /// Returns a container's last log line, or `None` if it has not started or the user cannot read logs.
     pub(super) async fn last_line(&self, pod: &str, container: &str) -> Option<String> {
         let last =
             LogParams { container: Some(container.to_owned()), tail_lines: Some(1), ..LogParams::default() };
         self.api::<Pod>().logs(pod, &last).await.ok()?.lines().next().map(str::to_owned)
     }
 
-    /// Makes an EtcdBackup.
-    pub(super) async fn make_backup(&self, backup: &EtcdBackup) -> Result<(), CommandError> {
-        let what = format!("making EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
+    /// Creates an EtcdBackup.
+    pub(super) async fn create_backup(&self, backup: &EtcdBackup) -> Result<(), CommandError> {
+        let what = format!("cannot create EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
         self.api().create(&PostParams::default(), backup).await.map(drop).map_err(self.failed(&what))
     }
 
-    /// The EtcdBackup of that name.
+    /// Returns the EtcdBackup called `name`.
     pub(super) async fn backup(&self, name: &str) -> Result<EtcdBackup, CommandError> {
-        let what = format!("reading EtcdBackup {name} in namespace {}", self.namespace);
+        let what = format!("cannot read EtcdBackup {name} in namespace {}", self.namespace);
         self.api().get(name).await.map_err(self.failed(&what))
     }
 
-    /// Changes the size of a cluster; answers what it is now.
+    /// Sets `spec.size` and returns the updated cluster.
     pub(super) async fn resize(&self, cluster: &Cluster, size: i64) -> Result<Cluster, CommandError> {
         let name = cluster.name_any();
-        let what = format!("changing spec.size of EtcdCluster {name} in namespace {}", self.namespace);
-        // With its UID, so that another one that took its place meanwhile is not changed.
+        let what = format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
+        // The UID is a precondition, so that a cluster that was recreated in the meantime is not changed.
         let change = json!({ "metadata": { "uid": cluster.uid() }, "spec": { "size": size } });
         let patched = self.clusters().patch(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
         patched.map_err(self.failed(&what))
     }
 
-    /// Writes down when a person asked something of a cluster: to the microsecond, since what happened in the same second may
-    /// be what is meant.
-    pub(super) async fn ask_of_cluster(&self, cluster: &Cluster, request: &str) -> Result<(), CommandError> {
+    /// Sets the annotation `request` on a cluster to the current time.
+    ///
+    /// The time has sub-second precision, because the request may refer to an event in the same second.
+    pub(super) async fn request_on_cluster(
+        &self,
+        cluster: &Cluster,
+        request: &str,
+    ) -> Result<(), CommandError> {
         self.ask(self.clusters(), "EtcdCluster", cluster, request).await
     }
 
-    /// The same of a member.
-    pub(super) async fn ask_of_member(&self, member: &EtcdMember, request: &str) -> Result<(), CommandError> {
+    /// Sets the annotation `request` on a member to the current time.
+    pub(super) async fn request_on_member(
+        &self,
+        member: &EtcdMember,
+        request: &str,
+    ) -> Result<(), CommandError> {
         self.ask(self.api(), "EtcdMember", member, request).await
     }
 
-    /// Writes down what a cluster is to go on with in place of its data.
-    pub(super) async fn ask_for_data(
+    /// Annotates a cluster with a request to replace its data.
+    pub(super) async fn request_data(
         &self,
         cluster: &Cluster,
         request: &DataRequest,
@@ -224,8 +234,8 @@ impl Server {
         self.annotate(self.clusters(), "EtcdCluster", cluster, labels::REPLACE_DATA, &text).await
     }
 
-    /// Writes down how a join is to end.
-    pub(super) async fn ask_to_end_join(
+    /// Annotates a cluster with a request to finish or abandon its migration.
+    pub(super) async fn request_join_end(
         &self,
         cluster: &Cluster,
         request: JoinRequest,
@@ -234,9 +244,9 @@ impl Server {
         self.annotate(self.clusters(), "EtcdCluster", cluster, labels::JOIN_REQUEST, &text).await
     }
 
-    /// What a Secret holds; nothing if it is not there.
+    /// Returns the contents of a Secret, which are empty if the Secret does not exist.
     pub(super) async fn secret(&self, name: &str) -> Result<Held, CommandError> {
-        let what = format!("reading Secret {name} in namespace {}", self.namespace);
+        let what = format!("cannot read Secret {name} in namespace {}", self.namespace);
         let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&what))?;
         Ok(found.map(|secret| SecretView::of(secret).held).unwrap_or_default())
     }
@@ -260,7 +270,7 @@ impl Server {
         K: ResourceExt + Clone + DeserializeOwned + Debug,
     {
         let name = object.name_any();
-        let what = format!("annotating {kind} {name} in namespace {}", self.namespace);
+        let what = format!("cannot annotate {kind} {name} in namespace {}", self.namespace);
         let annotations = json!({ annotation: text });
         let change = json!({ "metadata": { "uid": object.uid(), "annotations": annotations } });
         let patched = api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
@@ -274,30 +284,33 @@ async fn config(target: &Target) -> Result<Config, CommandError> {
     let config = match &target.kubeconfig {
         Some(file) => {
             let read = async { client::config(Kubeconfig::read_from(file)?, &options).await };
-            let said = |why| format!("--kubeconfig {}: {why}; name another file", file.display());
-            read.await.map_err(|error| said(chain(&error)))
+            let describe = |why| format!("cannot load --kubeconfig {}: {why}", file.display());
+            read.await.map_err(|error| describe(chain(&error)))
         }
         None if target.context.is_none() && !set("KUBECONFIG") && set("KUBERNETES_SERVICE_HOST") => {
-            let said = |why| {
-                format!("the account of this Pod can't be used: {why}; name a kubeconfig with --kubeconfig")
+            let describe = |why| {
+                format!(
+                    "cannot use this Pod's service account: {why}; specify a kubeconfig with --kubeconfig"
+                )
             };
-            Config::incluster().map_err(|error| said(chain(&error)))
+            Config::incluster().map_err(|error| describe(chain(&error)))
         }
         None => {
-            let said = |why| {
+            let describe = |why| {
                 format!(
-                    "no API server to talk to: {why}; name a kubeconfig with --kubeconfig or KUBECONFIG, and a context of it \
+                    "cannot load a kubeconfig: {why}; specify a file with --kubeconfig or KUBECONFIG, and a context \
                      with --context"
                 )
             };
             let read = async { client::config(Kubeconfig::read()?, &options).await };
-            read.await.map_err(|error| said(chain(&error)))
+            read.await.map_err(|error| describe(chain(&error)))
         }
     };
     config.map_err(CommandError::failed)
 }
 
-/// Whether an object can bear the name: what else a person types must not become another address.
+/// Returns whether `text` can be an object name. Other input must not reach the request URL, where it could
+/// address a different resource.
 fn is_name(text: &str) -> bool {
     let allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-' || one == '.';
     text.starts_with(|one: char| one.is_ascii_alphanumeric()) && text.chars().all(allowed)
@@ -307,8 +320,10 @@ fn choice(namespace: &str, name: Option<&str>, found: &[Cluster]) -> String {
     let names: Vec<_> = found.iter().map(ResourceExt::name_any).collect();
     let names = names.join(", ");
     match name {
-        Some(name) => format!("there is no EtcdCluster {name} in namespace {namespace}; there are {names}"),
-        None => format!("namespace {namespace} has several EtcdClusters: {names}; name one of them"),
+        Some(name) => {
+            format!("EtcdCluster {name} not found in namespace {namespace}; the clusters are {names}")
+        }
+        None => format!("namespace {namespace} has several EtcdClusters: {names}; specify one by name"),
     }
 }
 
@@ -339,11 +354,11 @@ mod tests {
         let found = [cluster("a"), cluster("b")];
         assert_eq!(
             choice("ns", None, &found),
-            "namespace ns has several EtcdClusters: a, b; name one of them"
+            "namespace ns has several EtcdClusters: a, b; specify one by name"
         );
         assert_eq!(
             choice("ns", Some("c"), &found),
-            "there is no EtcdCluster c in namespace ns; there are a, b"
+            "EtcdCluster c not found in namespace ns; the clusters are a, b"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! `status` and `member list` of clusters on Kubernetes: the status that the operator wrote, as it is printed for a folder.
+//! `quorate status` and `quorate member list` on Kubernetes: prints the operator's status in the same format
+//! as local mode.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -15,7 +16,7 @@ use crate::{
     yaml,
 };
 
-/// `quorate status` of one cluster.
+/// Runs `quorate status` for one cluster.
 pub(in crate::cli) async fn status(
     target: &Target,
     name: Option<&str>,
@@ -26,7 +27,7 @@ pub(in crate::cli) async fn status(
     exit::print(&status::status_text(status, output)?)
 }
 
-/// `quorate member list`.
+/// Runs `quorate member list`.
 pub(in crate::cli) async fn member_list(
     target: &Target,
     name: Option<&str>,
@@ -37,15 +38,15 @@ pub(in crate::cli) async fn member_list(
     exit::print(&status::list_text(status, output)?)
 }
 
-/// `quorate status -A`.
+/// Runs `quorate status -A`.
 pub(in crate::cli) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
     let mut all = Server::of(target).await?.all().await?;
-    all.sort_by_key(|one| (one.namespace(), one.name_any()));
+    all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
     let text = match output {
         Output::Json => serde_json::to_string_pretty(&list(&all))? + "\n",
         Output::Yaml => yaml::to_string(&list(&all))?,
         Output::Table | Output::Wide if all.is_empty() => {
-            exit::note("there is no EtcdCluster in any namespace");
+            exit::note("no EtcdClusters found in any namespace");
             return Ok(());
         }
         Output::Table => lines(&all, false, Timestamp::now()),
@@ -54,13 +55,13 @@ pub(in crate::cli) async fn status_of_all(target: &Target, output: Output) -> Re
     exit::print(&text)
 }
 
-/// The status, with a word on standard error when it does not speak of the newest spec.
+/// Returns the cluster's status, and warns on standard error if it does not reflect the latest spec.
 pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let status = cluster.status.as_ref().ok_or_else(|| {
         CommandError::failed(format!(
-            "EtcdCluster {name} in namespace {namespace} has no status yet, so the operator has not looked at it; see whether \
-             it runs with `kubectl -n quorate-system get pods`"
+            "EtcdCluster {name} in namespace {namespace} has no status yet; check that the operator is running with \
+             `kubectl -n quorate-system get pods`"
         ))
     })?;
     if let Some(said) = behind(cluster, status) {
@@ -69,38 +70,38 @@ pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
     Ok(status)
 }
 
-/// What a reader has to know when the operator has not seen the last edit.
+/// Returns a warning if the operator has not observed the latest spec.
 fn behind(cluster: &Cluster, status: &ClusterStatus) -> Option<String> {
     let newest = cluster.metadata.generation?;
     let seen = status.observed_generation.unwrap_or_default();
     (seen < newest).then(|| {
         format!(
-            "the operator has not looked at the newest spec of EtcdCluster {} yet (generation {newest}, it saw {seen}): this \
-             is what it wrote before",
+            "the status may be out of date: the operator has not observed the latest spec of EtcdCluster {} yet \
+             (generation {newest}, observed {seen})",
             cluster.name_any()
         )
     })
 }
 
 fn list(all: &[Cluster]) -> Vec<Value> {
-    let one = |cluster: &Cluster| json!({ "namespace": cluster.namespace(), "name": cluster.name_any(), "status": cluster.status });
-    all.iter().map(one).collect()
+    let entry = |cluster: &Cluster| json!({ "namespace": cluster.namespace(), "name": cluster.name_any(), "status": cluster.status });
+    all.iter().map(entry).collect()
 }
 
-/// The columns of `kubectl get etcd -A`.
+/// Formats clusters with the columns of `kubectl get etcd -A`.
 fn lines(all: &[Cluster], wide: bool, now: Timestamp) -> String {
     let mut header = vec!["NAMESPACE", "NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "AGE"];
     if wide {
         header.insert(3, "SIZE");
     }
-    let rows: Vec<_> = all.iter().map(|one| line(one, wide, now)).collect();
+    let rows: Vec<_> = all.iter().map(|cluster| line(cluster, wide, now)).collect();
     table::columns(&header, &rows)
 }
 
 fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
     let text = |text: Option<&str>| text.filter(|text| !text.is_empty()).unwrap_or("-").to_owned();
     let status = cluster.status.as_ref();
-    let made = cluster.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    let created = cluster.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let mut cells = vec![
         cluster.namespace().unwrap_or_default(),
         cluster.name_any(),
@@ -109,7 +110,7 @@ fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
         text(status.and_then(|status| status.leader.as_deref())),
         text(status.and_then(|status| status.condition("Ready")).map(|ready| ready.reason.as_str())),
         text(status.map(|status| status.db.as_str())),
-        made.map_or_else(|| "-".to_owned(), |made| age(now.as_second() - made.as_second())),
+        created.map_or_else(|| "-".to_owned(), |created| age(now.as_second() - created.as_second())),
     ];
     if wide {
         cells.insert(3, cluster.spec.get("size").map_or_else(|| "-".to_owned(), Value::to_string));
@@ -117,7 +118,7 @@ fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
     cells
 }
 
-/// An age in its largest unit, of which there are two at least, as kubectl writes it.
+/// Formats an age in the style of kubectl, using the largest unit that gives a value of at least 2.
 fn age(seconds: i64) -> String {
     let seconds = seconds.max(0);
     match seconds {
@@ -162,10 +163,10 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_an_older_spec_is_said_to_be_one() {
+    fn a_status_of_an_older_spec_causes_a_warning() {
         let old = cluster("a", "demo", json!({ "observedGeneration": 3 }));
         let said = behind(&old, old.status.as_ref().unwrap()).unwrap();
-        assert!(said.contains("generation 4, it saw 3"), "{said}");
+        assert!(said.contains("generation 4, observed 3"), "{said}");
         let new = cluster("a", "demo", json!({ "observedGeneration": 4 }));
         assert_eq!(behind(&new, new.status.as_ref().unwrap()), None);
         let none = shown(&cluster("a", "demo", Value::Null)).map(drop).unwrap_err();

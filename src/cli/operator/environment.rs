@@ -1,19 +1,19 @@
-//! What a Pod can tell of where it runs, and what it lets a process have.
+//! Discovers the operator's environment: the cluster domain, a replica identity and the open file limit.
 
 use std::fs;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// What most clusters use, and every one that does not say.
+/// The cluster domain to assume if the search list contains none.
 const DEFAULT_DOMAIN: &str = "cluster.local";
 
-/// The domain of the Kubernetes cluster, from the search list that the kubelet writes.
+/// Returns the Kubernetes cluster domain from the DNS search list that the kubelet writes.
 pub(super) fn cluster_domain() -> String {
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     domain(&text).unwrap_or(DEFAULT_DOMAIN).to_owned()
 }
 
-/// What follows `svc.` in the search list; the last list counts, as for the resolver.
+/// Returns the part after `svc.` in the search list. As in the resolver, the last `search` line wins.
 fn domain(resolv_conf: &str) -> Option<&str> {
     let list = resolv_conf.lines().rev().find_map(|line| {
         let mut words = line.split_whitespace();
@@ -23,7 +23,7 @@ fn domain(resolv_conf: &str) -> Option<&str> {
     names.find_map(|name| name.strip_prefix("svc.")).filter(|domain| !domain.is_empty())
 }
 
-/// The host's name and a random number: two on one host are told apart.
+/// Returns the host name with a random suffix, which distinguishes replicas on the same host.
 pub(super) fn identity() -> String {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let random = uuid::Uuid::new_v4().simple().to_string();
@@ -34,10 +34,11 @@ pub(super) fn identity() -> String {
     }
 }
 
-/// Takes as many open files as the container may have, instead of the 1024 that most are started with: each member that
-/// is looked at takes three connections, and one that can't be connected to for want of a file would look as if it were
-/// down. Answers how many there may be; `None` is any number.
-pub(super) fn open_files() -> Option<u64> {
+/// Raises the open file limit to the hard limit and returns the resulting limit, or `None` if unlimited.
+///
+/// Most containers start with a soft limit of 1024. Each observed member needs three connections, and a
+/// member would appear to be down if the operator ran out of file descriptors.
+pub(super) fn raise_open_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }) {
         Ok(()) => limit.maximum,
@@ -51,7 +52,7 @@ mod tests {
 
     #[test]
     fn as_many_files_as_allowed_may_be_open() {
-        let allowed = open_files();
+        let allowed = raise_open_file_limit();
         assert_eq!(getrlimit(Resource::Nofile).current, allowed);
     }
 
@@ -68,7 +69,7 @@ mod tests {
             ),
             ("search\tns.svc.corp.  svc.corp. corp.\n", Some("corp")),
             ("search svc.old\nsearch x.svc.new svc.new new\n", Some("new")),
-            // A host in a network of its own is in no Kubernetes cluster.
+            // A host that is not in a Kubernetes cluster.
             ("search home.lan\nnameserver 192.168.0.1\n", None),
             ("# search svc.commented.out\n", None),
             ("search svc.\n", None),

@@ -1,4 +1,4 @@
-//! Taking the folder of a cluster, with the manifest that a person names: what `up`, `restore` and `recover` begin with.
+//! Locks a cluster directory and applies a manifest to it: the first step of `up`, `restore` and `recover`.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::{
     process::{folder::Folder, lock::Lock, manifest::follow, setup, state::RecordFile},
 };
 
-/// Takes the folder for the cluster of a manifest.
+/// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec.
 pub(super) fn open(
     folder: &Folder,
     (text, manifest): &(String, Manifest),
@@ -30,19 +30,22 @@ pub(super) fn open(
     Ok((lock, accept(folder, record, text, manifest, file)?))
 }
 
-/// The manifest that was named, else the one in the folder.
-pub(super) fn wanted(folder: &Folder, file: Option<&Path>) -> Result<(String, Manifest), CommandError> {
+/// Reads the manifest in `file`, or else the manifest in the cluster directory.
+pub(super) fn read_manifest(
+    folder: &Folder,
+    file: Option<&Path>,
+) -> Result<(String, Manifest), CommandError> {
     let inside = folder.manifest();
     if file.is_none() && !inside.exists() {
         let path = inside.display();
         let message =
-            format!("{path} does not exist: give a manifest with -f, for instance examples/demo.yaml");
+            format!("{path} does not exist; specify a manifest with -f, such as examples/demo.yaml");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
     manifest::read(file.unwrap_or(&inside))
 }
 
-/// Checks that the manifest may follow the one that was accepted last in this folder, and puts it there.
+/// Checks that the manifest is a valid update of the last accepted spec, and copies it into the directory.
 fn accept(
     folder: &Folder,
     record: RecordFile,
@@ -52,7 +55,8 @@ fn accept(
 ) -> Result<RecordFile, CommandError> {
     if manifest.name != record.name {
         let message = format!(
-            "the folder {} belongs to cluster {}, and the manifest is of {}; choose another folder with --dir",
+            "directory {} belongs to cluster {}, but the manifest is for cluster {}; choose another directory \
+             with --dir",
             folder.root().display(),
             record.name,
             manifest.name
@@ -63,10 +67,10 @@ fn accept(
     let refused = |problems: Vec<_>| manifest::refused(text, file.unwrap_or(&inside), &problems);
     let spec = follow(&record, manifest).map_err(refused)?;
     let there = std::fs::read(&inside).ok();
-    // Without -f it was read from there, and what it says by now is a later edit.
+    // Without -f, the manifest came from this file, so a difference is a newer edit that must be kept.
     if file.is_some() && there.as_deref() != Some(text.as_bytes()) {
         if there.is_some() {
-            exit::note(&format!("{} said something else; what -f names takes its place", inside.display()));
+            exit::note(&format!("overwriting {} with the manifest from -f, which differs", inside.display()));
         }
         files::write(&inside, text)?;
     }
@@ -80,7 +84,7 @@ mod tests {
     use crate::{api::manifest, plan::Record};
 
     #[test]
-    fn an_edit_beside_the_start_is_not_undone() {
+    fn an_edit_during_startup_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let folder = Folder::new(dir.path());
         let text = |size| {

@@ -1,50 +1,55 @@
-//! What an answer of the API server means to the person who typed a command.
+//! Turns Kubernetes API errors into command errors with advice for the user.
 
 use crate::{
     cli::exit::{CommandError, ExitCode},
     etcd::chain,
 };
 
-/// The message and the exit code for a call that failed. `what` names it with its object, as in `reading EtcdCluster x`.
+/// Returns the message and exit code for a failed API call.
+///
+/// `what` starts the message and names the action and its object, as in `cannot read EtcdCluster x`.
 pub(super) fn of_call(server: &str, what: &str, error: &kube::Error) -> CommandError {
-    // By the code: of a path that it does not know, the server says nothing that has a reason in it.
+    // Match on the status code, because the response for an unknown path has no reason.
     let (code, why) = match error {
         kube::Error::Api(status) if status.code == 403 => (
             ExitCode::Failed,
             format!(
-                "{}; ask for that right: docs/operations.md lists what the commands need",
+                "{}; ask an administrator for this permission (docs/operations.md lists what the commands need)",
                 status.message
             ),
         ),
         kube::Error::Api(status) if status.code == 401 => (
             ExitCode::Failed,
-            format!("{server} does not take your credentials; log in again, or choose another --context"),
+            format!("{server} rejected your credentials; log in again, or choose another --context"),
         ),
         kube::Error::Api(status) if status.code == 422 => (ExitCode::Refused, status.message.clone()),
-        // Its objects are looked for in a way that takes their absence for an answer, so it is their kind that is missing.
+        // Lookups treat a missing object as `None`, so a 404 here means that the CRD is missing.
         kube::Error::Api(status) if status.code == 404 => (
             ExitCode::NotFound,
             format!(
-                "{server} does not know that kind of object ({}); install Quorate there with `kubectl apply \
+                "{server} does not have this resource type ({}); install Quorate with `kubectl apply \
                  --server-side -f deploy/crds.yaml -f deploy/quorate.yaml`, or choose another --context",
                 status.message.trim()
             ),
         ),
         kube::Error::Api(status) if status.code == 409 => (
             ExitCode::Failed,
-            format!("it was deleted or made anew meanwhile ({}); look again, then repeat it", status.message),
+            format!(
+                "the object was deleted or recreated in the meantime ({}); check its state and try again",
+                status.message
+            ),
         ),
         kube::Error::Api(status) => {
-            (ExitCode::Failed, format!("{server} answered {}: {}", status.code, status.message))
+            (ExitCode::Failed, format!("{server} returned status {}: {}", status.code, status.message))
         }
         kube::Error::SerdeError(error) => (
             ExitCode::Failed,
-            format!("{error}; this program and the definition there may be of different versions"),
+            format!("{error}; this binary and the installed CRDs may be from different versions"),
         ),
         error => (
             ExitCode::Failed,
             format!(
-                "no answer from {server}: {}; see whether it is reached, or choose another --context",
+                "no response from {server}: {}; check that it is reachable, or choose another --context",
                 chain(error)
             ),
         ),
@@ -67,22 +72,22 @@ mod tests {
             (
                 api(403, "etcdclusters is forbidden: User \"eve\" cannot list"),
                 ExitCode::Failed,
-                "ask for that right",
+                "ask an administrator for this permission",
             ),
             (api(401, "Unauthorized"), ExitCode::Failed, "log in again"),
             (api(404, "404 page not found"), ExitCode::NotFound, "install Quorate"),
             (api(422, "spec.size: use 3, 5, 7 or 9"), ExitCode::Refused, "use 3, 5, 7 or 9"),
-            (api(409, "the UID in the precondition"), ExitCode::Failed, "look again"),
-            (api(500, "etcdserver: request timed out"), ExitCode::Failed, "answered 500: etcdserver"),
+            (api(409, "the UID in the precondition"), ExitCode::Failed, "check its state and try again"),
+            (api(500, "etcdserver: request timed out"), ExitCode::Failed, "returned status 500: etcdserver"),
             (
                 kube::Error::Service("refused".into()),
                 ExitCode::Failed,
-                "no answer from https://h: ServiceError: refused",
+                "no response from https://h: ServiceError: refused",
             ),
         ] {
-            let said = of_call("https://h", "reading EtcdCluster a/demo", &error);
+            let said = of_call("https://h", "cannot read EtcdCluster a/demo", &error);
             assert_eq!(said.code, code, "{said}");
-            assert!(said.to_string().starts_with("reading EtcdCluster a/demo: "), "{said}");
+            assert!(said.to_string().starts_with("cannot read EtcdCluster a/demo: "), "{said}");
             assert!(said.to_string().contains(words), "{said}");
         }
     }
