@@ -1,4 +1,5 @@
-//! Users and roles. etcd answers also the questions among these calls through raft, so each is a write to every member's log.
+//! Users and roles. etcd sends even the reads among these calls through raft, so every call appends to each
+//! member's log.
 
 use etcd_client::{PermissionType, RoleRevokePermissionOptions, UserAddOptions};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -8,8 +9,8 @@ use quorate_plan::auth::{AuthChange, AuthStore, May, OWN, Permission};
 
 use super::{Call, MemberClient, client::Result};
 
-/// How many questions are under way at a time: they share a sync of the log.
-const AT_ONCE: usize = 16;
+/// The number of concurrent reads. Concurrent reads share one fsync of the log.
+const CONCURRENCY: usize = 16;
 
 /// etcd's `AuthStatusResponse`, which etcd-client 0.21 lacks.
 #[derive(prost::Message)]
@@ -21,13 +22,13 @@ struct AuthStatus {
 }
 
 impl MemberClient {
-    /// Whether authentication is on, and the revision of the auth store.
+    /// Returns whether authentication is enabled, and the revision of the auth store.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`](crate::Failure).
     pub async fn auth_status(&self) -> Result<(bool, u64)> {
         self.grpc(Call::ReadAuth, async move |etcd| {
-            let mut grpc = tonic::client::Grpc::new(*etcd.bare);
+            let mut grpc = tonic::client::Grpc::new(*etcd.raw);
             grpc.ready().await.map_err(tonic::Status::from_error)?;
             let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
             let answer =
@@ -38,49 +39,55 @@ impl MemberClient {
         .await
     }
 
-    /// Reads all users, and Quorate's roles.
+    /// Reads all users, and the roles that Quorate manages, into `store`.
     ///
     /// # Errors
-    /// By class, also when one of them is deleted meanwhile.
+    /// Fails if a call fails, or a user or role is deleted during the read.
     pub async fn read_auth(&self, store: &mut AuthStore) -> Result<()> {
         let users = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await).await?;
         let users = stream::iter(users.users().to_vec()).map(|user| self.user(user));
-        store.users = users.buffer_unordered(AT_ONCE).try_collect().await?;
+        store.users = users.buffer_unordered(CONCURRENCY).try_collect().await?;
         let mut roles = self
             .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_list().await)
             .await?
             .roles()
             .to_vec();
         roles.retain(|role| role.starts_with(OWN));
-        store.roles =
-            stream::iter(roles).map(|role| self.role(role)).buffer_unordered(AT_ONCE).try_collect().await?;
+        store.roles = stream::iter(roles)
+            .map(|role| self.role(role))
+            .buffer_unordered(CONCURRENCY)
+            .try_collect()
+            .await?;
         Ok(())
     }
 
     async fn user(&self, name: String) -> Result<(String, Vec<String>)> {
-        let asked = name.clone();
-        let answer = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_get(asked).await).await?;
+        let requested = name.clone();
+        let answer =
+            self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_get(requested).await).await?;
         Ok((name, answer.roles().to_vec()))
     }
 
     async fn role(&self, name: String) -> Result<(String, Vec<Permission>)> {
-        let asked = name.clone();
-        let answer = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(asked).await).await?;
-        let permissions = answer.permissions().into_iter().map(|one| {
-            let may = [May::Read, May::Write].into_iter().find(|may| kind(*may) as i32 == one.get_type());
+        let requested = name.clone();
+        let answer =
+            self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await).await?;
+        let permissions = answer.permissions().into_iter().map(|permission| {
+            let may =
+                [May::Read, May::Write].into_iter().find(|may| kind(*may) as i32 == permission.get_type());
             Permission {
-                from: one.key().into(),
-                to: one.range_end().into(),
+                from: permission.key().into(),
+                to: permission.range_end().into(),
                 may: may.unwrap_or(May::ReadWrite),
             }
         });
         Ok((name, permissions.collect()))
     }
 
-    /// Makes one change. Passwords follow from that of the administrator.
+    /// Applies one change to the auth store. User passwords are derived from the `admin` password.
     ///
     /// # Errors
-    /// By class, also when it was made already.
+    /// Fails if the call fails. etcd may also reject a change that was already applied.
     pub async fn change_auth(&self, change: AuthChange, admin: Option<Password>) -> Result<()> {
         self.grpc(Call::ChangeAuth, async move |etcd| {
             let mut auth = etcd.auth;
@@ -99,8 +106,9 @@ impl MemberClient {
                     auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd())).await.map(drop)
                 }
                 AuthChange::UserAddWithPassword(user) => {
-                    let admin = admin
-                        .ok_or_else(|| etcd_client::Error::InvalidArgs("there is no password".into()))?;
+                    let admin = admin.ok_or_else(|| {
+                        etcd_client::Error::InvalidArgs("the admin password is not available".into())
+                    })?;
                     auth.user_add(user.as_str(), admin.of_user(&user).reveal(), None).await.map(drop)
                 }
                 AuthChange::UserGrant(user, role) => auth.user_grant_role(user, role).await.map(drop),

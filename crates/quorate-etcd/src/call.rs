@@ -1,4 +1,4 @@
-//! The calls that are made to a member, and how long each may take.
+//! The kinds of calls to a member, and their deadlines.
 
 use std::{fmt, time::Duration};
 
@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 pub enum Call {
     /// Maintenance.Status.
     Status,
-    /// `GET /readyz` at the metrics or client URL, without its check of the alarm CORRUPT.
+    /// `GET /readyz` at the metrics or client URL, excluding the check for the CORRUPT alarm.
     Ready,
     /// Maintenance.Alarm with the action GET.
     Alarms,
@@ -27,7 +27,7 @@ pub enum Call {
     Version,
     /// `GET /metrics`, for the number of raft snapshots.
     RaftSnapshots,
-    /// `GET /metrics`, for what a member says of itself where it answers no other call.
+    /// `GET /metrics`, for member state that no other call provides or when other calls are unavailable.
     Metrics,
     /// Maintenance.Snapshot.
     Snapshot,
@@ -53,11 +53,11 @@ pub enum Call {
     Downgrade,
     /// Maintenance.Alarm with the action DEACTIVATE.
     Disarm,
-    /// KV.Txn, Lease.LeaseGrant and Lease.LeaseKeepAlive, to do again what was recorded.
+    /// KV.Txn, Lease.LeaseGrant and Lease.LeaseKeepAlive, to replay the change log.
     Replay,
-    /// KV.Txn and the calls of Lease, by which agents elect one of them and keep their register.
+    /// KV.Txn and Lease calls for coordination, such as the agents' leader election and cluster state.
     Coordinate,
-    /// The calls of Auth that change something.
+    /// The Auth calls that modify the auth store.
     ChangeAuth,
     /// KV.Compact.
     Compact,
@@ -99,85 +99,85 @@ impl Call {
         Call::Defragment,
     ];
 
-    /// A stable name, for metrics and logs.
+    /// Returns a stable name for metrics and logs.
     pub fn name(self) -> &'static str {
-        self.facts().name
+        self.properties().name
     }
 
-    /// Whether the call changes something, so that a lost answer leaves open whether it did.
+    /// Returns whether the call modifies state. If its response is lost, the outcome is unknown.
     pub fn changes(self) -> bool {
-        self.facts().changes
+        self.properties().changes
     }
 
-    /// After how long without an answer the call counts as failed.
+    /// Returns how long the call may wait for a response.
     ///
-    /// Several calls never answer without a quorum, and MoveLeader to a stopped voter never does, so there is no call
-    /// without one.
+    /// Every call has a deadline, because several never return without a quorum, and MoveLeader never returns
+    /// if the target is stopped.
     pub fn deadline(self) -> Duration {
-        Duration::from_millis(self.facts().deadline)
+        Duration::from_millis(self.properties().deadline)
     }
 
-    fn facts(self) -> Facts {
+    fn properties(self) -> Properties {
         match self {
             Call::Status => read("status", "read the status", 1_500),
-            Call::Ready => read("ready", "read the readiness", 1_500),
+            Call::Ready => read("ready", "check readiness", 1_500),
             Call::Alarms => read("alarms", "read the alarms", 1_500),
             Call::Leases => read("leases", "list the leases", 5_000),
-            Call::LeaseTime => read("lease_time", "read the time of a lease", 5_000),
+            Call::LeaseTime => read("lease_time", "read the TTL of a lease", 5_000),
             Call::Members => read("members", "read the member list", 2_000),
-            Call::Hearsay => read("hearsay", "read the peers' member list", 1_500),
+            Call::Hearsay => read("hearsay", "read the member list from the peer endpoint", 1_500),
             // These two read the whole database.
             Call::Hash => read("hash", "read the database", 30_000),
             Call::HashKv => read("hash_kv", "hash the keys", 30_000),
             Call::Version => read("version", "read the cluster version", 1_500),
             Call::RaftSnapshots => read("raft_snapshots", "read the number of raft snapshots", 1_500),
             Call::Metrics => read("metrics", "read the metrics", 1_500),
-            // This is how long it may come to a halt.
+            // The deadline applies to each message of the stream.
             Call::Snapshot => read("snapshot", "take a snapshot", 30_000),
-            // This is how long it may be silent.
+            // The deadline applies to each message of the stream.
             Call::Watch => read("watch", "watch the keys", 30_000),
             Call::Get => read("get", "read a key", 1_200),
             Call::Scan => read("scan", "read the keys", 10_000),
             Call::ReadAuth => read("read_auth", "read the users and roles", 5_000),
             Call::ChangeAuth => change("change_auth", "change a user or a role", 5_000),
             Call::Compact => change("compact", "compact the history", 30_000),
-            // A gigabyte in use takes some ten seconds, and the member goes on when the caller gives up.
+            // Takes about 10 s for each gigabyte in use. The member continues after the call times out.
             Call::Defragment => change("defragment", "defragment the database", 600_000),
             Call::Coordinate => change("coordinate", "change a key or a lease", 1_200),
             Call::AddLearner => change("add_learner", "add a learner", 5_000),
             Call::Promote => change("promote", "promote a learner", 5_000),
             Call::Remove => change("remove", "remove a member", 5_000),
-            Call::UpdatePeerUrl => change("update_peer_url", "change a peer URL", 5_000),
-            // One that works takes a tenth of a second; one that doesn't costs writes meanwhile.
-            Call::MoveLeader => change("move_leader", "move the leadership", 2_000),
-            Call::Downgrade => change("downgrade", "change the downgrade", 5_000),
+            Call::UpdatePeerUrl => change("update_peer_url", "update a peer URL", 5_000),
+            // A successful transfer takes about 100 ms. A stuck transfer blocks writes.
+            Call::MoveLeader => change("move_leader", "transfer leadership", 2_000),
+            Call::Downgrade => change("downgrade", "enable or cancel a downgrade", 5_000),
             Call::Disarm => change("disarm", "disarm an alarm", 5_000),
-            // One revision may be many thousand keys.
-            Call::Replay => change("replay", "do again what was recorded", 60_000),
+            // One revision can contain many thousands of keys.
+            Call::Replay => change("replay", "replay the change log", 60_000),
         }
     }
 }
 
-/// What there is to know of a call.
-struct Facts {
+/// The static properties of a call.
+struct Properties {
     name: &'static str,
-    /// What it does, to stand after "cannot".
+    /// A verb phrase that follows "cannot" in error messages.
     action: &'static str,
     changes: bool,
     /// In milliseconds.
     deadline: u64,
 }
 
-fn read(name: &'static str, action: &'static str, deadline: u64) -> Facts {
-    Facts { name, action, changes: false, deadline }
+fn read(name: &'static str, action: &'static str, deadline: u64) -> Properties {
+    Properties { name, action, changes: false, deadline }
 }
 
-fn change(name: &'static str, action: &'static str, deadline: u64) -> Facts {
-    Facts { name, action, changes: true, deadline }
+fn change(name: &'static str, action: &'static str, deadline: u64) -> Properties {
+    Properties { name, action, changes: true, deadline }
 }
 
 impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.facts().action)
+        f.pad(self.properties().action)
     }
 }

@@ -1,7 +1,8 @@
-//! What an answer of etcd means for whoever asked: one table for etcd 3.5, 3.6 and 3.7.
+//! Classifies failed calls, with one table for etcd 3.5, 3.6 and 3.7. This module does no I/O.
 //!
-//! Pure. etcd's own errors are told apart by their text, because the same error has another gRPC code in another
-//! version: the errors about learners are `Unavailable` on 3.5 and `FailedPrecondition` from 3.6 on.
+//! etcd's errors are matched by their text, because gRPC codes differ between versions. For example, errors
+//! about learners are `Unavailable` in 3.5 and `FailedPrecondition` since 3.6. The texts in [`Sign::Says`]
+//! and [`Sign::Begins`] are etcd's own and must match exactly.
 
 use std::time::Duration;
 
@@ -9,27 +10,28 @@ use tonic::Code;
 
 use super::Call;
 
-/// What to do about a call that failed.
+/// How the caller should handle a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
-    /// What was asked for is so already.
+    /// The requested state already holds.
     Done,
-    /// The member to add is in the list already, perhaps by an earlier call whose answer got lost: look it up by its URL.
+    /// The member to add is already listed, possibly from an earlier call whose response was lost. Look it up
+    /// by its peer URL.
     MineAlready,
-    /// Nothing happened, and the same call may succeed after this time.
+    /// The call had no effect and may succeed after this delay.
     RetryAfter(Duration),
-    /// It may have happened, or may still happen minutes later: look before doing anything else.
+    /// The change may have been applied, or may be applied minutes later. Observe the cluster before acting.
     Ambiguous,
-    /// Nothing happened, and the same call won't succeed until a person or another change helps.
+    /// The call had no effect and will fail until an administrator or another change removes the cause.
     Refused,
-    /// Nothing happened: etcd's authentication is on and keeps the caller from this.
+    /// The call had no effect, because etcd's authentication denied it.
     Forbidden,
-    /// A fault of the caller, or damage.
+    /// The request is invalid, or the data is corrupt.
     Broken,
 }
 
 impl Class {
-    /// A stable name, for metrics and logs.
+    /// Returns a stable name for metrics and logs.
     pub fn name(self) -> &'static str {
         match self {
             Class::Done => "done",
@@ -43,49 +45,49 @@ impl Class {
     }
 }
 
-/// How a call ended, other than well.
+/// The way in which a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// etcd said no.
+    /// etcd returned an error.
     Said {
         /// The gRPC code.
         code: Code,
-        /// The message, with or without `etcdserver: ` in front.
+        /// The message, with or without the `etcdserver: ` prefix.
         message: &'a str,
     },
-    /// No connection could be made, so nothing was asked.
+    /// The connection could not be established, so the request was not sent.
     NotSent,
-    /// No answer came within the deadline.
+    /// No response arrived before the deadline.
     NoAnswer,
-    /// The connection broke while the answer was awaited.
+    /// The connection was lost before the response arrived.
     Lost,
-    /// Something answered that does not speak as etcd does.
+    /// The response is not a valid etcd response.
     Nonsense,
 }
 
-/// Which calls a row is about.
+/// The calls to which a row applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// All of them.
+    /// All calls.
     Any,
-    /// Those that change nothing.
+    /// Read-only calls.
     Reads,
-    /// Those that change something.
+    /// Calls that modify state.
     Changes,
-    /// One.
+    /// Only this call.
     Only(Call),
 }
 
-/// How a row recognises an answer.
+/// The pattern that a row matches against an [`Answer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sign {
-    /// etcd's whole text, as [`bare`] gives it.
+    /// etcd's exact message, as [`bare`] returns it.
     Says(&'static str),
-    /// The beginning of etcd's text.
+    /// A prefix of etcd's message.
     Begins(&'static str),
-    /// One of these gRPC codes, whatever the text.
+    /// Any of these gRPC codes, regardless of the message.
     Codes(&'static [Code]),
-    /// Any other answer.
+    /// Any failure.
     Otherwise,
     /// [`Answer::NotSent`].
     NotSent,
@@ -97,16 +99,16 @@ pub enum Sign {
     Nonsense,
 }
 
-/// One line of the table.
+/// One row of [`TABLE`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row {
-    /// Which calls it is about.
+    /// The calls to which the row applies.
     pub scope: Scope,
-    /// Which answers it is about.
+    /// The failures that the row matches.
     pub sign: Sign,
-    /// What they mean.
+    /// The class of a matching failure.
     pub class: Class,
-    /// Why, and what helps.
+    /// The cause and any remedy, appended to the error message.
     pub why: &'static str,
 }
 
@@ -122,10 +124,11 @@ use Class::{Ambiguous, Broken, Done, Forbidden, MineAlready, Refused};
 use Scope::{Any, Changes, Only, Reads};
 use Sign::{Begins, Codes, Lost, NoAnswer, Nonsense, NotSent, Otherwise, Says};
 
-const MAY_HAVE: &str =
-    "it may have been done, or may be done once a quorum is back: read the member list first";
+const OUTCOME_UNKNOWN: &str = "the change may have been applied, or may still be applied when quorum returns";
 
-/// What is said of a request that was understood and not begun.
+const NOT_ETCD: &str = "unexpected response; check whether another process is listening on this port";
+
+/// The gRPC codes of a request that etcd understood and rejected before executing it.
 const REFUSALS: &[Code] = &[
     Code::NotFound,
     Code::AlreadyExists,
@@ -134,22 +137,17 @@ const REFUSALS: &[Code] = &[
     Code::OutOfRange,
 ];
 
-/// The table. The first row that fits counts, and one always does.
+/// The classification table. The first matching row applies, and every failure matches a row.
 pub const TABLE: &[Row] = &[
     // Membership.
-    row(Only(Call::Remove), Says("member not found"), Done, "the member is gone already"),
+    row(Only(Call::Remove), Says("member not found"), Done, "the member was already removed"),
     row(
         Only(Call::AddLearner),
         Says("member not found"),
         after(1_000),
-        "an ID is made from URL and second, and this ID was removed within this second",
+        "etcd derives member IDs from the peer URL and the current second, and this ID was just removed",
     ),
-    row(
-        Changes,
-        Says("member not found"),
-        Ambiguous,
-        "the member is not listed any more: read the list again",
-    ),
+    row(Changes, Says("member not found"), Ambiguous, "the member is no longer in the member list"),
     row(
         Only(Call::Promote),
         Says("can only promote a learner member which is in sync with leader"),
@@ -160,198 +158,196 @@ pub const TABLE: &[Row] = &[
         Only(Call::Promote),
         Says("can only promote a learner member"),
         Done,
-        "the member is a voter already",
+        "the member is already a voter",
     ),
     row(
         Only(Call::AddLearner),
         Says("Peer URLs already exists"),
         MineAlready,
-        "a member with this peer URL is listed, perhaps by an earlier call: look it up",
+        "a member with this peer URL is already listed, possibly from an earlier attempt",
     ),
     row(
         Only(Call::AddLearner),
         Says("member ID already exist"),
         MineAlready,
-        "this URL was added a moment ago: look it up",
+        "a member with this peer URL was just added",
     ),
     row(Changes, Says("Peer URLs already exists"), Refused, "another member has this peer URL"),
     row(
         Only(Call::AddLearner),
         Says("too many learner members in cluster"),
         after(1_000),
-        "there is a learner already: promote or remove it first",
+        "the cluster already has a learner, which must be promoted or removed first",
     ),
     row(
         Changes,
         Says("unhealthy cluster"),
         after(1_000),
-        "etcd waits until every link is 5 s old, and refuses for as long as a voter too many is down",
+        "etcd rejects membership changes until the voters have been connected for 5 s, and while too many \
+         voters are down",
     ),
     row(
         Changes,
         Says("re-configuration failed due to not enough started members"),
         after(1_000),
-        "a member that was added has not started yet",
+        "a newly added member has not started yet",
     ),
-    row(Changes, Says("given member URLs are invalid"), Broken, "a peer URL is not written as etcd wants it"),
-    row(Any, Says("not leader"), after(100), "only the leader can do this: ask the leader"),
+    row(
+        Changes,
+        Says("given member URLs are invalid"),
+        Broken,
+        "etcd does not accept the format of a peer URL",
+    ),
+    row(Any, Says("not leader"), after(100), "only the leader serves this request"),
     row(
         Only(Call::MoveLeader),
         Says("bad leader transferee"),
         Refused,
-        "only a voter can lead: choose another member",
+        "leadership can only be transferred to a voter",
     ),
-    row(
-        Any,
-        Says("rpc not supported for learner"),
-        after(1_000),
-        "a learner does not serve this: ask a voter",
-    ),
+    row(Any, Says("rpc not supported for learner"), after(1_000), "only voters serve this request"),
     row(
         Only(Call::Downgrade),
         Says("cluster has a downgrade job in progress"),
         Done,
-        "a downgrade is enabled already: its target shows in the status",
+        "a downgrade is already enabled; the status shows its target version",
     ),
     row(Only(Call::Downgrade), Says("no inflight downgrade job"), Done, "no downgrade is enabled"),
     row(
         Only(Call::Downgrade),
         Says("invalid downgrade target version"),
         Refused,
-        "etcd goes down by one minor version only, from the cluster version",
+        "the target must be one minor version below the cluster version",
     ),
     // Data.
     row(
         Any,
         Says("mvcc: database space exceeded"),
         Refused,
-        "the alarm NOSPACE is raised: compact, defragment and disarm it, or raise the quota",
+        "the NOSPACE alarm is active; compact, defragment and disarm the alarm, or raise the quota",
     ),
     row(
         Any,
         Says("corrupt cluster"),
         Broken,
-        "the alarm CORRUPT is raised and all writes are refused: find the member whose data differs",
+        "the CORRUPT alarm is active and blocks all writes; find the member whose data differs",
     ),
     row(
         Only(Call::HashKv),
         Says("mvcc: required revision is a future revision"),
         after(200),
-        "the member has not come as far as this revision",
+        "the member has not reached this revision yet",
     ),
     row(
         Only(Call::HashKv),
         Says("mvcc: required revision has been compacted"),
         after(200),
-        "the revision was compacted meanwhile: ask at the revision of now",
+        "the revision was compacted before it could be hashed",
     ),
     // Authentication.
-    row(Any, Says("user name is empty"), Forbidden, "authentication is on, and the caller names no user"),
+    row(
+        Any,
+        Says("user name is empty"),
+        Forbidden,
+        "authentication is enabled, and the request has no credentials",
+    ),
     row(
         Any,
         Says("user name not found"),
         Forbidden,
-        "authentication is on, and nobody made the user that the caller's certificate names",
+        "authentication is enabled, and the user in the client certificate does not exist",
     ),
-    row(Any, Says("permission denied"), Forbidden, "the user may not do this: it needs the role root"),
+    row(Any, Says("permission denied"), Forbidden, "the user needs the root role for this request"),
     row(
         Any,
         Says("authentication failed, invalid user ID or password"),
         Forbidden,
-        "the credentials are wrong",
+        "the user name or password is incorrect",
     ),
     row(
         Any,
         Says("invalid auth token"),
         Forbidden,
-        "the token has expired or its member has restarted: log in again",
+        "the token has expired, or the member that issued it has restarted",
     ),
-    row(
-        Any,
-        Begins("revision"),
-        after(100),
-        "users or roles were changed meanwhile (\"revision of auth store is old\", \"revision in header is old\"): ask again",
-    ),
-    // A quorum or leader that is missing, or a member on its way out.
-    row(Changes, Begins("request timed out"), Ambiguous, MAY_HAVE),
-    row(Reads, Begins("request timed out"), after(1_000), "no quorum confirmed the answer in time"),
-    row(Changes, Says("context deadline exceeded"), Ambiguous, MAY_HAVE),
-    row(Reads, Says("context deadline exceeded"), after(1_000), "no leader was there to answer"),
-    row(Changes, Says("no leader"), Ambiguous, MAY_HAVE),
-    row(Reads, Says("no leader"), after(1_000), "there is no leader to answer"),
-    row(Changes, Says("leader changed"), Ambiguous, MAY_HAVE),
-    row(Reads, Says("leader changed"), after(200), "the leader changed while the answer was awaited"),
+    // Matches "revision of auth store is old" and "revision in header is old".
+    row(Any, Begins("revision"), after(100), "users or roles changed during the request"),
+    // No quorum, no leader, or a member that is shutting down.
+    row(Changes, Begins("request timed out"), Ambiguous, OUTCOME_UNKNOWN),
+    row(Reads, Begins("request timed out"), after(1_000), "no quorum confirmed the read in time"),
+    row(Changes, Says("context deadline exceeded"), Ambiguous, OUTCOME_UNKNOWN),
+    row(Reads, Says("context deadline exceeded"), after(1_000), "no leader responded in time"),
+    row(Changes, Says("no leader"), Ambiguous, OUTCOME_UNKNOWN),
+    row(Reads, Says("no leader"), after(1_000), "the member cannot serve this request without a leader"),
+    row(Changes, Says("leader changed"), Ambiguous, OUTCOME_UNKNOWN),
+    row(Reads, Says("leader changed"), after(200), "a new leader was elected during the request"),
     row(
         Changes,
         Says("raft proposal dropped"),
         Ambiguous,
-        "the leadership is being moved; read the list first",
+        "a leadership transfer is in progress; the change may have been applied",
     ),
-    row(Reads, Says("raft proposal dropped"), after(500), "the leadership is being moved"),
+    row(Reads, Says("raft proposal dropped"), after(500), "a leadership transfer is in progress"),
     row(
         Changes,
         Says("raft: stopped"),
         Ambiguous,
-        "the member is stopping or was removed; read the list elsewhere",
+        "the member is stopping or was removed; the change may have been applied",
     ),
-    row(Reads, Says("raft: stopped"), after(500), "the member is stopping or was removed; ask another"),
-    row(Changes, Says("server stopped"), Ambiguous, "the member is stopping; read the list elsewhere first"),
-    row(Reads, Says("server stopped"), after(500), "the member is stopping; ask another"),
-    row(Any, Says("too many requests"), after(1_000), "the member is overloaded and has not begun with it"),
-    // The way to the member.
-    row(Any, NotSent, after(500), "the member can't be reached, so nothing was asked of it"),
-    row(Changes, NoAnswer, Ambiguous, MAY_HAVE),
-    row(Reads, NoAnswer, after(1_000), "the member is stopped or overloaded, or there is no quorum"),
-    row(Changes, Lost, Ambiguous, "the connection broke before the answer: read the member list first"),
-    row(Reads, Lost, after(500), "the connection broke before the answer"),
+    row(Reads, Says("raft: stopped"), after(500), "the member is stopping or was removed"),
     row(
         Changes,
-        Nonsense,
+        Says("server stopped"),
         Ambiguous,
-        "what answers does not speak as etcd does: is another program on this port?",
+        "the member is stopping; the change may have been applied",
     ),
-    row(
-        Reads,
-        Nonsense,
-        Broken,
-        "what answers does not speak as etcd does: is another program on this port?",
-    ),
-    // Texts that are not known, by their gRPC code: what was refused before it began, and then the rest.
+    row(Reads, Says("server stopped"), after(500), "the member is stopping"),
+    row(Any, Says("too many requests"), after(1_000), "the member is overloaded and rejected the request"),
+    // Transport failures.
+    row(Any, NotSent, after(500), "the member is unreachable, so the request was not sent"),
+    row(Changes, NoAnswer, Ambiguous, OUTCOME_UNKNOWN),
+    row(Reads, NoAnswer, after(1_000), "the member is stopped or overloaded, or there is no quorum"),
+    row(Changes, Lost, Ambiguous, "the connection was lost; the change may have been applied"),
+    row(Reads, Lost, after(500), "the connection was lost before the response arrived"),
+    row(Changes, Nonsense, Ambiguous, NOT_ETCD),
+    row(Reads, Nonsense, Broken, NOT_ETCD),
+    // Unknown messages, by gRPC code: first the definite rejections, then everything else.
     row(
         Any,
         Codes(&[Code::PermissionDenied, Code::Unauthenticated]),
         Forbidden,
-        "etcd does not allow this to the user",
+        "the user is not authorized for this request",
     ),
-    row(Any, Codes(&[Code::InvalidArgument]), Broken, "etcd calls the request invalid"),
+    row(Any, Codes(&[Code::InvalidArgument]), Broken, "etcd rejected the request as invalid"),
     row(
         Any,
         Codes(&[Code::Unimplemented]),
         Broken,
-        "what answers does not know this call: is it etcd 3.5 or newer?",
+        "the server does not implement this call; check that it is etcd 3.5 or later",
     ),
-    row(Any, Codes(&[Code::DataLoss]), Broken, "etcd has found damaged data"),
-    row(Any, Codes(REFUSALS), Refused, "etcd refuses this as things are"),
-    row(Changes, Otherwise, Ambiguous, MAY_HAVE),
-    row(Reads, Otherwise, after(1_000), "etcd could not answer"),
+    row(Any, Codes(&[Code::DataLoss]), Broken, "etcd detected corrupt data"),
+    row(Any, Codes(REFUSALS), Refused, "etcd rejected the request in its current state"),
+    row(Changes, Otherwise, Ambiguous, OUTCOME_UNKNOWN),
+    row(Reads, Otherwise, after(1_000), "etcd could not serve the request"),
 ];
 
-/// What [`classify`] falls back to; the last rows of the table fit every answer, so it never comes up.
-const UNKNOWN: Row = row(Any, Otherwise, Ambiguous, MAY_HAVE);
+/// The fallback of [`classify`]. It is unreachable, because the last rows of the table match every failure.
+const UNKNOWN: Row = row(Any, Otherwise, Ambiguous, OUTCOME_UNKNOWN);
 
-/// The row of the table for an answer to a call.
+/// Returns the first row of [`TABLE`] that matches a failed call.
 pub fn classify(call: Call, answer: Answer<'_>) -> &'static Row {
-    TABLE.iter().find(|row| row.scope.covers(call) && row.sign.fits(answer)).unwrap_or(&UNKNOWN)
+    TABLE.iter().find(|row| row.scope.covers(call) && row.sign.matches(answer)).unwrap_or(&UNKNOWN)
 }
 
-/// etcd's message without the name of the part that says it: the same refusal is `auth: …` in some answers of 3.5.
+/// Strips the component prefix from an etcd message. etcd 3.5 prefixes the same error with either
+/// `etcdserver: ` or `auth: `.
 pub fn bare(message: &str) -> &str {
     let part = ["etcdserver: ", "auth: "].into_iter().find_map(|part| message.strip_prefix(part));
     part.unwrap_or(message).trim()
 }
 
 impl Scope {
-    /// Whether a call is one of these.
+    /// Returns whether the scope includes `call`.
     pub fn covers(self, call: Call) -> bool {
         match self {
             Scope::Any => true,
@@ -363,7 +359,7 @@ impl Scope {
 }
 
 impl Sign {
-    fn fits(self, answer: Answer<'_>) -> bool {
+    fn matches(self, answer: Answer<'_>) -> bool {
         match (self, answer) {
             (Sign::Says(text), Answer::Said { message, .. }) => bare(message) == text,
             (Sign::Begins(text), Answer::Said { message, .. }) => bare(message).starts_with(text),
@@ -387,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn what_etcd_says_has_a_class() {
+    fn etcd_errors_are_classified() {
         for (call, code, message, class) in [
             (Call::Remove, 5, "etcdserver: member not found", Done),
             (Call::Promote, 5, "etcdserver: member not found", Ambiguous),
@@ -424,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_without_an_answer_is_never_asked_again_at_once() {
+    fn a_change_without_a_response_is_ambiguous() {
         for call in Call::ALL.into_iter().filter(|call| call.changes()) {
             for answer in [Answer::NoAnswer, Answer::Lost, Answer::Nonsense] {
                 assert_eq!(classify(call, answer).class, Ambiguous, "{call:?} {answer:?}");

@@ -1,4 +1,4 @@
-//! One client a member: what is asked of it, and what of it.
+//! The client of one member, with its status, membership and hash calls.
 
 use std::{
     fmt,
@@ -12,31 +12,31 @@ use tokio::sync::OnceCell;
 
 use super::{Call, Class, Failure, connection::Connection, http::Http};
 
-/// Where a member is reached.
+/// The URLs of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
-    /// Its client URL, such as `http://127.0.0.1:2379`.
+    /// The client URL, such as `http://127.0.0.1:2379`.
     pub client_url: String,
-    /// Its peer URL.
+    /// The URL for raft traffic between members.
     pub peer_url: String,
-    /// Its metrics URL, if it has one of its own. It answers also while the client URL does not.
+    /// The separate metrics URL, if any. It responds even while the client URL does not.
     pub metrics_url: Option<String>,
 }
 
 impl Endpoint {
-    /// That of a member of which only a client URL is known.
+    /// Creates an endpoint from a client URL, which also stands in for the unknown peer URL.
     pub fn at(client_url: &str) -> Self {
         Self { client_url: client_url.to_owned(), peer_url: client_url.to_owned(), metrics_url: None }
     }
 }
 
-/// Told of every call after it ended: which, how long it took, and the class of its failure if it failed.
+/// A callback that receives each finished call, its duration and, if the call failed, its class.
 pub type Observer = Arc<dyn Fn(Call, Duration, Option<&Class>) + Send + Sync>;
 
-/// A client of one member. It connects at the first call and keeps one connection, which its clones share.
+/// A client of one member. It connects on the first call and keeps one connection, which its clones share.
 ///
-/// Every call has a deadline, [`Call::deadline`], and is made once: a failure says by its class whether asking again is
-/// safe.
+/// Every call has a [deadline](Call::deadline) and is retried only after a new login. The [`Class`] of a
+/// failure indicates whether a retry is safe.
 #[derive(Clone)]
 pub struct MemberClient {
     pub(super) inner: Arc<Inner>,
@@ -49,7 +49,6 @@ pub(super) struct Inner {
     connection: OnceCell<Connection>,
 }
 
-/// A failure, as a result.
 pub(super) type Result<T> = std::result::Result<T, Failure>;
 
 impl fmt::Debug for MemberClient {
@@ -59,40 +58,40 @@ impl fmt::Debug for MemberClient {
 }
 
 impl MemberClient {
-    /// A client of the member at `endpoint`. Nothing is sent yet.
+    /// Creates a client of the member at `endpoint`, without connecting.
     pub fn new(endpoint: Endpoint, http: Http, observer: Option<Observer>) -> Self {
         Self { inner: Arc::new(Inner { endpoint, http, observer, connection: OnceCell::new() }) }
     }
 
-    /// Where it asks.
+    /// Returns the URLs of the member.
     pub fn endpoint(&self) -> &Endpoint {
         &self.inner.endpoint
     }
 
-    /// What the member says of itself; where etcd's authentication keeps that from the caller, [`what it tells
-    /// everybody`](Self::public_report).
+    /// Returns the member's status. If etcd's authentication denies the Status call, the report is built from
+    /// the member's unauthenticated endpoints.
     ///
-    /// `/readyz` is asked only of a voter that knows a leader: without a leader it takes seven seconds to say no, and a
-    /// learner never is ready. Alarms that can't be read in time are left out.
+    /// `/readyz` is checked only on a voter that has a leader. Without a leader the check takes seven seconds
+    /// to fail, and a learner is never ready. Alarms that cannot be read in time are omitted.
     ///
     /// # Errors
-    /// When Status fails.
+    /// Fails if the Status call fails.
     pub fn report(&self) -> impl Future<Output = Result<Report>> + Send {
-        self.described(false)
+        self.read_report(false)
     }
 
-    /// The same of a member that is known to be ready, as far as a voter that knows a leader can be.
+    /// Like [`Self::report`], but skips `/readyz`: a voter that has a leader is assumed to be ready.
     ///
     /// # Errors
-    /// As [`Self::report`].
+    /// See [`Self::report`].
     pub fn report_of_ready(&self) -> impl Future<Output = Result<Report>> + Send {
-        self.described(true)
+        self.read_report(true)
     }
 
-    async fn described(&self, known_ready: bool) -> Result<Report> {
+    async fn read_report(&self, known_ready: bool) -> Result<Report> {
         let status =
             match self.grpc(Call::Status, async move |mut etcd| etcd.maintenance.status().await).await {
-                // Apart, since it is rare and would make every report larger.
+                // Boxed, because this rare case would otherwise enlarge the future of every report.
                 Err(Failure { class: Class::Forbidden, .. }) => {
                     return Box::pin(self.public_report(known_ready)).await;
                 }
@@ -101,12 +100,13 @@ impl MemberClient {
         let (cluster_id, id, revision) = self.identity(Call::Status, status.header())?;
         let leader = (status.leader() != 0).then(|| MemberId(status.leader()));
         let serving = leader.is_some() && !status.is_learner();
-        // The text differs by version, so it is only a hint; alarms need a quorum and are not served by learners.
-        let alarmed = serving && status.errors().iter().any(|one| one.contains("alarm"));
+        // The error text differs between versions, so it is only a hint. Reading the alarms needs a quorum,
+        // and learners do not serve that call.
+        let alarmed = serving && status.errors().iter().any(|error| error.contains("alarm"));
         let (ready, alarms) = tokio::join!(async { serving && (known_ready || self.ready().await) }, async {
             if alarmed { self.alarms().await.unwrap_or_default() } else { Vec::new() }
         });
-        // etcd 3.5 raises CORRUPT for member 0 when it can't tell whose data is bad: it concerns every member.
+        // etcd 3.5 raises CORRUPT for member 0 if it cannot identify the corrupt member. That applies to all.
         let alarms = alarms.into_iter().filter(|(of, _)| *of == id || of.0 == 0).map(|(_, alarm)| alarm);
         Ok(Report {
             id,
@@ -132,10 +132,10 @@ impl MemberClient {
         })
     }
 
-    /// All alarms of the cluster, with the members they are raised for; they may name members that are gone, and 0.
+    /// Returns the cluster's alarms with their member IDs. An ID may be 0 or belong to a removed member.
     ///
     /// # Errors
-    /// When the call fails: it needs a quorum.
+    /// Fails if the call fails. It needs a quorum.
     pub async fn alarms(&self) -> Result<Vec<(MemberId, String)>> {
         let response = self
             .grpc(Call::Alarms, async move |mut etcd| {
@@ -148,13 +148,13 @@ impl MemberClient {
             AlarmType::Corrupt => "CORRUPT",
         };
         let alarms = response.alarms().iter();
-        Ok(alarms.map(|one| (MemberId(one.member_id()), name(one.alarm()).to_owned())).collect())
+        Ok(alarms.map(|alarm| (MemberId(alarm.member_id()), name(alarm.alarm()).to_owned())).collect())
     }
 
     /// Disarms an alarm of a member.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn disarm(&self, of: MemberId, alarm: &str) -> Result<()> {
         let alarm = if alarm == "CORRUPT" { AlarmType::Corrupt } else { AlarmType::Nospace };
         let mut options = AlarmOptions::new();
@@ -165,26 +165,26 @@ impl MemberClient {
         .await
     }
 
-    /// The member list, read linearizably, and the cluster it is of.
+    /// Returns the cluster ID and the member list, from a linearizable read.
     ///
     /// # Errors
-    /// When the call fails: it needs a quorum.
+    /// Fails if the call fails. It needs a quorum.
     pub async fn members(&self) -> Result<(ClusterId, Vec<Listed>)> {
         let answer = self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
         let (cluster_id, ..) = self.identity(Call::Members, answer.header())?;
-        let members = answer.members().iter().map(|one| Listed {
-            id: MemberId(one.id()),
-            name: one.name().to_owned(),
-            peer_urls: one.peer_urls().to_vec(),
-            learner: one.is_learner(),
+        let members = answer.members().iter().map(|member| Listed {
+            id: MemberId(member.id()),
+            name: member.name().to_owned(),
+            peer_urls: member.peer_urls().to_vec(),
+            learner: member.is_learner(),
         });
         Ok((cluster_id, members.collect()))
     }
 
-    /// Adds a learner with this peer URL, and gives its ID.
+    /// Adds a learner with this peer URL and returns its ID.
     ///
     /// # Errors
-    /// By class; [`Class::Ambiguous`] means that it may be in the list.
+    /// [`Class::Ambiguous`] means that the learner may have been added.
     pub async fn add_learner(&self, peer_url: &str) -> Result<MemberId> {
         let options = MemberAddOptions::new().with_is_learner();
         let urls = [peer_url.to_owned()];
@@ -197,65 +197,69 @@ impl MemberClient {
         }
     }
 
-    /// Makes a learner a voter.
+    /// Promotes a learner to a voter.
     ///
     /// # Errors
-    /// By class; [`Class::Done`] means that it is one.
+    /// [`Class::Done`] means that the member is already a voter.
     pub async fn promote(&self, id: MemberId) -> Result<()> {
         self.change(Call::Promote, async move |mut etcd| etcd.cluster.member_promote(id.0).await).await
     }
 
-    /// Removes a member. Asked without a quorum it may happen minutes later.
+    /// Removes a member. A request sent without a quorum may take effect minutes later.
     ///
     /// # Errors
-    /// By class; [`Class::Done`] means that it is gone.
+    /// [`Class::Done`] means that the member was already removed.
     pub async fn remove(&self, id: MemberId) -> Result<()> {
         self.change(Call::Remove, async move |mut etcd| etcd.cluster.member_remove(id.0).await).await
     }
 
-    /// Gives a member another peer URL in the member list.
+    /// Updates a member's peer URL in the member list. Setting the current URL succeeds.
     ///
     /// # Errors
-    /// By class. Its own URL is no error.
+    /// Returns a classified [`Failure`].
     pub async fn update_peer_url(&self, id: MemberId, peer_url: &str) -> Result<()> {
         let urls = [peer_url.to_owned()];
         self.change(Call::UpdatePeerUrl, async move |mut etcd| etcd.cluster.member_update(id.0, urls).await)
             .await
     }
 
-    /// Hands leadership to another voter. Only the leader can; to itself is no error.
+    /// Transfers leadership to a voter. This member must be the leader. A transfer to itself succeeds.
     ///
     /// # Errors
-    /// By class. To a voter that is down or stopped it never answers and costs a second of writes, so only a voter that
-    /// answered just now should be named.
+    /// If the target is down or stopped, the call times out and writes stall for a second. Only choose a
+    /// voter that has just responded.
     pub async fn move_leader(&self, to: MemberId) -> Result<()> {
         self.change(Call::MoveLeader, async move |mut etcd| etcd.maintenance.move_leader(to.0).await).await
     }
 
-    /// Has the member read its database into memory, while it goes on applying writes. It applies none during [`Self::hash_kv`],
-    /// which takes far longer from a disk. Maintenance.Hash reads the same pages in a transaction that locks nothing.
+    /// Loads the member's database into the page cache without blocking writes.
+    ///
+    /// [`Self::hash_kv`] blocks writes, and takes much longer if it reads from disk. This call uses
+    /// Maintenance.Hash, which reads the same pages in a transaction that takes no lock.
     ///
     /// # Errors
-    /// When the call fails. After its deadline the member reads on.
+    /// Fails if the call fails. The member keeps reading after the deadline.
     pub async fn read_database(&self) -> Result<()> {
         self.grpc(Call::Hash, async move |mut etcd| etcd.maintenance.hash().await).await.map(drop)
     }
 
-    /// The hash of all keys up to a revision, and the revision below which this member has compacted.
+    /// Returns the hash of all keys up to `revision`, and the member's compaction revision.
     ///
     /// # Errors
-    /// When the member does not have this revision yet or any more, or the call fails.
+    /// Fails if the call fails, or the revision is in the future or compacted.
     pub async fn hash_kv(&self, revision: i64) -> Result<(u32, i64)> {
         let response =
             self.grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(revision).await).await?;
         Ok((response.hash(), response.compact_version()))
     }
 
-    /// The member's revision, and what [`Self::hash_kv`] says of it. Asked by its number for the revision of its last compaction,
-    /// etcd would answer with the hash that it kept from before that compaction.
+    /// Returns the member's current revision and the result of [`Self::hash_kv`] for that revision.
+    ///
+    /// This requests revision 0. If the revision of the last compaction were requested by number, etcd would
+    /// return the hash that it cached before that compaction.
     ///
     /// # Errors
-    /// When the call fails.
+    /// Returns a classified [`Failure`].
     pub async fn current_hash_kv(&self) -> Result<(i64, (u32, i64))> {
         let response =
             self.grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(0).await).await?;
@@ -263,17 +267,18 @@ impl MemberClient {
         Ok((revision, (response.hash(), response.compact_version())))
     }
 
-    /// Enables a downgrade of the cluster to a minor version, or gives up the one that is enabled.
+    /// Enables a downgrade of the cluster to the minor version `to`, or cancels the downgrade if `to` is
+    /// `None`.
     ///
     /// # Errors
-    /// By class; [`Class::Done`] means that it is so already.
+    /// [`Class::Done`] means that the downgrade is already enabled or canceled.
     pub async fn downgrade(&self, to: Option<Minor>) -> Result<()> {
         let options =
             to.map_or(DowngradeOptions::Cancel, |minor| DowngradeOptions::Enable(format!("{minor}.0")));
         self.change(Call::Downgrade, async move |mut etcd| etcd.maintenance.downgrade(options).await).await
     }
 
-    /// Makes one gRPC call that changes something.
+    /// Makes a gRPC call that modifies state, and discards the response.
     pub(super) async fn change<T>(
         &self,
         call: Call,
@@ -282,7 +287,7 @@ impl MemberClient {
         self.grpc(call, work).await.map(drop)
     }
 
-    /// Makes one gRPC call on the member's connection, within its deadline.
+    /// Makes a gRPC call with its deadline. If etcd requires a login, logs in and retries once.
     pub(super) async fn grpc<T>(
         &self,
         call: Call,
@@ -291,8 +296,9 @@ impl MemberClient {
         let member = self.inner.endpoint.client_url.as_str();
         self.observed(call, async {
             let credentials = self.inner.http.credentials();
-            let made = self.inner.connection.get_or_try_init(|| Connection::lazy(member, credentials)).await;
-            let connection = made.map_err(|error| Failure::bad_url(call, member, &error))?;
+            let connected =
+                self.inner.connection.get_or_try_init(|| Connection::lazy(member, credentials)).await;
+            let connection = connected.map_err(|error| Failure::bad_url(call, member, &error))?;
             let (mut again, mut work) = (credentials.login.is_some().then(|| work.clone()), work);
             loop {
                 let failure = match tokio::time::timeout(call.deadline(), work(connection.clone())).await {
@@ -300,7 +306,7 @@ impl MemberClient {
                     Ok(Err(error)) => Failure::of_client(call, member, &error),
                     Err(_) => Failure::no_answer(call, member),
                 };
-                match again.take().filter(|_| failure.asks_for_login()) {
+                match again.take().filter(|_| failure.needs_login()) {
                     Some(same) if connection.log_in().await => work = same,
                     _ => return Err(failure),
                 }
@@ -309,7 +315,7 @@ impl MemberClient {
         .await
     }
 
-    /// Tells the observer how a call ended.
+    /// Runs a call and reports its duration and result to the observer.
     pub(super) async fn observed<T>(&self, call: Call, work: impl Future<Output = Result<T>>) -> Result<T> {
         let began = Instant::now();
         let result = work.await;
@@ -319,7 +325,7 @@ impl MemberClient {
         result
     }
 
-    /// Cluster ID, member ID and revision in the header of an answer.
+    /// Returns the cluster ID, member ID and revision from a response header.
     pub(super) fn identity(
         &self,
         call: Call,
@@ -330,6 +336,6 @@ impl MemberClient {
     }
 
     fn incomplete(&self, call: Call) -> Failure {
-        Failure::nonsense(call, &self.inner.endpoint.client_url, "the answer lacks a part".into())
+        Failure::nonsense(call, &self.inner.endpoint.client_url, "the response is incomplete".into())
     }
 }

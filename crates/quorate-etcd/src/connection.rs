@@ -1,4 +1,5 @@
-//! The one gRPC connection to a member: made at the first call, made anew at the next call after it broke.
+//! The gRPC connection to a member. It is opened by the first call, and reopened by the next call if it
+//! breaks.
 
 use std::{
     sync::Arc,
@@ -23,15 +24,15 @@ use super::{
     login::Login,
 };
 
-/// How long making a TCP connection may take: less than any deadline, so that a call to a machine that is off fails as
-/// "not sent" and not as "no answer".
+/// The TCP connect timeout. It is shorter than every call deadline, so that a call to a host that is down
+/// fails as "not sent" rather than as "no response".
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the other machine may leave data unacknowledged before the connection counts as broken. Without it a machine
-/// that vanished would hold its connection for a quarter of an hour, also when the member is long back elsewhere.
+/// How long sent data may stay unacknowledged before the connection is closed. Without this limit, a
+/// connection to a vanished host would last 15 minutes, even if the member is already running elsewhere.
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The services of etcd over one connection.
+/// The clients of etcd's gRPC services, which share one connection.
 #[derive(Clone)]
 pub(super) struct Connection {
     pub(super) cluster: ClusterClient,
@@ -39,33 +40,33 @@ pub(super) struct Connection {
     pub(super) kv: KvClient,
     pub(super) lease: LeaseClient,
     pub(super) watch: WatchClient,
-    /// In a box, like the next: every call carries a clone of all these.
+    /// Boxed, like `raw`, because every call holds a clone of this struct.
     pub(super) auth: Box<AuthClient>,
-    /// For what etcd-client lacks.
-    pub(super) bare: Box<Exact>,
+    /// The underlying channel, for calls that etcd-client lacks.
+    pub(super) raw: Box<Interceptor>,
 }
 
 impl Connection {
-    /// One for a single stream, which can't be asked for again once it is refused.
+    /// Creates a connection and logs in first. This is for streams, which are not retried after a login.
     pub(super) async fn logged_in(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
         let connection = Self::lazy(client_url, credentials).await?;
         connection.log_in().await;
         Ok(connection)
     }
 
-    /// Whether there is a password, and etcd took it.
+    /// Logs in and returns whether that succeeded. Returns `false` if there is no password.
     pub(super) async fn log_in(&self) -> bool {
-        let Some(login) = &self.bare.login else { return false };
+        let Some(login) = &self.raw.login else { return false };
         Box::pin(login.renew(AuthClient::clone(&self.auth))).await
     }
 
-    /// Prepares a connection; nothing is sent yet.
+    /// Creates a connection that is opened on first use.
     ///
     /// # Errors
-    /// When the URL can't be used.
+    /// Fails if the URL is invalid, or uses HTTPS without TLS credentials.
     pub(super) async fn lazy(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
         let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
-        // Not etcd-client's own balanced channel: that one backs off, and hides from the caller that a member is down.
+        // etcd-client's balanced channel is avoided, because it backs off and hides that a member is down.
         let channel = match (Scheme::of(client_url), &credentials.client) {
             (Scheme::Https, Some(config)) => endpoint
                 .connect_with_connector_lazy(secured(speaking_h2(config), credentials.names.client.as_ref())),
@@ -74,17 +75,17 @@ impl Connection {
             }
             (Scheme::Https, None) => {
                 return Err(Error::InvalidArgs(format!(
-                    "there are no certificates to call {client_url} with"
+                    "no TLS credentials are configured for {client_url}"
                 )));
             }
             _ => {
                 return Err(Error::InvalidArgs(format!(
-                    "{client_url:?} does not begin with http:// or https://"
+                    "{client_url:?} does not start with http:// or https://"
                 )));
             }
         };
-        let bare = Box::new(Exact { inner: channel, login: credentials.login.clone() });
-        let channel = Channel::Custom(BoxCloneSyncService::new(Exact::clone(&bare)));
+        let raw = Box::new(Interceptor { inner: channel, login: credentials.login.clone() });
+        let channel = Channel::Custom(BoxCloneSyncService::new(Interceptor::clone(&raw)));
         let client = Client::from_channel(channel, None).await?;
         Ok(Self {
             cluster: client.cluster_client(),
@@ -93,12 +94,12 @@ impl Connection {
             lease: client.lease_client(),
             watch: client.watch_client(),
             auth: Box::new(client.auth_client()),
-            bare,
+            raw,
         })
     }
 }
 
-/// How TCP connections to members are made, for gRPC and for plain HTTP.
+/// Returns the TCP connector for gRPC and HTTP connections to members.
 pub fn connector() -> HttpConnector {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -109,7 +110,8 @@ pub fn connector() -> HttpConnector {
     connector
 }
 
-/// The same under TLS, where the URL says so. With a name, the other side has to prove that one, whatever the URL names.
+/// Returns a connector that uses TLS for `https` URLs. If `name` is set, the server certificate is verified
+/// against it instead of the host in the URL.
 pub fn secured(
     config: Arc<ClientConfig>,
     name: Option<&ServerName<'static>>,
@@ -124,10 +126,12 @@ pub fn secured(
     }
 }
 
-/// Asks for what etcd-client 0.21 leaves out: for a linearizable MemberList in place of the member's own, possibly old, one, and
-/// that a watch ends when the member has no leader, in place of being silent. It adds the token too.
+/// A channel that adds the auth token and two options that etcd-client 0.21 does not set:
+///
+/// * MemberList is linearizable, instead of returning the member's possibly stale local list.
+/// * A watch fails when the member has no leader, instead of staying silent.
 #[derive(Clone)]
-pub(super) struct Exact {
+pub(super) struct Interceptor {
     login: Option<Login>,
     inner: tonic::transport::Channel,
 }
@@ -136,10 +140,10 @@ const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
 const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// `MemberListRequest { linearizable: true }` as gRPC sends it: not compressed, two bytes long, field 1 = 1.
+/// The gRPC encoding of `MemberListRequest { linearizable: true }`: uncompressed, length 2, field 1 = 1.
 const LINEARIZABLE_REQUEST: &[u8] = &[0, 0, 0, 0, 2, 0x08, 0x01];
 
-impl Service<Request<Body>> for Exact {
+impl Service<Request<Body>> for Interceptor {
     type Response = Response<Body>;
     type Error = BoxError;
     type Future = futures::future::MapErr<

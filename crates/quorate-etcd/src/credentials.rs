@@ -1,4 +1,4 @@
-//! How a cluster's members are talked to: whom to trust, and as whom.
+//! The TLS configuration and the password for connecting to a cluster's members.
 
 use std::{fmt, sync::Arc};
 
@@ -12,52 +12,53 @@ use rustls::{
 
 use super::login::Login;
 
-/// What is needed to talk to the members of one cluster. The default is plain text.
+/// The credentials for the members of one cluster. The default uses neither TLS nor a password.
 #[derive(Clone, Default)]
 pub struct Credentials {
-    /// For client URLs.
+    /// The TLS configuration for client URLs.
     pub client: Option<Arc<ClientConfig>>,
-    /// For peer URLs.
+    /// The TLS configuration for peer URLs.
     pub peer: Option<Arc<ClientConfig>>,
-    /// The name that every member's certificate has, where members are called by addresses that no certificate has.
+    /// The server name that all member certificates share. It is verified when members are dialed at
+    /// addresses that their certificates do not list.
     pub names: Sides<Option<ServerName<'static>>>,
-    /// For where a certificate makes no user.
+    /// The user and password, for when no client certificate identifies the user.
     pub login: Option<Login>,
 }
 
-/// Why a text can't be used for TLS. No message holds anything of a key.
+/// The reason why PEM data cannot be used for TLS. The messages never contain key material.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialsError {
-    /// There is nobody to trust.
-    #[error("there are no certificates of authorities in it: {0}")]
+    /// The CA bundle is malformed or has no usable certificate.
+    #[error("invalid CA bundle: {0}")]
     Authorities(String),
-    /// The certificate is none.
-    #[error("there is no certificate in it: {0}")]
+    /// The certificate is malformed.
+    #[error("invalid certificate: {0}")]
     Certificate(String),
-    /// The key is none.
-    #[error("there is no private key in PEM in it")]
+    /// The private key is missing or malformed.
+    #[error("no usable PEM private key found")]
     Key,
-    /// They can't be used together.
-    #[error("certificate and key can't be used together: {0}")]
+    /// The TLS library rejected the certificate and key.
+    #[error("cannot use the certificate with the private key: {0}")]
     Unusable(String),
 }
 
 impl Credentials {
-    /// The same with the password of the cluster's administrator, if it has one.
+    /// Replaces the login with the admin user and `password`, or removes the login if `password` is `None`.
     pub fn with_password(self, password: Option<Password>) -> Self {
         Self { login: password.map(Login::of_admin), ..self }
     }
 
-    /// The user that etcd takes the caller for while its authentication is on: the common name of the certificate that clients
-    /// show. `None` in plain text.
+    /// Returns the common name of the client certificate, which etcd uses as the user name when
+    /// authentication is enabled. Returns `None` without a client certificate.
     pub fn user(&self) -> Option<String> {
         let own = self.client.as_ref()?.client_auth_cert_resolver.resolve(&[], &[])?;
         let (_, certificate) = x509_parser::parse_x509_certificate(own.cert.first()?).ok()?;
         certificate.subject().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned)
     }
 
-    /// Whether what is shown to peers is for certain addresses. etcd lets it in from those alone, and a member's own is for others
-    /// than the caller's.
+    /// Returns whether the peer certificate has subject alternative names. etcd accepts such a certificate
+    /// only from those addresses, so a member's certificate does not work for another caller.
     pub fn is_bound(&self) -> bool {
         let own = self.peer.as_ref().and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]));
         let certificate = own.as_ref().and_then(|own| own.cert.first());
@@ -66,7 +67,7 @@ impl Credentials {
     }
 }
 
-/// Two are the same when they are clones of each other.
+/// TLS configurations are compared by pointer, so they are equal only if they are clones.
 impl PartialEq for Credentials {
     fn eq(&self, other: &Self) -> bool {
         let same = |one: &Option<Arc<_>>, other: &Option<Arc<_>>| match (one, other) {
@@ -90,16 +91,16 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What to connect with: trusts the authorities in the PEM `authorities` and nobody else, and shows itself as `own`, a
-/// certificate and its key.
+/// Builds a TLS client configuration that trusts only the CAs in the PEM bundle `authorities`. `own` is the
+/// optional client certificate with its key.
 ///
 /// # Errors
-/// When one of them is not what it should be.
+/// Fails if the bundle, the certificate or the key is invalid.
 pub fn config(authorities: &str, own: Option<(&str, &SecretKey)>) -> Result<ClientConfig, CredentialsError> {
     let mut roots = RootCertStore::empty();
     let found = certificates(authorities).map_err(CredentialsError::Authorities)?;
     if roots.add_parsable_certificates(found).0 == 0 {
-        return Err(CredentialsError::Authorities("it is empty".into()));
+        return Err(CredentialsError::Authorities("no CA certificate found".into()));
     }
     let builder = builder()?.with_root_certificates(roots);
     let mut config = match own {
@@ -112,19 +113,19 @@ pub fn config(authorities: &str, own: Option<(&str, &SecretKey)>) -> Result<Clie
             with.map_err(|error| CredentialsError::Unusable(error.to_string()))?
         }
     };
-    // All members are known by one name, and each can resume its own sessions only: what is kept of them would be of no use.
+    // All members share one server name but can resume only their own sessions, so a cache would not help.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// Of TLS 1.2 and 1.3, with the one provider of this program.
+/// Returns a configuration builder for TLS 1.2 and 1.3 with the `ring` provider.
 pub fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, CredentialsError> {
     ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| CredentialsError::Unusable(error.to_string()))
 }
 
-/// The same for a connection that speaks HTTP/2, as gRPC does: servers are told so when the connection is made.
+/// Returns a copy of `config` that negotiates HTTP/2 through ALPN, as gRPC requires.
 pub fn speaking_h2(config: &ClientConfig) -> Arc<ClientConfig> {
     let mut config = config.clone();
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -147,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_used_is_told_without_the_key() {
+    fn invalid_credentials_are_reported_without_the_key() {
         let year = Duration::from_secs(365 * 24 * 3600);
         let authority = Authority::generate("demo", Timestamp::now(), year).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };

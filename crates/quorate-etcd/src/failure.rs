@@ -1,4 +1,4 @@
-//! A call that failed, with its class.
+//! The error type of calls to a member.
 
 use std::error::Error;
 
@@ -9,26 +9,26 @@ use super::{
     http::Fault,
 };
 
-/// A call to a member that failed: which, where, why, and what that means.
+/// A failed call to a member, with its cause and class.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot {call} at {member}: {}: {why}", self.said())]
+#[error("cannot {call} at {member}: {}: {why}", self.detail())]
 pub struct Failure {
-    /// The call.
+    /// The call that failed.
     pub call: Call,
-    /// The URL that was asked.
+    /// The URL that was called.
     pub member: String,
-    /// What to do about it.
+    /// How the caller should handle the failure.
     pub class: Class,
-    /// The gRPC code, when etcd itself answered.
+    /// The gRPC code, if etcd returned the error.
     pub code: Option<tonic::Code>,
-    /// What etcd or the connection said, without `etcdserver: `.
+    /// The message from etcd or the transport, without the `etcdserver: ` prefix.
     pub message: String,
-    /// Why it failed in this class, and what helps.
+    /// The likely cause and any remedy.
     pub why: &'static str,
 }
 
 impl Failure {
-    /// A failure of a call at a member, classified; `message` says what happened when etcd itself said nothing.
+    /// Classifies a failed call. `message` is used only if `answer` has no message from etcd.
     pub fn new(call: Call, member: &str, answer: Answer<'_>, message: String) -> Self {
         let row = classify(call, answer);
         let (code, message) = match answer {
@@ -38,28 +38,28 @@ impl Failure {
         Self { call, member: member.to_owned(), class: row.class, code, message, why: row.why }
     }
 
-    /// Whether etcd's authentication keeps the caller from it.
+    /// Returns whether etcd's authentication denied the call.
     pub fn is_forbidden(&self) -> bool {
         self.class == Class::Forbidden
     }
 
-    /// Whether another token may help. A JSON Web Token ends with every change of a user.
-    pub(super) fn asks_for_login(&self) -> bool {
+    /// Returns whether a new token may help. Every change to a user invalidates a JSON Web Token.
+    pub(super) fn needs_login(&self) -> bool {
         self.is_forbidden() || self.message.starts_with("revision")
     }
 
-    /// The deadline of the call passed.
+    /// Creates the failure for a call that exceeded its deadline.
     pub(super) fn no_answer(call: Call, member: &str) -> Self {
-        let message = format!("no answer within {} s", call.deadline().as_secs_f64());
+        let message = format!("no response within {} s", call.deadline().as_secs_f64());
         Self::new(call, member, Answer::NoAnswer, message)
     }
 
-    /// Something answered that does not speak as etcd does.
+    /// Creates the failure for an unexpected response.
     pub(super) fn nonsense(call: Call, member: &str, message: String) -> Self {
         Self::new(call, member, Answer::Nonsense, message)
     }
 
-    /// A plain HTTP call came to nothing.
+    /// Converts the error of an HTTP request.
     pub(super) fn of_http(call: Call, url: &str, fault: &Fault) -> Self {
         let answer = match fault {
             Fault::NotSent(_) => Answer::NotSent,
@@ -70,19 +70,19 @@ impl Failure {
         Self::new(call, url, answer, fault.to_string())
     }
 
-    /// Nothing was sent, because the URL itself is no good.
+    /// Creates the failure for a request that was not sent because the URL is unusable.
     pub(super) fn bad_url(call: Call, member: &str, error: &dyn Error) -> Self {
-        let why = "the URL of the member can't be used";
+        let why = "the member URL is not usable";
         let message = chain(error);
         Self { call, member: member.to_owned(), class: Class::Broken, code: None, message, why }
     }
 
-    /// What the client library reports.
+    /// Converts an error of etcd-client.
     pub(super) fn of_client(call: Call, member: &str, error: &etcd_client::Error) -> Self {
         let etcd_client::Error::GRpcStatus(status) = error else {
             return Self::new(call, member, Answer::Lost, chain(error));
         };
-        // What etcd answered has no source; what the transport made up has one.
+        // A status from etcd has no source. A status synthesized by the transport has one.
         let answer = match status.source() {
             None => Answer::Said { code: status.code(), message: status.message() },
             Some(source) if never_sent(source) => Answer::NotSent,
@@ -92,7 +92,7 @@ impl Failure {
         Self::new(call, member, answer, status.source().map(chain).unwrap_or_default())
     }
 
-    fn said(&self) -> String {
+    fn detail(&self) -> String {
         match self.code {
             Some(code) => format!("{} ({code:?})", self.message),
             None => self.message.clone(),
@@ -100,14 +100,14 @@ impl Failure {
     }
 }
 
-/// Whether the connection could not even be made.
+/// Returns whether the error occurred while connecting.
 fn never_sent(error: &(dyn Error + 'static)) -> bool {
     let mut next = Some(error);
-    while let Some(one) = next {
-        if one.is::<tonic::ConnectError>() {
+    while let Some(error) = next {
+        if error.is::<tonic::ConnectError>() {
             return true;
         }
-        next = one.source();
+        next = error.source();
     }
     false
 }
@@ -123,11 +123,11 @@ mod tests {
         let text = Failure::new(Call::AddLearner, "http://a:1", answer, String::new()).to_string();
         assert!(
             text.starts_with(
-                "cannot add a learner at http://a:1: unhealthy cluster (Unavailable): etcd waits"
+                "cannot add a learner at http://a:1: unhealthy cluster (Unavailable): etcd rejects membership"
             ),
             "{text}"
         );
         let text = Failure::no_answer(Call::Status, "http://a:1").to_string();
-        assert!(text.contains("no answer within 1.5 s"), "{text}");
+        assert!(text.contains("no response within 1.5 s"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! What happens to the keys of a cluster, one revision after the other: told as it happens, and done again elsewhere.
+//! Watches the changes to all keys in revision order, and replays them on another cluster.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -10,115 +10,115 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Call, Class, Failure, MemberClient, client::Result, connection::Connection};
 
-/// How often a member is asked whether it has applied a large revision.
+/// The interval for checking whether a member has applied a large revision.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What became of a key. Logs of changes hold it in this form, so its numbers stay what they are.
+/// A put or delete of one key. Change logs store this message, so its field tags must not change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Change {
-    /// The key.
+    /// The key that changed.
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// Its value; absent once it is deleted.
+    /// The new value, or `None` if the key was deleted.
     #[prost(bytes = "vec", optional, tag = "2")]
     pub value: Option<Vec<u8>>,
-    /// The lease that it is attached to, or 0.
+    /// The ID of the key's lease, or 0.
     #[prost(int64, tag = "3")]
     pub lease: i64,
 }
 
-/// What a member tells of its keys.
+/// A message from a [`History`] watch.
 #[derive(Debug, Clone, PartialEq)]
 pub enum News {
-    /// Changes with their revisions, in order. More of the last revision may follow.
+    /// Changes with their revisions, in order. The last revision may continue in the next message.
     Changes(Vec<(i64, Change)>),
-    /// Nothing else is on its way.
+    /// The member has sent all changes so far.
     UpToDate,
 }
 
-/// Why the changes come to an end.
+/// The reason why a [`History`] watch ended.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The member does not tell them.
+    /// The watch failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// Some are not known any more.
-    #[error("changes up to revision {0} are compacted")]
+    /// The next changes were compacted before they could be read.
+    #[error("the changes up to revision {0} have been compacted")]
     Compacted(i64),
 }
 
-/// The changes of all keys from a revision on.
+/// A watch on all keys.
 pub struct History {
     member: String,
     stream: WatchStream,
-    heard: Instant,
+    last_message: Instant,
 }
 
 impl MemberClient {
-    /// Begins to follow all keys from a revision on, over a connection of its own.
+    /// Starts watching all keys from revision `from`, on a separate connection.
     ///
     /// # Errors
-    /// When the member does not answer.
+    /// Fails if the watch cannot be created.
     pub async fn history(&self, from: i64) -> Result<History> {
         let member = self.inner.endpoint.client_url.clone();
         let failed = |error| Failure::of_client(Call::Watch, &member, &error);
         let connection =
             Connection::logged_in(&member, self.inner.http.credentials()).await.map_err(failed)?;
-        // A revision may be as large as the cluster allows, which nobody here knows.
+        // The size of a revision is limited only by the cluster's settings, which are unknown here.
         let mut watch = connection.watch.max_decoding_message_size(usize::MAX);
         let options = WatchOptions::new().with_all_keys().with_start_revision(from).with_fragment();
-        let asked = tokio::time::timeout(Call::Watch.deadline(), watch.watch("", Some(options))).await;
-        let stream = asked.map_err(|_| Failure::no_answer(Call::Watch, &member))?.map_err(failed)?;
-        Ok(History { member, stream, heard: Instant::now() })
+        let result = tokio::time::timeout(Call::Watch.deadline(), watch.watch("", Some(options))).await;
+        let stream = result.map_err(|_| Failure::no_answer(Call::Watch, &member))?.map_err(failed)?;
+        Ok(History { member, stream, last_message: Instant::now() })
     }
 
-    /// The full time of a lease, in seconds; none when it has run out.
+    /// Returns the granted TTL of a lease in seconds, or `None` if the lease has expired.
     ///
     /// # Errors
-    /// When the member does not answer.
+    /// Returns a classified [`Failure`].
     pub async fn lease_time(&self, id: i64) -> Result<Option<i64>> {
         let answer =
             self.grpc(Call::LeaseTime, async move |mut etcd| etcd.lease.time_to_live(id, None).await).await?;
         Ok((answer.ttl() >= 0).then(|| answer.granted_ttl()))
     }
 
-    /// The IDs of all leases.
+    /// Returns the IDs of all leases.
     ///
     /// # Errors
-    /// When the member does not answer.
+    /// Returns a classified [`Failure`].
     pub async fn lease_ids(&self) -> Result<Vec<i64>> {
         let answer = self.grpc(Call::Leases, async move |mut etcd| etcd.lease.leases().await).await?;
         Ok(answer.leases().iter().map(etcd_client::LeaseStatus::id).collect())
     }
 
-    /// Grants a lease with this ID and time in seconds.
+    /// Grants a lease with this ID and a TTL of `time` seconds.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn grant(&self, id: i64, time: i64) -> Result<()> {
         let options = LeaseGrantOptions::new().with_id(id);
         self.change(Call::Replay, async move |mut etcd| etcd.lease.grant(time, Some(options)).await).await
     }
 
-    /// Gives a lease its full time again.
+    /// Renews a lease during a replay.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn renew(&self, id: i64) -> Result<()> {
         self.change(Call::Replay, async move |mut etcd| etcd.lease.keep_alive(id).await).await
     }
 
-    /// Does again what happened in one revision, and gives the revision that it has here.
+    /// Applies the changes of one revision in a transaction, and returns the resulting revision.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn replay(&self, revision: i64, changes: Vec<Change>) -> Result<i64> {
         let deadline = Instant::now() + Call::Replay.deadline();
         let all = transaction(changes);
-        // The answer has a dozen bytes for each key, and one revision may delete millions.
+        // The response has about 12 bytes for each key, and one revision can delete millions of keys.
         let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
         match self.grpc(Call::Replay, call).await {
-            // etcd stops waiting for a request after seven seconds, and goes on applying it.
+            // etcd times out a request after seven seconds but continues to apply it.
             Err(failure) if failure.class == Class::Ambiguous => {
                 timeout_at(deadline, self.reached(revision)).await.map_err(|_| failure)
             }
@@ -126,7 +126,7 @@ impl MemberClient {
         }
     }
 
-    /// Waits until the member has a revision, and gives the one that it has then.
+    /// Waits until the member has reached `revision`, and returns its current revision.
     async fn reached(&self, revision: i64) -> i64 {
         loop {
             match self.report_of_ready().await {
@@ -138,29 +138,30 @@ impl MemberClient {
 }
 
 impl History {
-    /// Has the member say [`News::UpToDate`] once that is true.
+    /// Requests a progress notification, which arrives as [`News::UpToDate`].
     ///
     /// # Errors
-    /// When the connection is broken.
+    /// Fails if the connection is broken.
     pub async fn ask(&mut self) -> Result<()> {
-        let asked = self.stream.request_progress().await;
-        asked.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))
+        let result = self.stream.request_progress().await;
+        result.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))
     }
 
-    /// What the member tells next. Nothing is lost when this is given up.
+    /// Returns the next message. This method is cancel safe.
     ///
     /// # Errors
-    /// When the member is silent for too long, without a leader or stopped, or the changes are compacted.
+    /// Fails if the member times out, has no leader or stops, or if the changes were compacted.
     pub async fn next(&mut self) -> std::result::Result<News, HistoryError> {
         loop {
-            let silent = self.heard + Call::Watch.deadline();
+            let silent = self.last_message + Call::Watch.deadline();
             let answer = timeout_at(silent, self.stream.message()).await;
             let answer = answer.map_err(|_| Failure::no_answer(Call::Watch, &self.member))?;
             let answer = answer.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
-            self.heard = Instant::now();
-            let ended = |why: &str| Failure::nonsense(Call::Watch, &self.member, format!("it ended: {why}"));
+            self.last_message = Instant::now();
+            let ended =
+                |why: &str| Failure::nonsense(Call::Watch, &self.member, format!("the watch ended: {why}"));
             match answer {
-                None => return Err(ended("the member stops").into()),
+                None => return Err(ended("the member is stopping").into()),
                 Some(answer) if answer.compact_revision() > 0 => {
                     return Err(HistoryError::Compacted(answer.compact_revision()));
                 }
@@ -173,8 +174,10 @@ impl History {
     }
 }
 
-/// etcd refuses a transaction that puts and deletes one key (`checkIntervals`), but for two forms that its clients can use too: the
-/// delete is of all keys from one on, or it comes later and in a nested transaction.
+/// Builds the transaction that reproduces one revision.
+///
+/// etcd rejects a transaction that puts and deletes the same key (`checkIntervals`), with two exceptions that
+/// clients can also use: the delete has an open-ended range, or it comes later and in a nested transaction.
 fn transaction(changes: Vec<Change>) -> Txn {
     let (mut put_later, mut deleted_later) = (HashSet::new(), HashSet::new());
     let (mut operations, mut nested) = (Vec::with_capacity(changes.len()), false);
@@ -194,7 +197,7 @@ fn transaction(changes: Vec<Change>) -> Txn {
             }
         });
     }
-    let wrap = |one| if nested { TxnOp::txn(Txn::new().and_then([one])) } else { one };
+    let wrap = |operation| if nested { TxnOp::txn(Txn::new().and_then([operation])) } else { operation };
     Txn::new().and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
 }
 

@@ -1,4 +1,5 @@
-//! Plain HTTP/1: the second and third source about a member, for when its client port is silent, and its guard.
+//! An HTTP/1 client for guards, and for a member's peer and metrics endpoints, which respond even when its
+//! client port does not.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -22,51 +23,53 @@ use super::{
     credentials::Credentials,
 };
 
-/// The largest answer that is read, in bytes. A member list of nine is three kilobytes.
+/// The maximum size of a response body in bytes. The list of nine members takes 3 kB.
 const BODY_LIMIT: usize = 1024 * 1024;
-/// How long a connection is kept that nothing is asked on. Members at rest are asked at least once a minute.
+/// How long an idle connection stays open. Members of a settled cluster are polled at least once a minute.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A client. It keeps no connection, unless it is asked to: each holds 25 KiB, and while hundreds of clusters are made at once
-/// that would be most of what an operator takes.
+/// An HTTP client. It pools connections only if created with [`Http::keeping`].
+///
+/// Each connection uses 25 KiB, which would dominate the operator's memory while hundreds of clusters are
+/// being created.
 #[derive(Debug, Clone)]
 pub struct Http {
     plain: Client<HttpConnector, Full<Bytes>>,
-    /// Under TLS, for each of the two kinds of URLs.
+    /// The TLS clients for peer URLs and client URLs.
     secure: Sides<Option<Client<HttpsConnector<HttpConnector>, Full<Bytes>>>>,
     credentials: Credentials,
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// The status code.
+    /// The HTTP status code.
     pub status: u16,
-    /// The body.
+    /// The complete body, at most 1 MiB.
     pub body: Bytes,
-    /// What time it is where the answer comes from, in whole seconds.
+    /// The server's time from the `Date` header, in whole seconds.
     pub date: Option<Timestamp>,
-    /// The ID of the cluster, in hex, as etcd puts it into answers to peers.
+    /// The hexadecimal cluster ID from the `X-Etcd-Cluster-ID` header, which etcd sends to peers.
     pub cluster_id: Option<String>,
 }
 
-/// Why there is no answer.
+/// The reason why an HTTP request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// The URL is none.
-    #[error("{0:?} is not a URL")]
+    /// The URL is invalid.
+    #[error("{0:?} is not a valid URL")]
     Url(String),
-    /// No connection could be made.
+    /// The connection could not be established.
     #[error("{0}")]
     NotSent(String),
-    /// The deadline passed.
-    #[error("no answer within {0:?}")]
+    /// The deadline expired.
+    #[error("no response within {0:?}")]
     NoAnswer(Duration),
-    /// The connection broke, or what came was not HTTP.
+    /// The connection was lost, or the response was not HTTP.
     #[error("{0}")]
     Lost(String),
-    /// The answer is larger than anything etcd would say there.
-    #[error("the answer is larger than 1 MiB")]
+    /// The response body exceeds the size limit.
+    #[error("the response is larger than 1 MiB")]
     TooLarge,
 }
 
@@ -77,12 +80,12 @@ impl Default for Http {
 }
 
 impl Http {
-    /// A client of plain text. It has no connections yet; they are made when they are needed.
+    /// Creates a client without TLS.
     pub fn new() -> Self {
         Self::with(Credentials::default())
     }
 
-    /// A client of the members of a cluster.
+    /// Creates a client that uses the TLS configuration in `credentials`.
     pub fn with(credentials: Credentials) -> Self {
         let of = |config: &Option<Arc<ClientConfig>>, name: &Option<ServerName<'static>>| {
             config.as_ref().map(|config| unpooled(secured(Arc::clone(config), name.as_ref())))
@@ -94,44 +97,45 @@ impl Http {
         Self { plain: unpooled(connector()), secure, credentials }
     }
 
-    /// A client of plain text that keeps a connection to whom it asks, for a while after the last time.
+    /// Creates a client without TLS that keeps one idle connection to each host for 90 seconds.
     pub fn keeping() -> Self {
         let mut kept = Client::builder(TokioExecutor::new());
         kept.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
         Self { plain: kept.build(connector()), ..Self::new() }
     }
 
-    /// The same for members that others run, whose certificates have the names in their URLs.
+    /// Returns a client that verifies certificates against the host in the URL, as the source members of a
+    /// migration require.
     pub fn by_url(&self) -> Self {
         Self::with(Credentials { names: Sides::default(), ..self.credentials.clone() })
     }
 
-    /// What it was made with.
+    /// Returns the credentials of this client.
     pub fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
-    /// Asks once: under TLS as one of the peers.
+    /// Sends a GET request, without retries. HTTPS uses the peer TLS configuration.
     ///
     /// # Errors
-    /// When there is no whole answer within the deadline. Any status code is an answer.
+    /// Fails if no complete response arrives before the deadline. An error status code is not a failure.
     pub async fn get(&self, url: &str, deadline: Duration) -> Result<Reply, Fault> {
         self.get_as(Side::Peer, url, deadline).await
     }
 
-    /// As [`Self::get`]: under TLS as one of the peers, or as a client.
+    /// Like [`Self::get`], but HTTPS uses the TLS configuration of `side`.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub async fn get_as(&self, side: Side, url: &str, deadline: Duration) -> Result<Reply, Fault> {
         let request = Request::builder().uri(url).body(Full::default());
-        self.within(side, request.map_err(|_| Fault::Url(url.to_owned()))?, deadline).await
+        self.send_with_deadline(side, request.map_err(|_| Fault::Url(url.to_owned()))?, deadline).await
     }
 
-    /// Sends a JSON body once, with a bearer token.
+    /// Sends a POST request with a JSON body and a bearer token, without retries.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub async fn post(
         &self,
         url: &str,
@@ -145,34 +149,34 @@ impl Http {
             .header(header::AUTHORIZATION, format!("Bearer {token}"))
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::from(body));
-        self.within(Side::Peer, request.map_err(|_| Fault::Url(url.to_owned()))?, deadline).await
+        self.send_with_deadline(Side::Peer, request.map_err(|_| Fault::Url(url.to_owned()))?, deadline).await
     }
 
-    async fn within(
+    async fn send_with_deadline(
         &self,
         side: Side,
         request: Request<Full<Bytes>>,
         deadline: Duration,
     ) -> Result<Reply, Fault> {
-        let asked = tokio::time::timeout(deadline, self.ask(side, request));
-        asked.await.unwrap_or(Err(Fault::NoAnswer(deadline)))
+        let pending = tokio::time::timeout(deadline, self.send(side, request));
+        pending.await.unwrap_or(Err(Fault::NoAnswer(deadline)))
     }
 
-    async fn ask(&self, side: Side, request: Request<Full<Bytes>>) -> Result<Reply, Fault> {
+    async fn send(&self, side: Side, request: Request<Full<Bytes>>) -> Result<Reply, Fault> {
         let secure = request.uri().scheme() == Some(&Scheme::HTTPS);
-        let asked = match (self.secure.get(side), secure) {
+        let pending = match (self.secure.get(side), secure) {
             (Some(client), true) => client.request(request),
-            (None, true) => return Err(Fault::NotSent("there are no certificates to ask with".into())),
+            (None, true) => return Err(Fault::NotSent("no TLS credentials are configured".into())),
             (_, false) => self.plain.request(request),
         };
-        let response = asked.await.map_err(|error| match error.is_connect() {
+        let response = pending.await.map_err(|error| match error.is_connect() {
             true => Fault::NotSent(chain(&error)),
             false => Fault::Lost(chain(&error)),
         })?;
         let status = response.status().as_u16();
-        let said = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
+        let header_value = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
         let (date, cluster_id) =
-            (said("date").and_then(moment), said("x-etcd-cluster-id").map(str::to_owned));
+            (header_value("date").and_then(parse_date), header_value("x-etcd-cluster-id").map(str::to_owned));
         match Limited::new(response.into_body(), BODY_LIMIT).collect().await {
             Ok(body) => Ok(Reply { status, body: body.to_bytes(), date, cluster_id }),
             Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(Fault::TooLarge),
@@ -184,8 +188,8 @@ impl Http {
     }
 }
 
-/// A date of HTTP, which has the form of those in mails (RFC 9110, section 5.6.7).
-fn moment(date: &str) -> Option<Timestamp> {
+/// Parses an HTTP date, which has the same format as an email date (RFC 9110, section 5.6.7).
+fn parse_date(date: &str) -> Option<Timestamp> {
     jiff::fmt::rfc2822::parse(date).ok().map(|date| date.timestamp())
 }
 

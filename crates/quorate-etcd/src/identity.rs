@@ -1,4 +1,4 @@
-//! How the operator talks to the members of a cluster: with certificates that are made for it alone and never stored.
+//! The operator's client certificates for a cluster. Certificates issued here are kept only in memory.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,79 +10,81 @@ use rustls::{ClientConfig, pki_types::ServerName};
 
 use super::credentials::{Credentials, CredentialsError, config as tls_config};
 
-/// Why the operator has no certificate.
+/// The reason why the operator has no usable certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// It can't be made.
+    /// The certificate cannot be issued.
     #[error(transparent)]
     Pki(#[from] PkiError),
-    /// It can't be used.
+    /// The certificate cannot be used for TLS.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
 }
 
-/// What one shows to others, and whom one trusts, in PEM.
+/// A certificate, its private key and the trusted CAs, in PEM format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// As whom.
+    /// The certificate to present.
     pub certificate: String,
-    /// Its key.
+    /// The private key of the certificate.
     pub key: SecretKey,
-    /// Whom to trust.
+    /// The bundle of trusted CA certificates.
     pub authorities: String,
 }
 
 impl Identity {
-    /// What to connect with.
+    /// Builds the TLS client configuration.
     ///
     /// # Errors
-    /// When something in it is not what it should be.
+    /// Fails if the certificate, the key or the CA bundle is invalid.
     pub fn config(&self) -> Result<ClientConfig, CredentialsError> {
         tls_config(&self.authorities, Some((&self.certificate, &self.key)))
     }
 }
 
-/// What the operator, or `quorate up`, talks to the members of a side with.
+/// The source of the certificate that the operator or `quorate up` uses for peer TLS or client TLS.
 #[derive(Debug, Default)]
 pub enum OperatorIdentity {
-    /// There is nothing: in plain text, or with what was made before.
+    /// No source. The previous certificate, if any, stays in use.
     #[default]
     Nothing,
-    /// A certificate is made for it, which one of these signs.
+    /// A certificate is issued by the signing CA of this set.
     Signed(Box<Authorities>),
-    /// What is kept, because nobody signs.
+    /// A stored certificate is used, because no CA is available to sign.
     Kept(Identity),
 }
 
-/// The operator's own certificates of one cluster.
+/// A cache of the operator's certificates for one cluster.
 #[derive(Debug, Default)]
-pub struct OperatorCredentials(Mutex<Sides<Option<Made>>>);
+pub struct OperatorCredentials(Mutex<Sides<Option<Cached>>>);
 
 #[derive(Debug, Clone)]
-struct Made {
-    from: From,
-    /// When it was made: before that, it was by a clock that was ahead and was set back.
+struct Cached {
+    from: Source,
+    /// The creation time. If the clock is set back to before this time, the entry is recreated.
     since: Timestamp,
-    /// When it is made anew.
+    /// The renewal time.
     until: Timestamp,
     config: Arc<ClientConfig>,
 }
 
-/// What it was made from.
+/// The inputs of a cached configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum From {
-    /// Who signed it, and whom it trusts.
+enum Source {
+    /// The signing CA and the trusted CAs.
     Signed(AuthorityId, Vec<AuthorityId>),
-    /// What was kept then.
+    /// The stored certificate.
     Kept(Identity),
 }
 
 impl OperatorCredentials {
-    /// What to talk to members with, made anew when it is to be made from something else or gets old. While there is
-    /// nothing, what was made before is kept. `names` are those that every member's certificates have, if there are any.
+    /// Returns the credentials for the members.
+    ///
+    /// A certificate is reissued, with the lifetime `life`, when its source changes or it is due for renewal.
+    /// `names` are the server names that all member certificates share, if any.
     ///
     /// # Errors
-    /// When a certificate can't be made or used.
+    /// Fails if a certificate cannot be issued or used.
     pub fn credentials(
         &self,
         own: &Sides<OperatorIdentity>,
@@ -90,14 +92,14 @@ impl OperatorCredentials {
         life: Duration,
     ) -> Result<Credentials, IdentityError> {
         let now = Timestamp::now();
-        let mut made = self.0.lock();
-        renew(&mut made.peer, &own.peer, now, life)?;
-        renew(&mut made.client, &own.client, now, life)?;
-        let config = |made: &Option<Made>| made.as_ref().map(|made| Arc::clone(&made.config));
+        let mut cached = self.0.lock();
+        renew(&mut cached.peer, &own.peer, now, life)?;
+        renew(&mut cached.client, &own.client, now, life)?;
+        let config = |cached: &Option<Cached>| cached.as_ref().map(|cached| Arc::clone(&cached.config));
         let name = |name: &String| ServerName::try_from(name.clone()).ok();
         Ok(Credentials {
-            client: config(&made.client),
-            peer: config(&made.peer),
+            client: config(&cached.client),
+            peer: config(&cached.peer),
             names: Sides { peer: name(&names.peer), client: name(&names.client) },
             login: None,
         })
@@ -105,20 +107,22 @@ impl OperatorCredentials {
 }
 
 fn renew(
-    made: &mut Option<Made>,
+    cached: &mut Option<Cached>,
     own: &OperatorIdentity,
     now: Timestamp,
     life: Duration,
 ) -> Result<(), IdentityError> {
-    let known = |from: &From| {
-        made.as_ref().is_some_and(|made| made.from == *from && (made.since..made.until).contains(&now))
+    let known = |from: &Source| {
+        cached
+            .as_ref()
+            .is_some_and(|cached| cached.from == *from && (cached.since..cached.until).contains(&now))
     };
     let (from, config, until) = match own {
         OperatorIdentity::Nothing => return Ok(()),
         OperatorIdentity::Signed(authorities) => {
             let Some(issuer) = authorities.issuer() else { return Ok(()) };
             let trusted = authorities.certificates().into_iter().map(|one| one.id).collect();
-            let from = From::Signed(issuer.id().clone(), trusted);
+            let from = Source::Signed(issuer.id().clone(), trusted);
             if known(&from) {
                 return Ok(());
             }
@@ -128,14 +132,14 @@ fn renew(
             (from, tls_config(&authorities.bundle(), Some((&own.certificate, &own.key)))?, until)
         }
         OperatorIdentity::Kept(kept) => {
-            let from = From::Kept(kept.clone());
+            let from = Source::Kept(kept.clone());
             if known(&from) {
                 return Ok(());
             }
-            // Another one shows as another text.
+            // No renewal time is needed: a renewed certificate differs from the cached source.
             (from, kept.config()?, Timestamp::MAX)
         }
     };
-    *made = Some(Made { from, since: now, until, config: Arc::new(config) });
+    *cached = Some(Cached { from, since: now, until, config: Arc::new(config) });
     Ok(())
 }

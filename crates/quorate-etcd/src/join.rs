@@ -1,18 +1,18 @@
-//! What is asked of a cluster that others run, before it is joined.
+//! Calls that inspect and claim an existing cluster for a migration.
 
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
 use quorate_plan::{MemberId, join::CLAIM};
 
 use super::{Call, MemberClient, client::Result, connection::Connection};
 
-/// How many keys are looked at for their prefixes.
+/// The maximum number of keys that are read to find prefixes.
 const PREFIXES: usize = 20;
 
 impl MemberClient {
-    /// Where each member tells clients to reach it.
+    /// Returns the advertised client URLs of all members.
     ///
     /// # Errors
-    /// Without a quorum.
+    /// Fails if the call fails. It needs a quorum.
     pub async fn client_urls(&self) -> Result<Vec<(MemberId, String)>> {
         let answer = self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
         let members = answer.members().iter();
@@ -21,10 +21,10 @@ impl MemberClient {
             .collect())
     }
 
-    /// The first parts of the first keys that differ in them. No value is read.
+    /// Returns up to 20 distinct top-level key prefixes, such as `/registry/`. No values are read.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`](crate::Failure).
     pub async fn prefixes(&self) -> Result<Vec<String>> {
         let (mut from, mut found) = (vec![0], Vec::new());
         for _ in 0..PREFIXES {
@@ -35,23 +35,23 @@ impl MemberClient {
             let Some(key) = page.kvs().first().map(|one| one.key()) else { break };
             let part = key.iter().skip(1).position(|byte| *byte == b'/').and_then(|at| key.get(..=at));
             found.extend(part.map(|part| format!("{}/", String::from_utf8_lossy(part))));
-            // After the slash comes the digit 0.
+            // Skip the rest of this prefix: `0` is the byte after `/`.
             from = part.map_or([key, &[0]], |part| [part, b"0"]).concat();
         }
         Ok(found)
     }
 
-    /// Logs in, and answers whether the token is a JSON Web Token; `None` where that does not work.
+    /// Logs in and returns whether the token is a JSON Web Token. Returns `None` if there is no token.
     pub async fn signs_tokens(&self) -> Option<bool> {
         let credentials = self.inner.http.credentials();
         Connection::logged_in(&self.inner.endpoint.client_url, credentials).await.ok()?;
         Some(credentials.login.as_ref()?.token()?.to_str().ok()?.split('.').count() == 3)
     }
 
-    /// Writes the claim unless there is one, and answers whose it is.
+    /// Writes `own` to the migration's claim key unless the key exists, and returns the owner of the claim.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`](crate::Failure).
     pub async fn claim(&self, own: &str) -> Result<String> {
         let absent = Compare::version(CLAIM, CompareOp::Equal, 0);
         let txn = Txn::new()
@@ -67,10 +67,10 @@ impl MemberClient {
         })
     }
 
-    /// Deletes the claim.
+    /// Deletes the migration's claim key.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`](crate::Failure).
     pub async fn release_claim(&self) -> Result<()> {
         self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM, None).await).await
     }

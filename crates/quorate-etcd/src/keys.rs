@@ -1,24 +1,24 @@
-//! Single keys and leases: what an election takes.
+//! Operations on single keys and leases, as needed for leader election.
 
 use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
 use quorate_plan::ClusterId;
 
 use super::{Call, Failure, MemberClient, client::Result};
 
-/// What a key holds.
+/// The value and lease of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key {
-    /// Its value.
+    /// The raw value.
     pub value: Vec<u8>,
-    /// The lease that it is attached to, or 0.
+    /// The ID of the key's lease, or 0.
     pub lease: i64,
 }
 
 impl MemberClient {
-    /// Reads a key of a cluster linearizably.
+    /// Reads a key linearizably.
     ///
     /// # Errors
-    /// Without a quorum, and when a member of another cluster answers.
+    /// Fails without a quorum, or if the member does not belong to `cluster`.
     pub async fn key(&self, cluster: ClusterId, key: &str) -> Result<Option<Key>> {
         let answer = self.grpc(Call::Get, async move |mut etcd| etcd.kv.get(key, None).await).await?;
         let (found, ..) = self.identity(Call::Get, answer.header())?;
@@ -27,17 +27,17 @@ impl MemberClient {
             return Err(Failure::nonsense(
                 Call::Get,
                 member,
-                format!("it belongs to another cluster, {found}"),
+                format!("the member belongs to another cluster (ID {found})"),
             ));
         }
         Ok(answer.kvs().first().map(|one| Key { value: one.value().to_vec(), lease: one.lease() }))
     }
 
-    /// Writes a key if the key `guard` is attached to this lease, and gives the revision. For etcd, the lease of a key that is
-    /// not there is 0.
+    /// Writes a key if the key `guard` is attached to `lease`. Returns the new revision, or `None` if the
+    /// condition is false. etcd treats the lease of a missing key as 0.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn put_if(&self, (guard, lease): (&str, i64), key: &str, new: Key) -> Result<Option<i64>> {
         let put = TxnOp::put(key, new.value, Some(PutOptions::new().with_lease(new.lease)));
         let txn = Txn::new().when([Compare::lease(guard, CompareOp::Equal, lease)]).and_then([put]);
@@ -46,10 +46,10 @@ impl MemberClient {
         Ok(answer.succeeded().then_some(revision))
     }
 
-    /// Grants a lease of so many seconds, and gives its ID.
+    /// Grants a lease with a TTL of `seconds` and returns its ID.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn new_lease(&self, seconds: i64) -> Result<i64> {
         Ok(self
             .grpc(Call::Coordinate, async move |mut etcd| etcd.lease.grant(seconds, None).await)
@@ -57,18 +57,18 @@ impl MemberClient {
             .id())
     }
 
-    /// Gives a lease its full time again.
+    /// Renews a lease.
     ///
     /// # Errors
-    /// By class, and when it has run out.
+    /// Fails if the call fails or the lease has expired.
     pub async fn keep_alive(&self, id: i64) -> Result<()> {
         self.change(Call::Coordinate, async move |mut etcd| etcd.lease.keep_alive(id).await).await
     }
 
-    /// Ends a lease, and its keys with it.
+    /// Revokes a lease, which deletes its keys.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`].
     pub async fn revoke(&self, id: i64) -> Result<()> {
         self.change(Call::Coordinate, async move |mut etcd| etcd.lease.revoke(id).await).await
     }

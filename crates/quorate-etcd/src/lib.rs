@@ -1,7 +1,7 @@
 //! A client for one etcd member, with a deadline on every call and a [`Class`] for every failure.
 //!
-//! [`MemberClient`] makes no decisions. It repeats a call only if etcd refused the call for lack of a login, because a change
-//! whose response was lost may already have been applied.
+//! [`MemberClient`] makes no decisions. It repeats a call only if etcd rejected the call for lack of a login,
+//! because a change whose response was lost may already have been applied.
 //!
 //! ```
 //! use quorate_etcd::{Answer, Call, Class, classify};

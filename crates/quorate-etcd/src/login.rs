@@ -1,6 +1,7 @@
-//! A user with a password, and the token that etcd gave for it.
+//! Password authentication and its cached token.
 //!
-//! Logging in takes a member a tenth of a second and a write to its log, so it is done only once a call was refused.
+//! A login costs the member about 100 ms and a write to its log, so unary calls log in only after a
+//! rejection.
 
 use std::{
     sync::Arc,
@@ -14,10 +15,11 @@ use quorate_pki::Password;
 use quorate_plan::auth::ADMIN;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a password that etcd refused is not tried again.
-const PAUSE: Duration = Duration::from_secs(3);
+/// The back-off after etcd rejects the password.
+const BACKOFF: Duration = Duration::from_secs(3);
 
-/// Whom to log in as. Its clones share the token, which all members know that ran when it was made.
+/// A user and password. Clones share the token, which is valid on every member that was running when it was
+/// issued.
 #[derive(Debug, Clone)]
 pub struct Login(Arc<Inner>);
 
@@ -36,7 +38,7 @@ impl PartialEq for Login {
 }
 
 impl Login {
-    /// As any user.
+    /// Creates a login for `user`.
     pub fn new(user: &str, password: Password) -> Self {
         Self(Arc::new(Inner {
             user: user.to_owned(),
@@ -46,17 +48,17 @@ impl Login {
         }))
     }
 
-    /// As the administrator that Quorate makes.
+    /// Creates a login for the admin user that Quorate manages.
     pub fn of_admin(password: Password) -> Self {
         Self::new(ADMIN, password)
     }
 
-    /// The user.
+    /// Returns the user name.
     pub fn user(&self) -> &str {
         &self.0.user
     }
 
-    /// Its password.
+    /// Returns the password.
     pub fn password(&self) -> &Password {
         &self.0.password
     }
@@ -65,13 +67,13 @@ impl Login {
         self.0.token.lock().clone()
     }
 
-    /// Gets another token, and answers whether that worked. A learner gives none, nor does a member without a quorum.
+    /// Requests a new token and returns whether that succeeded. It fails on a learner and without a quorum.
     pub(super) async fn renew(&self, mut auth: AuthClient) -> bool {
-        if self.0.refused.lock().is_some_and(|at| at.elapsed() < PAUSE) {
+        if self.0.refused.lock().is_some_and(|at| at.elapsed() < BACKOFF) {
             return false;
         }
-        let asked = auth.authenticate(self.user().to_owned(), self.password().reveal().to_owned());
-        match tokio::time::timeout(TIMEOUT, asked).await {
+        let request = auth.authenticate(self.user().to_owned(), self.password().reveal().to_owned());
+        match tokio::time::timeout(TIMEOUT, request).await {
             Ok(Ok(answer)) => {
                 let mut token = HeaderValue::from_str(answer.token()).ok();
                 token.iter_mut().for_each(|token| token.set_sensitive(true));
@@ -79,7 +81,7 @@ impl Login {
                 true
             }
             Ok(Err(error)) if error.to_string().contains("authentication failed") => {
-                // etcd prefers even a bad token to a certificate.
+                // Drop the token, because etcd prefers even an invalid token to the client certificate.
                 *self.0.token.lock() = None;
                 *self.0.refused.lock() = Some(Instant::now());
                 false

@@ -1,4 +1,4 @@
-//! The calls that make room in the database and the log, and what takes that room.
+//! Calls that free space in the database and the raft log, and that find what uses the space.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -7,47 +7,50 @@ use futures::future::try_join_all;
 
 use super::{Call, MemberClient, client::Result};
 
-/// About how many bytes are read at a time; gRPC refuses an answer of 4 MiB.
-const PAGE: i64 = 1 << 20;
-/// How many prefixes are counted at a time.
-const COUNTED: usize = 1000;
-/// How many entries advance the log together, with one write to each disk; and how often in one call.
-const AT_ONCE: usize = 25;
+/// The target size of a page in bytes. gRPC rejects responses larger than 4 MiB.
+const PAGE_BYTES: i64 = 1 << 20;
+/// The number of prefixes that a scan keeps when it prunes its counters.
+const TRACKED_PREFIXES: usize = 1000;
+/// The number of concurrent requests that advance the log. They share one disk write on each member.
+const BATCH_SIZE: usize = 25;
+/// The number of such batches in one call.
 const ROUNDS: usize = 20;
 
 impl MemberClient {
-    /// Writes the member's database anew.
+    /// Defragments the member's database.
     ///
     /// # Errors
-    /// By class, as when its disk has no room for the copy.
+    /// Fails if the call fails, for example because the disk has no space for a copy of the database.
     pub async fn defragment(&self) -> Result<()> {
         self.change(Call::Defragment, async move |mut etcd| etcd.maintenance.defragment().await).await
     }
 
-    /// Forgets the history before a revision, and waits until this member has.
+    /// Compacts the history before `revision`, and waits until this member has finished.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`](crate::Failure).
     pub async fn compact(&self, revision: i64) -> Result<()> {
         let options = CompactionOptions::new().with_physical();
         self.change(Call::Compact, async move |mut etcd| etcd.kv.compact(revision, Some(options)).await).await
     }
 
-    /// Appends raft entries that change neither a key nor the revision: a question for the alarms goes through the log.
+    /// Appends raft entries without changing any key or the revision. It lists the alarms repeatedly, because
+    /// that request goes through the raft log.
     ///
     /// # Errors
-    /// By class.
+    /// Returns a classified [`Failure`](crate::Failure).
     pub async fn advance_log(&self) -> Result<()> {
         for _ in 0..ROUNDS {
-            try_join_all((0..AT_ONCE).map(|_| self.alarms())).await?;
+            try_join_all((0..BATCH_SIZE).map(|_| self.alarms())).await?;
         }
         Ok(())
     }
 
-    /// The three prefixes with the most bytes in keys and values. etcd tells no sizes, so all values are read.
+    /// Returns the three prefixes with the most bytes in keys and values. This reads all values, because etcd
+    /// does not report their sizes.
     ///
     /// # Errors
-    /// By class, and when one value is larger than an answer may be.
+    /// Fails if a call fails, or a single value exceeds the maximum response size.
     pub async fn largest_prefixes(&self) -> Result<Vec<(String, i64)>> {
         let (mut from, mut limit, mut sizes) = (vec![0], 1, BTreeMap::new());
         loop {
@@ -64,16 +67,16 @@ impl MemberClient {
                 page => page?,
             };
             let mut bytes = 1;
-            for one in page.kvs() {
-                let size = i64::try_from(one.key().len() + one.value().len()).unwrap_or_default();
-                *sizes.entry(prefix(one.key())).or_default() += size;
+            for pair in page.kvs() {
+                let size = i64::try_from(pair.key().len() + pair.value().len()).unwrap_or_default();
+                *sizes.entry(prefix(pair.key())).or_default() += size;
                 bytes += size;
             }
             let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(largest(sizes, 3)) };
             from = [last.key(), &[0]].concat();
-            limit = (limit * PAGE / bytes).clamp(1, (limit * 2).min(1000));
-            if sizes.len() > 2 * COUNTED {
-                sizes = largest(sizes, COUNTED).into_iter().collect();
+            limit = (limit * PAGE_BYTES / bytes).clamp(1, (limit * 2).min(1000));
+            if sizes.len() > 2 * TRACKED_PREFIXES {
+                sizes = largest(sizes, TRACKED_PREFIXES).into_iter().collect();
             }
         }
     }
@@ -86,7 +89,7 @@ fn largest(sizes: BTreeMap<String, i64>, count: usize) -> Vec<(String, i64)> {
     all
 }
 
-/// The first two parts of a key, and never its last, which may be a secret.
+/// Returns up to two leading segments of a key. The last segment is never included, because it may be secret.
 fn prefix(key: &[u8]) -> String {
     let slashes = key.iter().take(64).enumerate().filter(|(_, byte)| **byte == b'/');
     let end = slashes.take(2 + usize::from(key.starts_with(b"/"))).last().map_or(0, |(at, _)| at + 1);

@@ -1,10 +1,10 @@
-//! What a member says at `/metrics`, to everybody and also while it answers no other call.
+//! Parses a member's `/metrics`, which needs no authentication and responds even while other calls block.
 
 use std::borrow::Cow;
 
 use quorate_plan::{ClusterId, MemberId, Report};
 
-/// The text, a line for each value: `name{label="value"} number`.
+/// Metrics in the Prometheus text format, with one `name{label="value"} number` on each line.
 pub(super) struct Metrics<'a>(Cow<'a, str>);
 
 impl<'a> Metrics<'a> {
@@ -12,12 +12,12 @@ impl<'a> Metrics<'a> {
         Self(String::from_utf8_lossy(body))
     }
 
-    /// The value of a metric, by its name and all its labels.
+    /// Returns the value of a series. `name` must include all of its labels.
     pub(super) fn value(&self, name: &str) -> Option<f64> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
 
-    /// The sum of the values of a metric that have this among their labels.
+    /// Returns the sum of the series of a metric whose labels contain `label`.
     pub(super) fn sum(&self, name: &str, label: &str) -> f64 {
         let lines =
             self.0.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once(' '));
@@ -27,13 +27,13 @@ impl<'a> Metrics<'a> {
             .sum()
     }
 
-    /// The first label of a metric that is there for its sake.
+    /// Returns the value of the first label of an info metric.
     fn label(&self, name: &str) -> Option<&str> {
         let labels = self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('{'));
         labels?.split('"').nth(1)
     }
 
-    /// What it says of the member. Its cluster is told elsewhere, and so is whether it is ready.
+    /// Builds a member report. The caller must fill in the cluster ID, the alarms and the readiness.
     pub(super) fn report(&self) -> Option<Report> {
         let number = |name| self.value(name).unwrap_or_default();
         let holds = |name| number(name) == 1.0;

@@ -1,41 +1,45 @@
-//! The member list as a member tells it to its peers, at `/members` of its peer URL: without a quorum and without
-//! authentication, and maybe old.
+//! The member list at `/members` of a peer URL. It needs no quorum and no etcd user, and may be stale.
 
 use quorate_plan::{Listed, MemberId};
 use serde::Deserialize;
 
-/// A member as a peer URL lists it.
+/// An entry of the member list that a peer URL serves.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PeerMember {
-    /// Its ID.
+    /// The ID that etcd assigned to the member.
     pub id: u64,
-    /// Its name. A founder has it from the beginning, a member that was added once it has started.
+    /// The member's name. An initial member always has one. For an added member it is empty until it starts.
     #[serde(default)]
     pub name: String,
-    /// Where its peers reach it.
+    /// The advertised peer URLs.
     #[serde(default, rename = "peerURLs")]
     pub peer_urls: Vec<String>,
-    /// Where clients reach it, as it said itself once it had started; before that there are none.
+    /// The client URLs, which the member publishes when it starts. Empty before its first start.
     #[serde(default, rename = "clientURLs")]
     pub client_urls: Vec<String>,
-    /// Whether it has no vote.
+    /// Whether the member is a non-voting learner.
     #[serde(default)]
     pub is_learner: bool,
 }
 
 impl PeerMember {
-    /// Reads a whole list.
+    /// Parses the body of a `/members` response.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if the body is not a JSON member list.
     pub fn list(body: &[u8]) -> serde_json::Result<Vec<Self>> {
         serde_json::from_slice(body)
     }
 }
 
 impl From<PeerMember> for Listed {
-    fn from(one: PeerMember) -> Self {
-        Self { id: MemberId(one.id), name: one.name, peer_urls: one.peer_urls, learner: one.is_learner }
+    fn from(member: PeerMember) -> Self {
+        Self {
+            id: MemberId(member.id),
+            name: member.name,
+            peer_urls: member.peer_urls,
+            learner: member.is_learner,
+        }
     }
 }

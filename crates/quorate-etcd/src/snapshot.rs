@@ -1,4 +1,4 @@
-//! A snapshot of a member's data, as `etcdctl snapshot save` makes it: the database, and its SHA-256 behind it.
+//! Snapshots in the format of `etcdctl snapshot save`: the database, followed by its SHA-256 checksum.
 
 use std::{
     fmt::Write as _,
@@ -13,76 +13,74 @@ use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 use super::{Call, Credentials, Failure, MemberClient, connection::Connection};
 
-/// How long the hash behind the database is, in bytes.
+/// The length of the trailing checksum in bytes.
 pub const HASH: usize = SHA256_OUTPUT_LEN;
 
-/// Why there is no snapshot.
+/// The reason why a snapshot could not be received or stored.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The member did not give it.
+    /// The call to the member failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// What came is not what the member sent.
-    #[error("the snapshot that {member} sent is damaged: its hash does not fit; it is taken again")]
+    /// The received data does not match its checksum.
+    #[error("the snapshot from {member} is corrupt: checksum mismatch")]
     Damaged {
         /// The URL of the member.
         member: String,
     },
-    /// The member can't read its own database to the end: it goes on to send nothing then, for ever.
-    #[error(
-        "{member} can't read its database to the end; look at its log and its disk, or take another member"
-    )]
+    /// The member cannot read its entire database. etcd then sends empty chunks forever.
+    #[error("{member} cannot read its entire database; check its log and its disk, or use another member")]
     Unreadable {
         /// The URL of the member.
         member: String,
     },
-    /// It would take the room that the member itself needs.
+    /// Less than twice the size of the snapshot is free, so writing it could fill a member's disk.
     #[error(
-        "the snapshot has {needed} bytes, and {path} has {free} bytes left: it is not taken while less than twice its size \
-         is free; make room there", path = path.display()
+        "not enough space in {path}: a snapshot of {needed} bytes needs twice its size, but only {free} \
+         bytes are free; free up space or use a larger volume", path = path.display()
     )]
     NoRoom {
-        /// The folder.
+        /// The target directory.
         path: PathBuf,
-        /// How large the snapshot is.
+        /// The size of the snapshot in bytes.
         needed: u64,
-        /// How much is left.
+        /// The available space in bytes.
         free: u64,
     },
-    /// It can't be kept.
-    #[error("the snapshot cannot be written to {path}: {source}; make room there", path = path.display())]
+    /// The file cannot be written.
+    #[error("cannot write the snapshot to {path}: {source}", path = path.display())]
     NotKept {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
 }
 
-/// A snapshot on its way from a member. What it is of is fixed when it begins.
+/// A snapshot that is being streamed from a member. Its content is fixed when the stream starts.
 pub struct Snapshot {
     member: String,
     stream: SnapshotStreaming,
-    /// The first part, which tells how many there are.
+    /// The first chunk, which is read early because it gives the total size.
     first: Option<SnapshotResponse>,
     size: u64,
     sum: Sum,
 }
 
 impl MemberClient {
-    /// Begins to take a snapshot of the member's data, over a connection of its own.
+    /// Starts streaming a snapshot on a separate connection.
     ///
     /// # Errors
-    /// When the member does not send any.
+    /// Fails if the member does not start sending.
     pub async fn snapshot(&self) -> Result<Snapshot, Failure> {
         Snapshot::begin(&self.inner.endpoint.client_url, self.inner.http.credentials()).await
     }
 
-    /// Takes a snapshot and keeps it, as [`save`] does.
+    /// Saves a snapshot of this member to `path`. See [`save`].
     ///
     /// # Errors
-    /// As [`save`].
+    /// See [`save`].
     pub async fn save_snapshot(&self, path: &Path) -> Result<u64, SnapshotError> {
         save(&self.inner.endpoint.client_url, self.inner.http.credentials(), path).await
     }
@@ -92,8 +90,8 @@ impl Snapshot {
     async fn begin(client_url: &str, credentials: &Credentials) -> Result<Self, Failure> {
         let failed = |error| Failure::of_client(Call::Snapshot, client_url, &error);
         let mut connection = Connection::logged_in(client_url, credentials).await.map_err(failed)?;
-        let asked = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
-        let stream = asked.map_err(|_| Failure::no_answer(Call::Snapshot, client_url))?.map_err(failed)?;
+        let result = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
+        let stream = result.map_err(|_| Failure::no_answer(Call::Snapshot, client_url))?.map_err(failed)?;
         let (member, sum) = (client_url.to_owned(), Sum::default());
         let mut snapshot = Self { member, stream, first: None, size: 0, sum };
         snapshot.first = snapshot.receive().await?;
@@ -102,15 +100,16 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// How many bytes it has, with the hash behind it.
+    /// Returns the size in bytes, including the trailing checksum.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The next part; `None` once all came and its hash fits. Nothing that was made of the parts may count before.
+    /// Returns the next chunk, or `None` after the last chunk if the checksum matches. The data must not be
+    /// trusted until then.
     ///
     /// # Errors
-    /// When the member stops sending, or what it sent is damaged.
+    /// Fails if the stream breaks or stalls, or the checksum does not match.
     pub async fn part(&mut self) -> Result<Option<SnapshotResponse>, SnapshotError> {
         let part = match self.first.take() {
             Some(first) => Some(first),
@@ -128,23 +127,23 @@ impl Snapshot {
         Ok(part)
     }
 
-    /// The SHA-256 of all parts together, as `sha256sum` tells it of the file.
+    /// Returns the SHA-256 of all received bytes, as `sha256sum` prints it for the file.
     pub fn sha256(self) -> String {
         self.sum.of_all()
     }
 
     async fn receive(&mut self) -> Result<Option<SnapshotResponse>, Failure> {
-        // This is how long it may come to a halt.
+        // The deadline applies to each chunk.
         let received = tokio::time::timeout(Call::Snapshot.deadline(), self.stream.message()).await;
         let received = received.map_err(|_| Failure::no_answer(Call::Snapshot, &self.member))?;
         received.map_err(|error| Failure::of_client(Call::Snapshot, &self.member, &error))
     }
 }
 
-/// The hash of a snapshot that comes in parts.
+/// Incrementally verifies the checksum of a snapshot.
 pub struct Sum {
     database: Context,
-    /// What may still be the hash is not part of what is hashed.
+    /// The last bytes received. They are not hashed yet, because they may be the checksum.
     tail: Vec<u8>,
 }
 
@@ -155,85 +154,86 @@ impl Default for Sum {
 }
 
 impl Sum {
-    /// Takes the next part.
+    /// Adds the next chunk.
     pub fn add(&mut self, part: &[u8]) {
         self.tail.extend_from_slice(part);
-        let sure = self.tail.len().saturating_sub(HASH);
-        self.database.update(self.tail.get(..sure).unwrap_or_default());
-        self.tail.drain(..sure);
+        let hashable = self.tail.len().saturating_sub(HASH);
+        self.database.update(self.tail.get(..hashable).unwrap_or_default());
+        self.tail.drain(..hashable);
     }
 
-    /// Whether the last bytes are the hash of all before them.
+    /// Returns whether the trailing bytes are the checksum of the preceding bytes.
     pub fn fits(&self) -> bool {
         self.database.clone().finish().as_ref() == self.tail
     }
 
-    /// The hash of everything, in hex.
+    /// Returns the hexadecimal SHA-256 of all bytes, including the trailing checksum.
     pub fn of_all(mut self) -> String {
         self.database.update(&self.tail);
         self.database.finish().as_ref().iter().fold(String::new(), |mut text, byte| {
-            // Writing to a text can't fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "{byte:02x}");
             text
         })
     }
 }
 
-/// Takes a snapshot through the member at `client_url` and keeps it at `path`, whole or not at all. An older file of that
-/// name is replaced. Gives its size in bytes.
+/// Saves a snapshot of the member at `client_url` to `path`, and returns its size in bytes. An existing file
+/// is replaced atomically.
 ///
 /// # Errors
-/// When the member does not send it to the end, the hash does not fit, or the file can't be written.
+/// Fails if the stream is incomplete, the checksum does not match, or the file cannot be written.
 pub async fn save(client_url: &str, credentials: &Credentials, path: &Path) -> Result<u64, SnapshotError> {
-    let fresh = path.with_extension("part");
-    let written = write(client_url, credentials, &fresh).await;
-    let kept = |source| SnapshotError::NotKept { path: path.to_owned(), source };
-    let result = written.and_then(|bytes| fs::rename(&fresh, path).map(|()| bytes).map_err(kept));
+    let partial = path.with_extension("part");
+    let written = write(client_url, credentials, &partial).await;
+    let write_failed = |source| SnapshotError::NotKept { path: path.to_owned(), source };
+    let result = written.and_then(|bytes| fs::rename(&partial, path).map(|()| bytes).map_err(write_failed));
     if result.is_err() {
-        // Half a snapshot is worth nothing; that it can't be deleted either is no second error.
-        let _ = fs::remove_file(&fresh);
+        // Best-effort cleanup of the partial file. The original error is the one to report.
+        let _ = fs::remove_file(&partial);
     }
     result
 }
 
 async fn write(client_url: &str, credentials: &Credentials, path: &Path) -> Result<u64, SnapshotError> {
-    let kept = |source| SnapshotError::NotKept { path: path.to_owned(), source };
+    let write_failed = |source| SnapshotError::NotKept { path: path.to_owned(), source };
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).map_err(kept)?;
+        fs::create_dir_all(parent).map_err(write_failed)?;
     }
-    let mut file = private(path).map_err(kept)?;
+    let mut file = private(path).map_err(write_failed)?;
     let mut snapshot = Snapshot::begin(client_url, credentials).await?;
     check_room(path.parent().unwrap_or(path), snapshot.size())?;
     while let Some(part) = snapshot.part().await? {
-        file.write_all(part.blob()).map_err(kept)?;
+        file.write_all(part.blob()).map_err(write_failed)?;
     }
     let synced = tokio::task::spawn_blocking(move || file.sync_all()).await;
-    synced.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(kept)?;
+    synced.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(write_failed)?;
     Ok(snapshot.size())
 }
 
-/// A new file that only its owner may read: it gets all keys of the cluster, with the passwords of its users.
+/// Creates a file that only its owner can read, because a snapshot contains all keys and the users' password
+/// hashes.
 ///
 /// # Errors
-/// When the system refuses.
+/// Fails if the file cannot be created.
 pub fn private(path: &Path) -> io::Result<File> {
-    // What a crash left may be open to others.
+    // A file left by a crash may have wider permissions.
     let _ = fs::remove_file(path);
     File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Refuses what would leave less room than it takes: a full disk would end the member whose disk it is. Where the room can't
-/// be told, the write will.
+/// Checks that `dir` has twice `needed` bytes free, because a full disk would crash a member that uses it.
+/// Succeeds if the free space cannot be determined.
 ///
 /// # Errors
-/// When there is too little.
-pub fn check_room(folder: &Path, needed: u64) -> Result<(), SnapshotError> {
-    let Ok(stat) = rustix::fs::statvfs(folder) else { return Ok(()) };
+/// Returns [`SnapshotError::NoRoom`] if there is not enough space.
+pub fn check_room(dir: &Path, needed: u64) -> Result<(), SnapshotError> {
+    let Ok(stat) = rustix::fs::statvfs(dir) else { return Ok(()) };
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     if free >= needed.saturating_mul(2) {
         return Ok(());
     }
-    Err(SnapshotError::NoRoom { path: folder.to_owned(), needed, free })
+    Err(SnapshotError::NoRoom { path: dir.to_owned(), needed, free })
 }
 
 #[cfg(test)]
@@ -244,8 +244,8 @@ mod tests {
 
     #[test]
     fn only_its_owner_reads_a_snapshot() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("before-3.7.part");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("before-3.7.part");
         fs::write(&path, "left by a crash").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
         let meta = private(&path).unwrap().metadata().unwrap();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_found_behind_the_data_however_that_is_cut() {
+    fn the_checksum_is_verified_for_any_chunk_size() {
         let data = b"what a member has";
         let whole = [&data[..], ring::digest::digest(&SHA256, data).as_ref()].concat();
         let sum = |bytes: &[u8], size| {
@@ -267,6 +267,6 @@ mod tests {
         }
         let all = sum(&whole, 9).of_all();
         assert!(all.len() == 64 && all == sum(&whole, 100).of_all(), "{all}");
-        assert!(!Sum::default().fits(), "nothing is no snapshot");
+        assert!(!Sum::default().fits(), "empty input is not a snapshot");
     }
 }
