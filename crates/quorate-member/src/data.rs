@@ -1,28 +1,29 @@
-//! What counts as the data of a member.
+//! Checks on a member's data directory.
 
 use std::{
     fs::{self, File, TryLockError},
     path::Path,
 };
 
-/// Whether etcd's data folder holds both a write-ahead log and a database: without either, what the member promised to
-/// its peers is lost.
+/// Returns whether the data directory has both a write-ahead log and a database. If either is missing, the
+/// member has lost state that it acknowledged to its peers.
 pub fn data_present(data: &Path) -> bool {
     has_log(data) && data.join("member/snap/db").is_file()
 }
 
-/// Whether etcd's data folder holds a write-ahead log. etcd makes it after the database and before it speaks to peers.
+/// Returns whether the data directory has a write-ahead log. etcd creates the log after the database and
+/// before it contacts its peers.
 pub fn has_log(data: &Path) -> bool {
     fs::read_dir(data.join("member/wal")).is_ok_and(|mut entries| {
         entries.any(|entry| entry.is_ok_and(|entry| entry.path().extension().is_some_and(|ext| ext == "wal")))
     })
 }
 
-/// Tells when an etcd that is about to be stopped has closed its data.
+/// Detects when a stopping etcd has closed its data.
 ///
-/// When etcd stops, it closes its database after its log and everything else that it writes (`Cleanup` in
-/// `etcdserver/server.go` of 3.5 to 3.7), and then lingers for up to a second until its peers have hung up (`Close` in
-/// `embed/etcd.go`). It locks its database as long as that is open.
+/// etcd locks its database while it is open. On shutdown, it closes the database after the log and all other
+/// files (`Cleanup` in `etcdserver/server.go`, 3.5 to 3.7). It then lingers for up to a second until its
+/// peers disconnect (`Close` in `embed/etcd.go`).
 #[derive(Debug)]
 pub struct Closing<'d> {
     data: &'d Path,
@@ -30,12 +31,13 @@ pub struct Closing<'d> {
 }
 
 impl<'d> Closing<'d> {
-    /// Looks at the data folder of an etcd that was not told to stop yet.
+    /// Records whether the database in `data` is locked. Call this before signaling etcd to stop.
     pub fn of(data: &'d Path) -> Self {
         Self { data, locked: database_open(data) }
     }
 
-    /// Whether it has. Where the database was not locked before, that nobody has it locked now says nothing.
+    /// Returns whether etcd has released the lock. Always returns `false` if the database was not locked at
+    /// first, because a missing lock then proves nothing.
     pub fn done(&self) -> bool {
         self.locked && !database_open(self.data)
     }
@@ -52,35 +54,35 @@ mod tests {
 
     #[test]
     fn a_database_is_open_as_long_as_it_is_locked() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(!database_open(folder.path()), "there is none");
-        let snap = folder.path().join("member/snap");
+        let dir = tempfile::tempdir().unwrap();
+        assert!(!database_open(dir.path()), "there is no database");
+        let snap = dir.path().join("member/snap");
         fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
-        assert!(!database_open(folder.path()));
-        assert!(!Closing::of(folder.path()).done(), "what was never locked says nothing");
+        assert!(!database_open(dir.path()));
+        assert!(!Closing::of(dir.path()).done(), "a database that was never locked proves nothing");
         database.lock().unwrap();
-        assert!(database_open(folder.path()));
-        let closing = Closing::of(folder.path());
+        assert!(database_open(dir.path()));
+        let closing = Closing::of(dir.path());
         assert!(!closing.done());
         drop(database);
         assert!(closing.done());
-        assert!(!database_open(folder.path()) && !database_open(folder.path()), "looking leaves no lock");
+        assert!(!database_open(dir.path()) && !database_open(dir.path()), "the check leaves no lock");
     }
 
     #[test]
     fn both_the_log_and_the_database_have_to_be_there() {
-        let folder = tempfile::tempdir().unwrap();
-        let member = folder.path().join("member");
-        assert!(!data_present(folder.path()));
+        let dir = tempfile::tempdir().unwrap();
+        let member = dir.path().join("member");
+        assert!(!data_present(dir.path()));
         fs::create_dir_all(member.join("wal")).unwrap();
         fs::create_dir_all(member.join("snap")).unwrap();
         fs::write(member.join("snap/db"), "x").unwrap();
         fs::write(member.join("wal/0.tmp"), "x").unwrap();
-        assert!(!data_present(folder.path()), "a log that etcd only prepared is none");
+        assert!(!data_present(dir.path()), "a preallocated file is not a log");
         fs::write(member.join("wal/0-0.wal"), "x").unwrap();
-        assert!(data_present(folder.path()));
+        assert!(data_present(dir.path()));
         fs::remove_file(member.join("snap/db")).unwrap();
-        assert!(!data_present(folder.path()) && has_log(folder.path()));
+        assert!(!data_present(dir.path()) && has_log(dir.path()));
     }
 }

@@ -1,7 +1,7 @@
-//! The flags an etcd process is started with, by the version of that member.
+//! Renders the command-line flags of an etcd process for the member's version.
 //!
-//! Flags, and neither a configuration file nor environment variables: etcd ignores what it doesn't know in a file, and
-//! ignores all flags beside one.
+//! Quorate uses neither a configuration file nor environment variables. etcd silently ignores unknown
+//! settings in a file, and ignores all flags when a file is given.
 
 use std::path::PathBuf;
 
@@ -11,36 +11,40 @@ use quorate_plan::{
     transport::Listen,
 };
 
-/// Where a member listens, and where it says that it is reached. Two URLs of one kind are separated by a comma, as in
-/// etcd's flags: under both schemes, each on a port of its own.
+/// The listen and advertise URLs of a member.
+///
+/// A member that serves both HTTP and HTTPS uses a port for each. The two URLs are then separated by a comma,
+/// as in etcd's flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
-    /// Where it listens for clients. etcd listens on IP addresses only.
+    /// The value of `--listen-client-urls`. etcd listens only on IP addresses.
     pub listen_client_url: String,
-    /// Where it listens for its peers.
+    /// The value of `--listen-peer-urls`.
     pub listen_peer_url: String,
-    /// Where it listens for health and metrics, also while the client URL does not answer yet.
+    /// The value of `--listen-metrics-urls`. It serves health checks and metrics before the client URL
+    /// responds.
     pub listen_metrics_url: String,
-    /// Where clients reach it.
+    /// The value of `--advertise-client-urls`.
     pub advertise_client_url: String,
-    /// Where its peers reach it.
+    /// The value of `--initial-advertise-peer-urls`.
     pub advertise_peer_url: String,
 }
 
-/// Where the certificates of one side lie. etcd reads certificate and key again at every connection, and the authorities
-/// only when it starts.
+/// The file paths for peer TLS or client TLS. etcd reloads the certificate and key for every connection, but
+/// reads the CA bundle only at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
     /// The member's certificate.
     pub certificate: String,
-    /// Its key.
+    /// The private key of the certificate.
     pub key: String,
-    /// The certificates of the authorities it trusts.
+    /// The bundle of trusted CA certificates.
     pub authorities: String,
 }
 
 impl CertificateFiles {
-    /// Those of the sides that listen under TLS; `paths` of a side are of the certificate, the key and the authorities.
+    /// Returns the files for each side that has a TLS listener. `paths` returns the paths of the certificate,
+    /// the key and the CA bundle, in that order.
     pub fn of(transport: &Transport, paths: impl Fn(Side) -> [PathBuf; 3]) -> Sides<Option<Self>> {
         Sides::each(|side| {
             let [certificate, key, authorities] = paths(side).map(|path| path.display().to_string());
@@ -49,36 +53,36 @@ impl CertificateFiles {
     }
 }
 
-/// All that a member's flags are made from.
+/// The inputs from which a member's flags are rendered.
 #[derive(Debug, Clone, Copy)]
 pub struct Launch<'a> {
-    /// Its name.
+    /// The member's name.
     pub name: &'a MemberName,
-    /// The version of its binary.
+    /// The version of the etcd binary.
     pub version: EtcdVersion,
-    /// What the spec says about etcd.
+    /// The etcd options from the spec.
     pub options: &'a EtcdOptions,
-    /// How it enters the cluster.
+    /// The bootstrap settings with which the member joins the cluster.
     pub admission: &'a Admission,
-    /// Where it listens and is reached.
+    /// The listen and advertise URLs.
     pub addresses: &'a Addresses,
-    /// Its certificates, of each side that has a listener under TLS. Plain listeners beside those ask for none.
+    /// The files for each side that has a TLS listener. Plaintext listeners do not check certificates.
     pub certificates: &'a Sides<Option<CertificateFiles>>,
-    /// Where its data lies.
+    /// The path of the data directory.
     pub data_dir: &'a str,
-    /// The absolute path of its log, which etcd then rotates itself; none means standard error.
+    /// The absolute path of the log file, which etcd rotates. `None` logs to standard error.
     pub log_file: Option<&'a str>,
-    /// Whether it has never been started. Only then may it form a cluster.
+    /// Whether this is the member's first start. Only then may it bootstrap a cluster.
     pub first_start: bool,
-    /// Whether it can compare its data with its peers' before it serves; it does unless the spec says otherwise.
+    /// Whether the initial corruption check can run. The spec can still disable it.
     pub initial_check: bool,
 }
 
-/// How etcd rotates its log: three files of 16 MB at the most.
+/// The log rotation settings: at most three files of 16 MB.
 const LOG_ROTATION: &str = r#"{"maxsize":16,"maxage":0,"maxbackups":2,"localtime":false,"compress":false}"#;
 
-/// The flags of an etcd process, each as `--name=value`: Quorate's own, the options with a field of their own, then the
-/// further flags of the spec in alphabetical order, as they are written there.
+/// Returns etcd's flags in the form `--name=value`. The flags that Quorate manages come first, then the
+/// options that have a field in the spec, then `extraArgs` verbatim in alphabetical order.
 pub fn render(launch: &Launch<'_>) -> Vec<String> {
     let check = launch.initial_check && launch.options.initial_corruption_check != Some(false);
     let options = EtcdOptions { initial_corruption_check: check.then_some(true), ..launch.options.clone() };
@@ -95,13 +99,13 @@ pub fn render(launch: &Launch<'_>) -> Vec<String> {
     flags
 }
 
-/// Adds a flag. etcd takes that of its features once, so further ones join those that are there.
+/// Appends a flag. Feature gates are merged into one flag, because etcd accepts `--feature-gates` only once.
 fn add(flags: &mut Vec<String>, name: &str, value: impl std::fmt::Display) {
     let added = flag(name, value);
     let gates = flag(FEATURE_GATES, "");
-    match (added.strip_prefix(&gates), flags.iter_mut().find(|there| there.starts_with(&gates))) {
+    match (added.strip_prefix(&gates), flags.iter_mut().find(|existing| existing.starts_with(&gates))) {
         (Some(""), Some(_)) => {}
-        (Some(features), Some(there)) => *there = [there, features].join(","),
+        (Some(features), Some(existing)) => *existing = [existing, features].join(","),
         _ => flags.push(added),
     }
 }
@@ -110,10 +114,10 @@ fn flag(name: &str, value: impl std::fmt::Display) -> String {
     format!("--{name}={value}")
 }
 
-/// The flags that decide which cluster the member belongs to and where it is reached.
+/// Returns the flags that Quorate manages: identity, addresses, TLS, bootstrap settings and logging.
 fn own(launch: &Launch<'_>) -> Vec<String> {
     let Launch { name, admission, addresses, data_dir, log_file, first_start, .. } = launch;
-    // `new` on an emptied folder can split the data of the cluster in silence, so it is said once only.
+    // `new` on an emptied data directory can silently split the cluster, so only the first start uses it.
     let state = match admission.state {
         ClusterState::New if *first_start => "new",
         ClusterState::New | ClusterState::Existing => "existing",
@@ -145,7 +149,8 @@ fn own(launch: &Launch<'_>) -> Vec<String> {
     flags
 }
 
-/// Who shows no certificate of a trusted authority is not let in. etcd's Go has TLS 1.2 as the lowest version of a server.
+/// Returns the TLS flags, which require a client certificate from a trusted CA. No flag sets the minimum
+/// version, because Go servers default to TLS 1.2.
 fn certificates(prefix: &str, files: Option<&CertificateFiles>) -> Vec<String> {
     let Some(CertificateFiles { certificate, key, authorities }) = files else { return Vec::new() };
     vec![
@@ -162,7 +167,7 @@ mod tests {
 
     use super::*;
 
-    /// Among the extra flags: the spec wants no initial check.
+    /// An extra flag that makes `rendered` disable the initial corruption check in the spec.
     const UNCHECKED: (&str, &str) = ("max-learners", "2");
 
     fn rendered(
@@ -250,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn new_is_said_at_the_first_start_of_a_founder_only() {
+    fn only_the_first_start_of_an_initial_member_uses_state_new() {
         for (state, first, expected) in [
             (ClusterState::New, true, "new"),
             (ClusterState::New, false, "existing"),
@@ -263,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_initial_check_is_spelled_for_the_version_and_stands_beside_other_features() {
+    fn the_initial_check_flag_depends_on_the_version_and_merges_with_feature_gates() {
         let old = "--experimental-initial-corrupt-check=true";
         let new = "--feature-gates=InitialCorruptCheck=true";
         let other = (FEATURE_GATES, "CompactHashCheck=true");

@@ -1,9 +1,9 @@
-//! A member that joins a busy cluster.
+//! Works around a delay when a member joins a busy cluster.
 //!
-//! etcd opens its client port only once it has seen in the log where clients reach it, which it tells the others when it starts.
-//! If the snapshot that it is sent has that already, it never sees it: it waits for seven seconds and tells it again
-//! (`failed to publish local member to cluster through raft`). Started again on what it has by now, it needs no snapshot, and
-//! opens its port at once.
+//! A starting member publishes its client URLs through raft, and opens its client port only after it has
+//! applied that entry. If the snapshot that it receives already includes the entry, the member never applies
+//! it. etcd then waits seven seconds and publishes again (`failed to publish local member to cluster through
+//! raft`). After a restart, the member needs no snapshot and opens the port immediately.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use quorate_plan::Side;
 
 use super::Word;
 
-/// How long its client port may stay closed after it has caught up.
+/// How long the client port may be unresponsive after the member has caught up.
 const CLIENT_PORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Whether an etcd that joins has caught up and yet lets no client in at its URL, so that it has to be started again. `None`
-/// while it catches up.
+/// Returns whether a joining member needs a restart, because it has caught up but does not respond at
+/// `client_url`. Returns `None` while the member is still catching up.
 pub async fn is_unheard(word: Word, http: impl FnOnce() -> Http, client_url: &str) -> Option<bool> {
     match word {
         Word::No | Word::Silent => None,
@@ -24,7 +24,7 @@ pub async fn is_unheard(word: Word, http: impl FnOnce() -> Http, client_url: &st
         Word::Learns => {
             let (http, version) = (http(), format!("{client_url}/version"));
             let answer = http.get_as(Side::Client, &version, CLIENT_PORT_TIMEOUT).await;
-            // A port that is bound takes connections before anybody answers there.
+            // A bound port accepts connections before etcd serves it, so the symptom is a timeout.
             Some(matches!(answer, Err(Fault::NoAnswer(_))))
         }
     }

@@ -1,9 +1,10 @@
-//! One etcd member: its command-line flags, its local snapshots, and the [`guard`] that supervises it in a Pod.
+//! One etcd member: its command-line flags, its local snapshots, and the [`guard`] that supervises it in a
+//! Pod.
 //!
 //! ```
 //! use quorate_member::unknown_flag;
 //!
-//! // etcd exits at once on an unknown flag, so Quorate checks the spelling for each minor version first.
+//! // etcd exits on an unknown flag, so Quorate first checks the flag names for the minor version.
 //! let flag = "experimental-compaction-batch-limit";
 //! assert!(unknown_flag(flag, "3.5.35".parse()?).is_none());
 //! assert!(unknown_flag(flag, "3.7.3".parse()?).is_some());

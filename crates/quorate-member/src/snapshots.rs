@@ -1,4 +1,4 @@
-//! Snapshots of the data that are kept from before a change of the minor version: one file for each version it led to.
+//! Snapshots taken before a change of the minor version, with one file for each target version.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc};
 
@@ -10,64 +10,65 @@ use quorate_etcd::{
 };
 use quorate_plan::{Snapshot, SnapshotState, version::Minor};
 
-/// A folder of snapshots, and what is known of those that were begun. Lost with its owner: then only whole files count.
+/// A directory of snapshots. Running and failed snapshots are tracked only in memory, so only complete files
+/// are reported after a restart.
 #[derive(Debug)]
 pub struct Snapshots {
-    folder: PathBuf,
-    begun: Mutex<BTreeMap<Minor, SnapshotState>>,
+    dir: PathBuf,
+    attempts: Mutex<BTreeMap<Minor, SnapshotState>>,
 }
 
 impl Snapshots {
-    /// Names the folder; it is made with the first snapshot.
-    pub fn new(folder: PathBuf) -> Self {
-        Self { folder, begun: Mutex::default() }
+    /// Uses `dir` for snapshots. The directory is created with the first snapshot.
+    pub fn new(dir: PathBuf) -> Self {
+        Self { dir, attempts: Mutex::default() }
     }
 
     fn path(&self, to: Minor) -> PathBuf {
-        self.folder.join(format!("before-{to}.db"))
+        self.dir.join(format!("before-{to}.db"))
     }
 
-    /// Takes a snapshot through the member at `client_url`, beside whatever else is done. While one is taken, another is
-    /// not begun.
+    /// Starts saving a snapshot of the member at `client_url` in the background. Does nothing if a snapshot
+    /// for the version `to` is already running.
     pub fn begin(self: &Arc<Self>, client_url: String, credentials: Credentials, to: Minor) {
-        let mut begun = self.begun.lock();
-        if begun.insert(to, SnapshotState::Running) == Some(SnapshotState::Running) {
+        let mut attempts = self.attempts.lock();
+        if attempts.insert(to, SnapshotState::Running) == Some(SnapshotState::Running) {
             return;
         }
-        drop(begun);
+        drop(attempts);
         let this = Arc::clone(self);
         tokio::spawn(async move {
             let saved = snapshot::save(&client_url, &credentials, &this.path(to)).await;
-            this.note(to, saved);
+            this.record_result(to, saved);
         });
     }
 
-    fn note(&self, to: Minor, saved: Result<u64, SnapshotError>) {
+    fn record_result(&self, to: Minor, saved: Result<u64, SnapshotError>) {
         let path = self.path(to);
-        let mut begun = self.begun.lock();
+        let mut attempts = self.attempts.lock();
         match saved {
             Ok(bytes) => {
-                tracing::info!(path = %path.display(), bytes, "the snapshot is taken");
-                begun.remove(&to);
+                tracing::info!(path = %path.display(), bytes, "saved snapshot");
+                attempts.remove(&to);
             }
             Err(error) => {
-                tracing::warn!(%error, "the snapshot is not taken");
+                tracing::warn!(path = %path.display(), %error, "failed to save snapshot");
                 let why = error.to_string();
-                begun.insert(to, SnapshotState::Failed { at: Timestamp::now(), why });
+                attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), why });
             }
         }
     }
 
-    /// Those that are being taken, failed, or lie in the folder.
+    /// Returns the running, failed and saved snapshots.
     pub fn seen(&self) -> Vec<Snapshot> {
-        let begun = self.begun.lock();
+        let attempts = self.attempts.lock();
         let kept = |to: Minor| {
             let modified = fs::metadata(self.path(to)).and_then(|meta| meta.modified()).ok()?;
             Some(SnapshotState::Taken { at: Timestamp::try_from(modified).ok()? })
         };
         Minor::ALL
             .into_iter()
-            .filter_map(|to| Some(Snapshot { to, state: begun.get(&to).cloned().or_else(|| kept(to))? }))
+            .filter_map(|to| Some(Snapshot { to, state: attempts.get(&to).cloned().or_else(|| kept(to))? }))
             .collect()
     }
 }

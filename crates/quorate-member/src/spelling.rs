@@ -1,37 +1,38 @@
-//! Flags of etcd whose spelling depends on the minor version: with a wrong one etcd ends at once, with exit code 2.
+//! etcd flags whose names depend on the minor version. On an unknown flag, etcd exits immediately with code
+//! 2.
 
 use quorate_plan::{EtcdOptions, EtcdVersion, version::Minor};
 
-/// A flag that not every version knows.
+/// A flag that only some versions support.
 struct Spelling {
     /// The flag, without dashes.
     flag: &'static str,
-    /// The oldest version that knows it.
+    /// The oldest version that supports the flag.
     from: Minor,
-    /// The newest version that knows it.
+    /// The newest version that supports the flag.
     to: Minor,
-    /// What to write for the other versions; empty when there is nothing.
+    /// The replacement in other versions, or an empty string if there is none.
     instead: &'static str,
 }
 
 use Minor::{V3_5, V3_6, V3_7};
 
-/// A flag that 3.5 knows by its old name, 3.7 by its new one, and 3.6 by both.
+/// A renamed flag: 3.5 accepts the old name, 3.7 the new name, and 3.6 both.
 const fn renamed(old_name: &'static str, new_name: &'static str) -> [Spelling; 2] {
     [old(old_name, new_name), new(new_name, old_name)]
 }
 
-/// A flag of 3.5 and 3.6 that 3.7 knows by another name only.
+/// A flag of 3.5 and 3.6 that 3.7 removed.
 const fn old(flag: &'static str, instead: &'static str) -> Spelling {
     Spelling { flag, from: V3_5, to: V3_6, instead }
 }
 
-/// A flag that 3.5 knows by another name only.
+/// A flag that 3.6 introduced.
 const fn new(flag: &'static str, instead: &'static str) -> Spelling {
     Spelling { flag, from: V3_6, to: V3_7, instead }
 }
 
-/// A flag that only one version knows.
+/// A flag that only one version supports.
 const fn only(flag: &'static str, minor: Minor, instead: &'static str) -> Spelling {
     Spelling { flag, from: minor, to: minor, instead }
 }
@@ -65,7 +66,7 @@ const TABLE: &[&[Spelling]] = &[
         old("experimental-stop-grpc-service-on-defrag", "feature-gates: StopGRPCServiceOnDefrag=true"),
         new(
             "feature-gates",
-            "the experimental- flag of each feature, like experimental-compact-hash-check-enabled",
+            "the experimental- flag of each feature, such as experimental-compact-hash-check-enabled",
         ),
         new("max-learners", ""),
         new("warning-unary-request-duration", ""),
@@ -80,38 +81,39 @@ const TABLE: &[&[Spelling]] = &[
     ],
 ];
 
-/// Says that this version of etcd does not know a flag, and which spelling it knows; `None` when nothing is known
-/// against it.
+/// Returns an error message, with the replacement if there is one, if this etcd version is known not to
+/// support `flag`.
 ///
-/// Only flags whose spelling changed between 3.5 and 3.7 are judged, so a mistyped one passes.
+/// Only flags that changed between 3.5 and 3.7 are checked, so a typo is not detected.
 pub fn unknown_flag(flag: &str, version: EtcdVersion) -> Option<String> {
     let minor = version.minor();
-    let spelling = find(flag).filter(|one| !one.known_to(minor))?;
-    // The other spelling may be as strange to this version: then there is none.
-    let other = find(spelling.instead).is_none_or(|one| one.known_to(minor));
+    let spelling = find(flag).filter(|spelling| !spelling.known_to(minor))?;
+    // This version may not support the replacement either.
+    let other = find(spelling.instead).is_none_or(|spelling| spelling.known_to(minor));
     Some(match spelling.instead {
         instead if other && !instead.is_empty() => {
-            format!("etcd {minor} does not know --{flag}: write {instead}")
+            format!("etcd {minor} does not support --{flag}: use {instead}")
         }
-        _ => format!("etcd {minor} does not know --{flag}, and has nothing in its place: remove it"),
+        _ => format!("etcd {minor} does not support --{flag} and has no replacement: remove it"),
     })
 }
 
-/// What is known to keep members from serving with the version and the extra flags of a spec, one sentence each with its field.
+/// Returns the known problems with a spec's version and extra flags that would keep members from serving.
+/// Each message starts with the name of the field.
 pub fn unfit(options: &EtcdOptions, version: EtcdVersion) -> Vec<String> {
     let flags = options.extra_args.keys().filter_map(|flag| unknown_flag(flag, version));
-    let flags = flags.map(|why| format!("spec.etcd.extraArgs: {why}; etcd does not start with it"));
+    let flags = flags.map(|why| format!("spec.etcd.extraArgs: {why}; etcd cannot start with this flag"));
     let version = version.never_ready().map(|why| format!("spec.version: {why}"));
     version.into_iter().chain(flags).collect()
 }
 
-/// Every flag that [`unknown_flag`] judges, without dashes.
+/// Returns every flag that [`unknown_flag`] checks, without the leading dashes.
 pub fn judged_flags() -> impl Iterator<Item = &'static str> {
-    TABLE.iter().copied().flatten().map(|one| one.flag)
+    TABLE.iter().copied().flatten().map(|spelling| spelling.flag)
 }
 
 fn find(flag: &str) -> Option<&'static Spelling> {
-    TABLE.iter().copied().flatten().find(|one| one.flag == flag)
+    TABLE.iter().copied().flatten().find(|spelling| spelling.flag == flag)
 }
 
 impl Spelling {
@@ -125,19 +127,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_other_spelling_is_named() {
-        let told = |flag, version: &str| unknown_flag(flag, version.parse().unwrap());
+    fn the_replacement_flag_is_named() {
+        let message = |flag, version: &str| unknown_flag(flag, version.parse().unwrap());
         assert_eq!(
-            told("experimental-compact-hash-check-time", "3.7.3").unwrap(),
-            "etcd 3.7 does not know --experimental-compact-hash-check-time: write compact-hash-check-time"
+            message("experimental-compact-hash-check-time", "3.7.3").unwrap(),
+            "etcd 3.7 does not support --experimental-compact-hash-check-time: use compact-hash-check-time"
         );
         assert!(
-            told("compact-hash-check-time", "3.5.35")
+            message("compact-hash-check-time", "3.5.35")
                 .unwrap()
-                .ends_with("write experimental-compact-hash-check-time")
+                .ends_with("use experimental-compact-hash-check-time")
         );
         for flag in ["max-learners", "experimental-warning-unary-request-duration"] {
-            assert!(told(flag, "3.5.35").unwrap().contains("remove it"), "{flag}");
+            assert!(message(flag, "3.5.35").unwrap().contains("remove it"), "{flag}");
         }
         for (flag, version) in [
             ("experimental-compact-hash-check-time", "3.6.16"),
@@ -145,27 +147,28 @@ mod tests {
             ("max-txn-ops", "3.5.35"),
             ("never-heard-of", "3.5.35"),
         ] {
-            assert_eq!(told(flag, version), None, "{flag} {version}");
+            assert_eq!(message(flag, version), None, "{flag} {version}");
         }
     }
 
     #[test]
-    fn what_keeps_members_from_serving_is_told_with_its_field() {
+    fn each_problem_names_its_field() {
         let mut options = EtcdOptions::default();
-        let told = |options: &EtcdOptions, version: &str| unfit(options, version.parse().unwrap());
-        assert!(told(&options, "3.5.11").is_empty());
+        let message = |options: &EtcdOptions, version: &str| unfit(options, version.parse().unwrap());
+        assert!(message(&options, "3.5.11").is_empty());
         options.extra_args.insert("max-learners".into(), "2".into());
-        let both = told(&options, "3.5.10");
+        let both = message(&options, "3.5.10");
         assert_eq!(both.len(), 2, "{both:?}");
-        assert!(both[0].starts_with("spec.version: etcd 3.5.10 does not say when it serves"), "{both:?}");
+        let never_ready = "3.5.10".parse::<EtcdVersion>().unwrap().never_ready().unwrap();
+        assert_eq!(both[0], format!("spec.version: {never_ready}"));
         assert!(
-            both[1].starts_with("spec.etcd.extraArgs: etcd 3.5 does not know --max-learners"),
+            both[1].starts_with("spec.etcd.extraArgs: etcd 3.5 does not support --max-learners"),
             "{both:?}"
         );
     }
 
     #[test]
-    fn no_flag_is_judged_twice_and_none_of_quorates_own() {
+    fn the_table_has_no_duplicate_or_reserved_flags() {
         let mut flags: Vec<_> = judged_flags().collect();
         flags.sort_unstable();
         assert!(flags.windows(2).all(|pair| pair[0] != pair[1]));

@@ -1,24 +1,24 @@
-//! What an etcd says of itself at `/readyz`.
+//! Interprets etcd's `/readyz` response.
 
 use std::time::Duration;
 
 use quorate_etcd::http::Http;
 
-/// What etcd says of itself.
+/// The readiness that etcd reports at `/readyz`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Word {
-    /// It serves linearizable reads.
+    /// The member serves linearizable reads.
     Serves,
-    /// It could, knowing all that was written, but for being a learner.
+    /// The member has caught up, and is unready only because it is a learner.
     Learns,
-    /// It does not serve.
+    /// The member is not ready.
     No,
-    /// Nobody answers, or not in time.
+    /// The request failed or timed out.
     Silent,
 }
 
 impl Word {
-    /// Asks for it, once.
+    /// Queries the URL `readyz` once, with the timeout `within`.
     pub async fn asked(http: &Http, readyz: &str, within: Duration) -> Self {
         match http.get(readyz, within).await {
             Ok(reply) => Self::of(reply.status, &String::from_utf8_lossy(&reply.body)),
@@ -26,7 +26,7 @@ impl Word {
         }
     }
 
-    /// Reads the answer, which names every check with its outcome.
+    /// Parses a response, whose body lists each check with its result.
     fn of(status: u16, body: &str) -> Self {
         let failed: Vec<_> = body.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
         match (status, &*failed) {
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_learner_says() {
+    fn a_caught_up_learner_is_recognized() {
         let (learner, read) = ("[-]non_learner failed: not supported for learner\n", "linearizable_read");
         for (status, body, word) in [
             (200, "ok\n".to_owned(), Word::Serves),

@@ -1,8 +1,8 @@
-//! A member that goes on alone, from the one volume that is left of its cluster: it has to forget the others first.
+//! Recovers a cluster from its only remaining volume by running etcd with `--force-new-cluster`.
 //!
-//! That takes a start of its own, at which nobody reaches etcd, and only after that the volume is marked. Without the mark it
-//! is done again, whatever failed; to do it to an etcd that was reached would lose writes that it acknowledged, and the members
-//! that joined it.
+//! This takes a separate etcd run that listens only on loopback. The volume is marked afterward, so the run
+//! is repeated after any failure. Forcing a new cluster on an etcd that was already reachable would lose
+//! acknowledged writes and the members that had joined.
 
 use std::process::ExitStatus;
 
@@ -15,23 +15,24 @@ use super::{
 use crate::Word;
 
 impl Guard {
-    /// Whether the member still has to: as long as the mark on its volume is that of its life before.
-    pub(super) fn goes_on_alone(&self) -> bool {
+    /// Returns whether a new cluster must still be forced, which is the case while the volume marker has the
+    /// UID of the previous member instance.
+    pub(super) fn must_force_new_cluster(&self) -> bool {
         let assignment = &self.state.assignment;
         let before = matches!(self.state.markers.owner(), Owner::Marked(mark) if mark.uid != assignment.uid);
         assignment.alone && before
     }
 
-    /// Runs etcd until it serves without the other members, ends it, and marks the volume; gives how etcd ended if it did so
-    /// before that.
-    pub(super) async fn forget_others(&self, ready: &Ready) -> Result<Option<ExitStatus>, GuardError> {
-        tracing::info!("no other volume of its cluster is left: etcd forgets the other members first");
-        let mut flags = self.flags(ready, &command::within(&self.addresses));
+    /// Runs etcd until it serves as a single-member cluster, stops it and marks the volume. Returns the exit
+    /// status if etcd exits before it serves.
+    pub(super) async fn force_new_cluster(&self, ready: &Ready) -> Result<Option<ExitStatus>, GuardError> {
+        tracing::info!("forcing a single-member cluster, because no other volume of the cluster is left");
+        let mut flags = self.flags(ready, &command::loopback_only(&self.addresses));
         flags.push("--force-new-cluster=true".to_owned());
         let mut child = etcd::spawn(&self.etcd, &flags).map_err(|source| self.not_run(source))?;
-        self.state.show(Phase::Running, None);
+        self.state.set_phase(Phase::Running, None);
         let serves = async {
-            while self.readiness.word().await != Word::Serves {
+            while self.readiness.query().await != Word::Serves {
                 tokio::time::sleep(FIRST_START_POLL_INTERVAL).await;
             }
         };
@@ -39,9 +40,9 @@ impl Guard {
             ended = child.wait() => return ended.map(Some).map_err(GuardError::Lost),
             () = serves => {}
         }
-        etcd::end(&mut child, &self.state.markers.data()).await;
+        etcd::stop(&mut child, &self.state.markers.data()).await;
         while let Err(why) = self.mark(true) {
-            self.rest(Phase::Refused, why).await;
+            self.back_off(Phase::Refused, why).await;
         }
         Ok(None)
     }

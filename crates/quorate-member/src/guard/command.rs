@@ -1,4 +1,4 @@
-//! The command line of a member's etcd in a Pod: what the guard starts, and what `quorate explain` shows of it.
+//! The etcd command line in a Pod, which the guard runs and `quorate explain` prints.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -13,7 +13,7 @@ use super::protocol::{
 };
 use crate::{Addresses, CertificateFiles, Launch, render};
 
-/// All addresses of the family of a Pod's own address; those of IPv4 while it has none.
+/// Returns the wildcard address of the Pod's IP family. Defaults to IPv4 if the Pod has no address.
 pub fn everywhere(pod_ip: Option<IpAddr>) -> IpAddr {
     match pod_ip {
         Some(IpAddr::V6(_)) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -21,7 +21,7 @@ pub fn everywhere(pod_ip: Option<IpAddr>) -> IpAddr {
     }
 }
 
-/// Where the etcd of a member listens in its Pod, and where it is reached.
+/// Returns the listen and advertise URLs of a member in a Pod.
 pub fn addresses(assignment: &Assignment, pod_ip: Option<IpAddr>) -> Addresses {
     let url =
         |scheme: Scheme, port| format!("{}://{}", scheme.name(), SocketAddr::new(everywhere(pod_ip), port));
@@ -40,18 +40,18 @@ pub fn addresses(assignment: &Assignment, pod_ip: Option<IpAddr>) -> Addresses {
     }
 }
 
-/// The URLs by which a process of this machine reaches what listens there.
+/// Replaces the wildcard addresses in listen URLs with loopback addresses.
 pub(super) fn local(listen: &str) -> String {
     listen.replace("://0.0.0.0:", "://127.0.0.1:").replace("://[::]:", "://[::1]:")
 }
 
-/// Where the etcd that listens at these addresses says whether it serves.
+/// Returns the URL of etcd's readiness check.
 pub(super) fn readyz(addresses: &Addresses) -> String {
     format!("{}/readyz?exclude=data_corruption", local(&addresses.listen_metrics_url))
 }
 
-/// The same addresses, where only this machine reaches who listens.
-pub(super) fn within(addresses: &Addresses) -> Addresses {
+/// Returns `addresses` with every wildcard listener restricted to loopback.
+pub(super) fn loopback_only(addresses: &Addresses) -> Addresses {
     Addresses {
         listen_client_url: local(&addresses.listen_client_url),
         listen_peer_url: local(&addresses.listen_peer_url),
@@ -60,25 +60,25 @@ pub(super) fn within(addresses: &Addresses) -> Addresses {
     }
 }
 
-/// Where the certificates of a member lie in a folder, for the sides that have a listener under TLS.
-pub fn certificates(assignment: &Assignment, folder: &Path) -> Sides<Option<CertificateFiles>> {
+/// Returns the paths of the certificate files in `dir`, for each side that has a TLS listener.
+pub fn certificates(assignment: &Assignment, dir: &Path) -> Sides<Option<CertificateFiles>> {
     CertificateFiles::of(&assignment.transport, |side| {
-        [certificate_file(side), key_file(side), authorities_file(side)].map(|name| folder.join(name))
+        [certificate_file(side), key_file(side), authorities_file(side)].map(|name| dir.join(name))
     })
 }
 
-/// The flags of a member's etcd. `admission` is how it enters the cluster, as far as that is known; `data` is its data
-/// folder, and `folder` that of its certificates.
+/// Returns the flags of a member's etcd. `admission` holds the bootstrap settings, if known. `data` is the
+/// data directory, and `dir` is the directory of the certificates.
 pub fn flags(
     assignment: &Assignment,
     admission: Option<Admission>,
     addresses: &Addresses,
     data: &Path,
-    folder: &Path,
+    dir: &Path,
     first_start: bool,
     initial_check: bool,
 ) -> Vec<String> {
-    // etcd reads none of it once it has data.
+    // etcd ignores the bootstrap settings once it has data.
     let unknown = || Admission {
         state: ClusterState::Existing,
         initial_cluster: vec![Peer { name: assignment.name.0.clone(), url: assignment.peer_url.clone() }],
@@ -86,10 +86,10 @@ pub fn flags(
         id: None,
     };
     let admission = admission.unwrap_or_else(unknown);
-    // At its first start etcd wants to be reached where the cluster was told that it is.
+    // On its first start, etcd must advertise the peer URL that the initial cluster lists for it.
     let own = admission.initial_cluster.iter().find(|peer| peer.name == assignment.name.0);
-    let told = own.filter(|peer| assignment.is_at(&peer.url)).map(|peer| peer.url.clone());
-    let advertised = told.unwrap_or_else(|| addresses.advertise_peer_url.clone());
+    let listed = own.filter(|peer| assignment.is_at(&peer.url)).map(|peer| peer.url.clone());
+    let advertised = listed.unwrap_or_else(|| addresses.advertise_peer_url.clone());
     let addresses = Addresses { advertise_peer_url: advertised, ..addresses.clone() };
     render(&Launch {
         name: &assignment.name,
@@ -97,7 +97,7 @@ pub fn flags(
         options: &assignment.options,
         admission: &admission,
         addresses: &addresses,
-        certificates: &certificates(assignment, folder),
+        certificates: &certificates(assignment, dir),
         data_dir: &data.display().to_string(),
         log_file: None,
         first_start,
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_it_is_reached_from_here() {
+    fn wildcard_addresses_become_loopback() {
         for (listen, expected) in [
             ("http://0.0.0.0:2379", "http://127.0.0.1:2379"),
             ("http://[::]:2379", "http://[::1]:2379"),

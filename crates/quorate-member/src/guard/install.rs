@@ -1,4 +1,4 @@
-//! Bringing the program into a Pod whose image is etcd's own: an init container copies it.
+//! Copies the Quorate binary into a member's Pod from an init container, because the etcd image lacks it.
 
 use std::{
     fs::{self, File, Permissions},
@@ -7,41 +7,44 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The running program, also when its file was replaced meanwhile.
+/// The running binary. This path works even if the file has been replaced.
 const SELF: &str = "/proc/self/exe";
 
-/// The program could not be copied.
+/// The binary could not be copied.
 #[derive(Debug, thiserror::Error)]
-#[error("the program could not be copied to {path}: {source}; give a folder that exists and is writable", path = path.display())]
+#[error(
+    "cannot copy the binary to {path}: {source}; check that the directory exists and is writable",
+    path = path.display()
+)]
 pub struct InstallError {
     path: PathBuf,
     #[source]
     source: io::Error,
 }
 
-/// Copies the running program to `quorate` in a folder; it appears there whole or not at all. By the name `etcdctl` beside it, it
-/// is what people call in the Pod.
+/// Atomically copies the running binary to `quorate` in `dir` and returns its path. Also creates the symlink
+/// `etcdctl`, for use inside the Pod.
 ///
 /// # Errors
-/// When the file system refuses.
-pub fn install(folder: &Path) -> Result<PathBuf, InstallError> {
-    let path = folder.join("quorate");
-    let fresh = folder.join(".quorate.new");
+/// Fails if a file cannot be written.
+pub fn install(dir: &Path) -> Result<PathBuf, InstallError> {
+    let path = dir.join("quorate");
+    let temporary = dir.join(".quorate.new");
     let copy = || -> io::Result<()> {
-        fs::copy(SELF, &fresh)?;
-        fs::set_permissions(&fresh, Permissions::from_mode(0o755))?;
-        File::open(&fresh)?.sync_all()?;
-        fs::rename(&fresh, &path)?;
-        match symlink("quorate", folder.join("etcdctl")) {
+        fs::copy(SELF, &temporary)?;
+        fs::set_permissions(&temporary, Permissions::from_mode(0o755))?;
+        File::open(&temporary)?.sync_all()?;
+        fs::rename(&temporary, &path)?;
+        match symlink("quorate", dir.join("etcdctl")) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            made => made,
+            result => result,
         }
     };
     match copy() {
         Ok(()) => Ok(path),
         Err(source) => {
-            // Half a program is worth nothing; that it can't be deleted either is no second error.
-            let _ = fs::remove_file(&fresh);
+            // Best-effort cleanup of the partial file. The original error is the one to report.
+            let _ = fs::remove_file(&temporary);
             Err(InstallError { path, source })
         }
     }

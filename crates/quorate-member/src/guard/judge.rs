@@ -1,100 +1,102 @@
-//! Whether etcd may be started on what is there. Pure: what the guard sees goes in, a verdict comes out.
+//! Decides whether etcd may start on the member's volume. This module does no I/O.
 
 use quorate_plan::{ClusterState, MemberName};
 use serde::{Deserialize, Serialize};
 
-/// What is written on a volume before etcd is started on it for the first time.
+/// The marker that is written to a volume before etcd first starts on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeMark {
-    /// The member whose volume it is.
+    /// The member that owns the volume.
     pub name: MemberName,
-    /// The UID of its EtcdMember.
+    /// The UID of the member's EtcdMember.
     pub uid: String,
-    /// Whether etcd was started on it, or is about to be.
+    /// Whether etcd has been started on the volume, or is about to be.
     pub started: bool,
 }
 
-/// What a volume says about whose it is.
+/// The owner of a volume, according to its marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Owner {
-    /// Nothing.
+    /// The volume has no marker.
     Unmarked,
-    /// This.
+    /// The volume has this marker.
     Marked(VolumeMark),
-    /// Something that can't be read, and why.
+    /// The marker cannot be read, for this reason.
     Unreadable(String),
 }
 
-/// What the members that answer at their peer URLs say about this one. Who knows more is believed, and stands later.
+/// This member's state according to the member lists of its peers. If peers disagree, the greatest variant
+/// wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peers {
-    /// They were not asked yet.
+    /// The peers have not been queried yet.
     NotAsked,
-    /// Nobody answers.
+    /// No peer responded.
     Silent,
-    /// They don't list it.
+    /// The peers do not list this member.
     Absent,
-    /// They list it, it has never started, and the others are not those that it was told of.
+    /// The member is listed and has never started, but the list differs from its initial cluster.
     Otherwise,
-    /// They list it, and it has never started.
+    /// The member is listed and has never started.
     Unstarted,
-    /// It has started once: they know where clients reach it, which it says itself when it starts.
+    /// The member has started before: the list has its client URLs, which a member publishes when it starts.
     Started,
 }
 
-/// All that a verdict is made from.
+/// The inputs of [`judge`].
 #[derive(Debug, Clone)]
 pub struct Facts<'a> {
     /// The member's name.
     pub name: &'a MemberName,
-    /// The UID of its EtcdMember.
+    /// The UID of the member's EtcdMember.
     pub uid: &'a str,
-    /// How it enters the cluster, if that is known.
+    /// The initial cluster state, if the member has been admitted.
     pub admission: Option<ClusterState>,
-    /// Whether the operator said, when it made the Pod, that the member was started once.
+    /// Whether the operator knew of an earlier start when it created the Pod.
     pub told_started: bool,
     /// Whether etcd was started before in this Pod.
     pub pod_mark: bool,
-    /// Whose volume it is.
+    /// The owner of the volume.
     pub owner: Owner,
-    /// Whether there is data.
+    /// Whether the data directory has a write-ahead log and a database.
     pub present: bool,
-    /// What the peers say.
+    /// The member's state according to its peers.
     pub peers: Peers,
-    /// Whether it may start for the first time.
+    /// Whether the first start is allowed, by a start request or because waiting for one timed out.
     pub word: bool,
 }
 
-/// What to do.
+/// The guard's next action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// It has never been started and can't be yet, for this reason.
+    /// Wait, because the first start is not possible yet for this reason.
     Wait(&'static str),
-    /// Ask the peers, and judge again with what they said.
+    /// Query the peers, then call [`judge`] again with the result.
     Ask,
     /// Start etcd.
     Start {
-        /// Whether it is the first start of its life. Only then may it form a cluster.
+        /// Whether this is the member's first start. Only then may it bootstrap a cluster.
         first: bool,
     },
-    /// Don't start etcd, for this reason.
+    /// Refuse to start etcd, for this reason.
     Refuse(String),
 }
 
-/// Judges whether etcd may be started.
+/// Decides whether etcd may start.
 ///
-/// A member never starts on an empty folder once it was started: under its old ID it would vote again about what it
-/// forgot, and acknowledged writes could be lost. It never starts on data that are not its own either.
+/// A member that has started before never starts on an empty data directory. It would vote under its old ID
+/// without its log, which can lose acknowledged writes. A member also never starts on another member's data.
 pub fn judge(facts: &Facts<'_>) -> Verdict {
     match &facts.owner {
         Owner::Unreadable(why) => return Verdict::Refuse(why.clone()),
-        // The member was made anew over the volume that it always had, and the operator says so.
+        // The EtcdMember was recreated on its original volume, and the operator confirms the earlier start.
         Owner::Marked(mark) if facts.told_started && mark.name == *facts.name => {}
-        // Also an empty one: its owner may be just about to start on it.
+        // Refuse even an empty volume, because its owner may be about to start on it.
         Owner::Marked(mark) if mark.uid != facts.uid || mark.name != *facts.name => {
             return Verdict::Refuse(format!(
-                "its volume belongs to member {} (UID {}); empty the volume, quorate.json included, or bind another one",
+                "the volume belongs to member {} (UID {}); empty the volume, including quorate.json, or \
+                 bind another volume",
                 mark.name, mark.uid
             ));
         }
@@ -103,50 +105,50 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
     match (facts.present, started_by(facts)) {
         (true, Some(_)) => Verdict::Start { first: false },
         (true, None) => Verdict::Refuse(
-            "its volume has data although nothing says that this member was ever started on it; empty the volume or bind \
-             another one"
+            "the volume contains data, but there is no record that this member ever started on it; empty the \
+             volume or bind another volume"
                 .into(),
         ),
-        (false, Some(who)) => Verdict::Refuse(format!(
-            "its data folder is empty although it was started before, as {who}; put the data back, or have the member \
-             replaced"
+        (false, Some(evidence)) => Verdict::Refuse(format!(
+            "the data directory is empty, but the member has started before, according to {evidence}; \
+             restore the data directory or replace the member"
         )),
         (false, None) => first_start(facts),
     }
 }
 
-/// Who says that the member was started once.
+/// Returns the source that proves an earlier start, as a noun phrase for the refusal message.
 fn started_by(facts: &Facts<'_>) -> Option<&'static str> {
     let marked = matches!(&facts.owner, Owner::Marked(mark) if mark.started);
-    // Data are this member's only if somebody says so who knows the volume, and its peers do not.
+    // Peers know nothing about the volume, so they cannot prove that existing data belongs to this member.
     let listed = facts.peers == Peers::Started && !facts.present;
     [
-        (marked, "the mark on its volume says"),
-        (facts.pod_mark, "the mark in its Pod says"),
-        (facts.told_started, "the operator says"),
-        (listed, "its peers say"),
+        (marked, "the marker on its volume"),
+        (facts.pod_mark, "the marker in its Pod"),
+        (facts.told_started, "the operator"),
+        (listed, "its peers"),
     ]
     .into_iter()
-    .find_map(|(says, who)| says.then_some(who))
+    .find_map(|(applies, evidence)| applies.then_some(evidence))
 }
 
-/// A member that nobody knows to have started needs to be told, and must not contradict its peers.
+/// Decides on a first start, which must be allowed and must be consistent with the peers' member lists.
 fn first_start(facts: &Facts<'_>) -> Verdict {
     match (facts.admission, facts.word, facts.peers) {
-        (None, ..) => Verdict::Wait("it was not told yet how it enters the cluster"),
-        (_, false, _) => Verdict::Wait("it waits until all members that it has to find have addresses"),
+        (None, ..) => Verdict::Wait("waiting for the operator to send the initial cluster configuration"),
+        (_, false, _) => Verdict::Wait("waiting for all members of the initial cluster to have addresses"),
         (_, true, Peers::NotAsked) => Verdict::Ask,
         (Some(ClusterState::Existing), _, Peers::Silent) => {
-            Verdict::Wait("no member of the cluster that it joins answers at its peer URL")
+            Verdict::Wait("no member of the existing cluster responds at its peer URL")
         }
-        // A founder is in the list from the beginning and a learner before its Pod is told, so it was removed, or the
-        // list is an old one.
-        (.., Peers::Absent) => Verdict::Wait("the members that answer do not list it"),
-        // etcd ends when a joiner is told a list that is not true; it is told anew.
+        // An initial member is listed from the beginning, and a learner is listed before its guard is told to
+        // start. So either the member was removed, or the list is stale.
+        (.., Peers::Absent) => Verdict::Wait("the responding peers do not list this member"),
+        // etcd exits if a joining member's initial cluster is wrong. The operator sends an updated one.
         (Some(ClusterState::Existing), _, Peers::Otherwise) => {
-            Verdict::Wait("the cluster has other members than it was told of")
+            Verdict::Wait("the member list differs from the initial cluster configuration")
         }
-        // A founder's peers start when it does.
+        // Initial members start together, so their peers may not be running yet.
         (Some(ClusterState::New), _, Peers::Silent | Peers::Otherwise)
         | (.., Peers::Unstarted | Peers::Started) => Verdict::Start { first: true },
     }
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn it_starts_on_its_own_data_or_once_on_nothing_whatever_is_known() {
+    fn etcd_starts_only_on_its_own_data_or_once_on_an_empty_volume() {
         let owners = [Owner::Unmarked, mark("demo-a", UID, true), mark("demo-a", UID, false)];
         let peers = [
             Peers::NotAsked,
@@ -214,7 +216,7 @@ mod tests {
                     assert_eq!(verdict, Verdict::Start { first: false }, "{facts:?}");
                 }
                 if !facts.present && (own || peers == Peers::Started) {
-                    let lost = "its data folder is empty although";
+                    let lost = "the data directory is empty, but the member has started before";
                     let refused = matches!(&verdict, Verdict::Refuse(why) if why.starts_with(lost));
                     assert!(refused, "{facts:?}: {verdict:?}");
                 }
@@ -227,31 +229,31 @@ mod tests {
     }
 
     #[test]
-    fn who_says_that_it_was_started() {
-        for (change, who) in [
+    fn a_refusal_names_the_evidence_of_an_earlier_start() {
+        for (change, evidence) in [
             (
                 Box::new(|f: &mut Facts<'_>| f.told_started = true) as Box<dyn FnOnce(&mut Facts<'_>)>,
                 "operator",
             ),
             (Box::new(|f: &mut Facts<'_>| f.pod_mark = true), "in its Pod"),
             (Box::new(|f: &mut Facts<'_>| f.owner = mark("demo-a", UID, true)), "on its volume"),
-            (Box::new(|f: &mut Facts<'_>| f.peers = Peers::Started), "its peers say"),
+            (Box::new(|f: &mut Facts<'_>| f.peers = Peers::Started), "according to its peers"),
         ] {
-            let Verdict::Refuse(why) = verdict(change) else { panic!("{who}") };
-            assert!(why.contains(who), "{who}: {why}");
+            let Verdict::Refuse(why) = verdict(change) else { panic!("{evidence}") };
+            assert!(why.contains(evidence), "{evidence}: {why}");
         }
     }
 
     #[test]
-    fn the_data_of_others_are_left_alone() {
+    fn foreign_data_is_refused() {
         for (owner, told_started, expected) in [
             (mark("demo-b", "u-2", true), false, "belongs to member demo-b (UID u-2)"),
             (mark("demo-a", "u-2", true), false, "belongs to member demo-a (UID u-2)"),
             (mark("demo-b", UID, true), true, "belongs to member demo-b"),
             (mark("demo-b", "u-2", false), false, "belongs to member demo-b"),
-            (Owner::Unreadable("quorate.json is damaged".into()), true, "quorate.json is damaged"),
-            (Owner::Unmarked, false, "nothing says that this member was ever started on it"),
-            (mark("demo-a", UID, false), false, "nothing says that this member was ever started on it"),
+            (Owner::Unreadable("quorate.json is corrupt".into()), true, "quorate.json is corrupt"),
+            (Owner::Unmarked, false, "no record that this member ever started on it"),
+            (mark("demo-a", UID, false), false, "no record that this member ever started on it"),
         ] {
             for peers in [Peers::NotAsked, Peers::Started] {
                 let verdict = verdict(|facts| {
@@ -262,7 +264,7 @@ mod tests {
                 assert!(refused, "{owner:?} {told_started}: {verdict:?}");
             }
         }
-        // Its owner may be about to start on it.
+        // An empty volume is refused too, because its owner may be about to start on it.
         assert!(matches!(verdict(|facts| facts.owner = mark("demo-b", "u-2", true)), Verdict::Refuse(_)));
     }
 
@@ -271,16 +273,17 @@ mod tests {
         use ClusterState::{Existing, New};
         let first = Verdict::Start { first: true };
         let wait = |why| Verdict::Wait(why);
-        let silent = "no member of the cluster that it joins answers at its peer URL";
-        let absent = "the members that answer do not list it";
+        let silent = "no member of the existing cluster responds at its peer URL";
+        let absent = "the responding peers do not list this member";
+        let unadmitted = "waiting for the operator to send the initial cluster configuration";
         for (admission, word, peers, expected) in [
-            (None, true, Peers::NotAsked, wait("it was not told yet how it enters the cluster")),
-            (None, false, Peers::NotAsked, wait("it was not told yet how it enters the cluster")),
+            (None, true, Peers::NotAsked, wait(unadmitted)),
+            (None, false, Peers::NotAsked, wait(unadmitted)),
             (
                 Some(New),
                 false,
                 Peers::NotAsked,
-                wait("it waits until all members that it has to find have addresses"),
+                wait("waiting for all members of the initial cluster to have addresses"),
             ),
             (Some(New), true, Peers::NotAsked, Verdict::Ask),
             (Some(New), true, Peers::Silent, first.clone()),
@@ -294,7 +297,7 @@ mod tests {
                 Some(Existing),
                 true,
                 Peers::Otherwise,
-                wait("the cluster has other members than it was told of"),
+                wait("the member list differs from the initial cluster configuration"),
             ),
             (Some(Existing), true, Peers::Absent, wait(absent)),
         ] {

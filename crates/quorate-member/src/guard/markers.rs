@@ -1,4 +1,4 @@
-//! Where the guard keeps what it knows: marks on the member's volume and in its Pod.
+//! The guard's persistent state: marker files on the member's volume and in its Pod.
 
 use std::{
     io::ErrorKind,
@@ -13,7 +13,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::judge::{Owner, VolumeMark};
 use crate::data_present;
 
-/// The two folders of a member.
+/// The paths of the guard's files on the volume and in the Pod directory.
 #[derive(Debug, Clone)]
 pub struct Markers {
     volume: PathBuf,
@@ -21,28 +21,28 @@ pub struct Markers {
 }
 
 impl Markers {
-    /// Names the member's volume, and the folder that lives as long as its Pod.
+    /// Creates the paths from the volume's mount point and the directory that lasts as long as the Pod.
     pub fn new(volume: &Path, pod: &Path) -> Self {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         Self { volume: absolute(volume), pod: absolute(pod) }
     }
 
-    /// etcd's data folder.
+    /// Returns etcd's data directory.
     pub fn data(&self) -> PathBuf {
         self.volume.join("data")
     }
 
-    /// Where snapshots of the data are kept.
+    /// Returns the directory for snapshots.
     pub fn snapshots(&self) -> PathBuf {
         self.volume.join("snapshots")
     }
 
-    /// Where the data of a backup is made ready.
+    /// Returns the staging directory for a restore.
     pub fn restoring(&self) -> PathBuf {
         self.volume.join(".restore")
     }
 
-    /// The file that says what came back with that data.
+    /// Returns the file that describes the restored data.
     pub fn restored(&self) -> PathBuf {
         self.volume.join("restored.txt")
     }
@@ -59,47 +59,47 @@ impl Markers {
         self.pod.join("admission.json")
     }
 
-    /// Whether there is data now.
+    /// Returns whether the data directory has a write-ahead log and a database.
     pub fn present(&self) -> bool {
         data_present(&self.data())
     }
 
-    /// Whose volume it is.
+    /// Reads the owner of the volume from its marker.
     pub fn owner(&self) -> Owner {
         match read_json(&self.volume_mark()) {
             Ok(None) => Owner::Unmarked,
             Ok(Some(mark)) => Owner::Marked(mark),
             Err(why) => Owner::Unreadable(format!(
-                "{why}; it says whose volume this is, so put it back or bind another volume"
+                "{why}; this file identifies the owner of the volume, so restore it or bind another volume"
             )),
         }
     }
 
-    /// Whether etcd was started before in this Pod. A mark that can't be looked for counts as one.
+    /// Returns whether etcd was started before in this Pod. Assumes so if the marker cannot be checked.
     pub fn started_in_pod(&self) -> bool {
         self.pod_mark().try_exists().unwrap_or(true)
     }
 
-    /// How the member enters the cluster, as it was told earlier in this Pod.
+    /// Returns the bootstrap settings from an earlier start request in this Pod.
     pub fn saved_admission(&self) -> Option<Admission> {
-        read_json(&self.admission()).unwrap_or_else(|why| {
-            tracing::warn!("{why}; the member waits until it is told again");
+        read_json(&self.admission()).unwrap_or_else(|error| {
+            tracing::warn!(error, "failed to read the saved start request; waiting for a new one");
             None
         })
     }
 
-    /// Keeps how the member enters the cluster.
+    /// Saves the bootstrap settings, so that they survive a container restart.
     ///
     /// # Errors
-    /// When the file can't be written.
+    /// Fails if the file cannot be written.
     pub fn save_admission(&self, admission: &Admission) -> Result<(), FileError> {
         write_json(&self.admission(), admission)
     }
 
-    /// Marks that etcd is about to be started: from now on an empty folder is lost data.
+    /// Records that etcd is about to start. From then on, an empty data directory means that data was lost.
     ///
     /// # Errors
-    /// When a mark can't be written.
+    /// Fails if a marker cannot be written.
     pub fn mark(&self, mark: &VolumeMark) -> Result<(), FileError> {
         if self.owner() != Owner::Marked(mark.clone()) {
             write_json(&self.volume_mark(), mark)?;
@@ -110,14 +110,16 @@ impl Markers {
         }
     }
 
-    /// Why nothing can be written on the volume, in words. Kubernetes gives volumes such as those of hostPath and NFS to nobody.
+    /// Describes a failed write to the volume, with its owner if permission was denied. Kubernetes does not
+    /// change the ownership of some volume types, such as hostPath and NFS.
     pub fn refusal(&self, error: &FileError) -> String {
         let denied =
             matches!(error, FileError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
         match std::fs::metadata(&self.volume).ok().filter(|_| denied) {
             Some(volume) => format!(
-                "{error}: the volume belongs to user {} and group {}, and this container runs as user {}; give the volume to \
-                 that user, or name its owner in spec.podTemplate.spec.securityContext",
+                "{error}: the volume belongs to user {} and group {}, but the container runs as user {}; \
+                 change the owner of the volume, or run as its owner by setting \
+                 spec.podTemplate.spec.securityContext",
                 volume.uid(),
                 volume.gid(),
                 rustix::process::geteuid().as_raw()
@@ -126,10 +128,10 @@ impl Markers {
         }
     }
 
-    /// Takes both marks back.
+    /// Removes both start markers.
     ///
     /// # Errors
-    /// When one can't be deleted.
+    /// Fails if a marker cannot be deleted.
     pub fn unmark(&self) -> Result<(), FileError> {
         files::remove(&self.volume_mark())?;
         files::remove(&self.pod_mark())
@@ -139,7 +141,7 @@ impl Markers {
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
     let text = files::read(path).map_err(|error| error.to_string())?;
     let read = |text: String| serde_json::from_str(&text);
-    text.map(read).transpose().map_err(|error| format!("{} is damaged: {error}", path.display()))
+    text.map(read).transpose().map_err(|error| format!("{} is corrupt: {error}", path.display()))
 }
 
 fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError> {
@@ -155,9 +157,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_written_read_and_taken_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let (volume, pod) = (folder.path().join("volume"), folder.path().join("pod"));
+    fn markers_are_written_read_and_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volume, pod) = (dir.path().join("volume"), dir.path().join("pod"));
         for one in [&volume, &pod] {
             std::fs::create_dir(one).unwrap();
         }
@@ -167,7 +169,7 @@ mod tests {
         markers.mark(&mark).unwrap();
         assert_eq!((markers.owner(), markers.started_in_pod()), (Owner::Marked(mark.clone()), true));
         std::fs::write(volume.join("quorate.json"), "{").unwrap();
-        assert!(matches!(markers.owner(), Owner::Unreadable(why) if why.contains("quorate.json is damaged")));
+        assert!(matches!(markers.owner(), Owner::Unreadable(why) if why.contains("quorate.json is corrupt")));
         markers.unmark().unwrap();
         assert_eq!((markers.owner(), markers.started_in_pod()), (Owner::Unmarked, false));
         std::fs::remove_dir(&volume).unwrap();
@@ -176,11 +178,10 @@ mod tests {
     }
 
     #[test]
-    fn whose_a_volume_is_that_refuses_is_told() {
-        let folder = tempfile::tempdir().unwrap();
-        let markers = Markers::new(folder.path(), folder.path());
-        let refusal =
-            |kind: ErrorKind| markers.refusal(&FileError::io("writing", folder.path(), kind.into()));
+    fn a_permission_error_names_the_owner_of_the_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        let markers = Markers::new(dir.path(), dir.path());
+        let refusal = |kind: ErrorKind| markers.refusal(&FileError::io("writing", dir.path(), kind.into()));
         let user = rustix::process::geteuid().as_raw();
         let denied = refusal(ErrorKind::PermissionDenied);
         assert!(denied.contains(&format!("the volume belongs to user {user} and group")), "{denied}");
@@ -188,9 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn an_admission_comes_back_and_a_damaged_one_is_none() {
-        let folder = tempfile::tempdir().unwrap();
-        let markers = Markers::new(folder.path(), folder.path());
+    fn an_admission_is_saved_and_a_corrupt_one_is_ignored() {
+        let dir = tempfile::tempdir().unwrap();
+        let markers = Markers::new(dir.path(), dir.path());
         assert_eq!(markers.saved_admission(), None);
         let admission = Admission {
             state: ClusterState::Existing,
@@ -200,7 +201,7 @@ mod tests {
         };
         markers.save_admission(&admission).unwrap();
         assert_eq!(markers.saved_admission(), Some(admission));
-        std::fs::write(folder.path().join("admission.json"), "nonsense").unwrap();
+        std::fs::write(dir.path().join("admission.json"), "nonsense").unwrap();
         assert_eq!(markers.saved_admission(), None);
     }
 }

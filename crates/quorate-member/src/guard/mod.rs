@@ -1,16 +1,17 @@
-//! The guard in front of an etcd process in a Pod: it starts etcd on the member's own data or, once, on nothing.
+//! The guard, which supervises etcd in a member's Pod. It starts etcd only on the member's own data, or on an
+//! empty volume for the first start.
 //!
-//! It may touch the member's volume, a folder that lives as long as the Pod, the etcd process, and the network: its own
-//! port, the peers' URLs and, to hand leadership over before it stops, their client URLs. It decides nothing about the
-//! cluster.
+//! The guard uses the member's volume, a directory that lasts as long as the Pod, and its own port. It
+//! connects to the peer URLs of other members, and to their client URLs to transfer leadership before it
+//! stops. It makes no decisions about the cluster.
 
 mod alone;
 mod certificates;
 mod command;
 mod etcd;
-mod hand_over;
 mod install;
 mod judge;
+mod leadership;
 mod markers;
 mod names;
 mod peers;
@@ -26,7 +27,7 @@ pub use install::{InstallError, install};
 pub use judge::{Facts, Owner, Peers, Verdict, VolumeMark, judge};
 pub use run::{GuardError, Setup, run};
 
-// A module path of release 38b947e.
+// Keeps a public module path of release 38b947e working.
 #[doc(hidden)]
 #[deprecated(note = "use `member::guard::protocol`")]
 pub mod words {

@@ -1,5 +1,5 @@
-//! Waiting for names. etcd ends when a peer's name does not resolve at its first start, and the name of a Pod appears
-//! in DNS only a moment after its address.
+//! Waits for DNS. etcd exits if a peer's name does not resolve on its first start, and a Pod's DNS record
+//! appears shortly after the Pod gets its address.
 
 use std::{
     collections::BTreeSet,
@@ -10,38 +10,37 @@ use std::{
 use futures::future::join_all;
 use hyper::Uri;
 
-/// How long the first look waits. A name appears a moment after the address of its Pod, and the answer that there is
-/// none stays in caches for seconds.
+/// The delay before the first lookup. A premature lookup is costly, because negative responses are cached for
+/// seconds.
 const FIRST_LOOK_UP_DELAY: Duration = Duration::from_millis(300);
-/// How often names are looked up at first: DNS of a cluster mostly needs less than a second.
+/// The initial lookup interval. Cluster DNS usually needs less than a second.
 const FIRST_LOOK_UP_INTERVAL: Duration = Duration::from_millis(200);
-/// How long that is.
+/// How long the initial interval applies.
 const FIRST_LOOK_UPS: Duration = Duration::from_secs(3);
-/// How often they are looked up after that.
+/// The lookup interval after the initial period.
 const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it is said which names are missing.
+/// The interval between warnings about unresolved names.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-/// How long one look-up may take; the resolver itself would try for ten seconds and more.
+/// The timeout of one lookup. The resolver itself would keep trying for ten seconds or more.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A name with a port.
+/// A host and port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Host {
-    /// The name, or an address.
+    /// A DNS name or an IP address.
     pub name: String,
-    /// The port.
     pub port: u16,
 }
 
 impl Host {
-    /// The host of a URL; `None` if it has none, or no port.
+    /// Parses the host and port of a URL. Returns `None` if either is missing.
     pub fn of(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
         let name = uri.host()?.trim_start_matches('[').trim_end_matches(']');
         Some(Self { name: name.to_owned(), port: uri.port_u16()? })
     }
 
-    /// The addresses it has now; none when it does not resolve.
+    /// Resolves the host. Returns no addresses if the lookup fails.
     pub async fn addresses(&self) -> Vec<SocketAddr> {
         match tokio::net::lookup_host((self.name.as_str(), self.port)).await {
             Ok(found) => found.collect(),
@@ -54,20 +53,20 @@ impl Host {
 pub async fn resolve(urls: impl Iterator<Item = &str>) {
     let mut missing: BTreeSet<Host> = urls.filter_map(Host::of).collect();
     let began = Instant::now();
-    let mut said = began;
+    let mut last_warning = began;
     tokio::time::sleep(FIRST_LOOK_UP_DELAY).await;
     loop {
         missing = unresolved(missing).await;
         if missing.is_empty() {
             return;
         }
-        if said.elapsed() >= WARNING_INTERVAL {
-            said = Instant::now();
+        if last_warning.elapsed() >= WARNING_INTERVAL {
+            last_warning = Instant::now();
             let names: Vec<_> = missing.iter().map(|host| host.name.as_str()).collect();
             tracing::warn!(
-                "{} did not resolve for {} s; etcd is started once all names do",
-                names.join(", "),
-                began.elapsed().as_secs()
+                names = names.join(", "),
+                waited_seconds = began.elapsed().as_secs(),
+                "waiting for DNS names to resolve before starting etcd"
             );
         }
         let first = began.elapsed() < FIRST_LOOK_UPS;
@@ -76,11 +75,11 @@ pub async fn resolve(urls: impl Iterator<Item = &str>) {
 }
 
 async fn unresolved(hosts: BTreeSet<Host>) -> BTreeSet<Host> {
-    let looked = join_all(hosts.into_iter().map(|host| async move {
+    let lookups = join_all(hosts.into_iter().map(|host| async move {
         let found = tokio::time::timeout(LOOK_UP_TIMEOUT, host.addresses()).await;
         found.unwrap_or_default().is_empty().then_some(host)
     }));
-    looked.await.into_iter().flatten().collect()
+    lookups.await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]

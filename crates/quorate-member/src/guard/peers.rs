@@ -1,4 +1,4 @@
-//! What the other members say about this one, at `/members` of their peer URLs: it works without a quorum.
+//! Looks this member up in the member lists at `/members` of its peers, which works without a quorum.
 
 use std::{
     collections::BTreeSet,
@@ -16,36 +16,38 @@ use super::{
     protocol::{Assignment, PEER_PORT, PEER_TLS_PORT},
 };
 
-/// How long all of it may take: a start waits for the answers.
+/// The timeout for the whole query, which delays the start of etcd.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What was heard.
+/// The combined responses of the peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerReport {
-    /// What they say about this member.
+    /// This member's state according to its peers.
     pub peers: Peers,
-    /// Whether so many answered that an initial corruption check finds somebody to compare with. It waits 7 s for each
-    /// peer that does not answer.
+    /// Whether a quorum responded, so that the initial corruption check has peers to compare with. The check
+    /// waits 7 s for each unresponsive peer.
     pub quorum: bool,
 }
 
-/// Asks every address that a peer may have, all at once.
-pub async fn ask(http: &Http, assignment: &Assignment, admission: Option<&Admission>) -> PeerReport {
-    let asked = [Scheme::Http, Scheme::Https].map(async |scheme| {
+/// Queries all possible peer addresses concurrently.
+pub async fn query(http: &Http, assignment: &Assignment, admission: Option<&Admission>) -> PeerReport {
+    let queries = [Scheme::Http, Scheme::Https].map(async |scheme| {
         let lists = lists(http, scheme, hosts(assignment, admission, scheme)).await;
-        heard(assignment, admission, &lists)
+        combine(assignment, admission, &lists)
     });
-    // A peer that listens under both schemes answers twice, so those who answered are counted under each for itself.
-    let (mut said, old) = tokio::join!(join_all(asked), of_old_members(http, assignment, admission));
-    said.push(heard(assignment, admission, &old));
+    // A peer that serves both HTTP and HTTPS responds twice, so the quorum is counted for each scheme.
+    let (mut results, old) =
+        tokio::join!(join_all(queries), source_member_lists(http, assignment, admission));
+    results.push(combine(assignment, admission, &old));
     PeerReport {
-        peers: said.iter().map(|heard| heard.peers).max().unwrap_or(Peers::Silent),
-        quorum: said.iter().any(|heard| heard.quorum),
+        peers: results.iter().map(|report| report.peers).max().unwrap_or(Peers::Silent),
+        quorum: results.iter().any(|report| report.quorum),
     }
 }
 
-/// The lists of members that others run under TLS: their certificates lack the name that all of this cluster's have.
-async fn of_old_members(
+/// Returns the member lists of the source members of a migration that use TLS. They are queried separately,
+/// because their certificates lack the DNS name that this cluster's members share.
+async fn source_member_lists(
     http: &Http,
     assignment: &Assignment,
     admission: Option<&Admission>,
@@ -65,12 +67,12 @@ async fn list(http: &Http, peer_url: String, within: Duration) -> Option<Vec<Pee
     PeerMember::list(&reply.body).ok().filter(|_| reply.status == 200)
 }
 
-/// The lists that are told at these hosts under a scheme.
+/// Returns the member lists that `hosts` serve with `scheme`.
 async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<PeerMember>> {
     let until = Instant::now() + PEERS_TIMEOUT;
     let left = || until.saturating_duration_since(Instant::now());
     let found = join_all(hosts.iter().map(|host| tokio::time::timeout(left(), host.addresses()))).await;
-    // One member may be found by several names.
+    // Several names can resolve to the same member.
     let addresses: BTreeSet<SocketAddr> = found.into_iter().flatten().flatten().collect();
     let answers = join_all(
         addresses.into_iter().map(|address| list(http, format!("{}://{address}", scheme.name()), left())),
@@ -78,11 +80,12 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
     answers.await.into_iter().flatten().collect()
 }
 
-/// The hosts of all members by the name that stands for all of them, and those that it was told.
+/// Returns the hosts to query with `scheme`: the DNS name of all members, and the hosts of the initial
+/// cluster.
 fn hosts(assignment: &Assignment, admission: Option<&Admission>, scheme: Scheme) -> BTreeSet<Host> {
     let own = [Some(&assignment.peer_url), assignment.second_peer_url.as_ref()].into_iter().flatten();
     let all = own.map(|url| (Host { name: assignment.peers.clone(), port: port(url) }, Scheme::of(url)));
-    let told = admission.into_iter().flat_map(|one| &one.initial_cluster);
+    let told = admission.into_iter().flat_map(|entry| &entry.initial_cluster);
     let told = told.filter_map(|peer| Some((Host::of(&peer.url)?, Scheme::of(&peer.url))));
     told.chain(all).filter(|(_, of)| *of == scheme).map(|(host, _)| host).collect()
 }
@@ -92,29 +95,29 @@ fn port(url: &str) -> u16 {
     Host::of(url).map_or(usual, |host| host.port)
 }
 
-/// What the lists say together. That it was started once is believed if only one says so.
-fn heard(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<PeerMember>]) -> PeerReport {
-    let said = lists.iter().map(|list| of_list(assignment, admission, list));
+/// Combines the member lists. One list is enough to prove an earlier start.
+fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<PeerMember>]) -> PeerReport {
+    let results = lists.iter().map(|list| of_list(assignment, admission, list));
     let members = lists.iter().map(Vec::len).max().unwrap_or_default();
     PeerReport {
-        peers: said.max().unwrap_or(Peers::Silent),
+        peers: results.max().unwrap_or(Peers::Silent),
         quorum: members > 0 && lists.len() >= quorum(members),
     }
 }
 
 fn of_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerMember]) -> Peers {
-    let own = |one: &&PeerMember| {
-        one.name == assignment.name.0 || one.peer_urls.iter().any(|url| assignment.is_at(url))
+    let own = |entry: &&PeerMember| {
+        entry.name == assignment.name.0 || entry.peer_urls.iter().any(|url| assignment.is_at(url))
     };
-    let listed: BTreeSet<_> = list.iter().flat_map(|one| &one.peer_urls).collect();
+    let listed: BTreeSet<_> = list.iter().flat_map(|entry| &entry.peer_urls).collect();
     match list.iter().find(own) {
-        // A founder has its name from the beginning, so only the client URL says that it has started.
-        Some(one) if !one.client_urls.is_empty() => Peers::Started,
-        Some(_) if admission.is_some_and(|one| urls(one) != listed) => Peers::Otherwise,
+        // An initial member is listed by name from the beginning, so only a client URL proves a start.
+        Some(entry) if !entry.client_urls.is_empty() => Peers::Started,
+        Some(_) if admission.is_some_and(|entry| urls(entry) != listed) => Peers::Otherwise,
         Some(_) => Peers::Unstarted,
-        // A process that has not read its log yet knows nobody.
+        // A process that has not read its log yet lists no members.
         None if list.is_empty() => Peers::Silent,
-        // They are of the cluster whose place this member takes with other data.
+        // The list is from the old cluster, which this member replaces with restored data.
         None if assignment.restores.is_some() => Peers::Silent,
         None => Peers::Absent,
     }
@@ -146,18 +149,19 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_restored_data_is_not_missed_in_the_former_cluster() {
+    fn a_restoring_member_ignores_its_absence_from_the_former_cluster() {
         let restores = serde_json::from_str(r#"{"own": "ns/demo", "url": "/backups"}"#).unwrap();
-        let said =
-            |one| of_list(&Assignment { restores: Option::clone(&restores), ..assignment() }, None, &[one]);
-        assert_eq!(said(member("demo-b", "b", true)), Peers::Silent);
-        assert_eq!(said(member("demo-a", "a", true)), Peers::Started);
+        let state = |entry| {
+            of_list(&Assignment { restores: Option::clone(&restores), ..assignment() }, None, &[entry])
+        };
+        assert_eq!(state(member("demo-b", "b", true)), Peers::Silent);
+        assert_eq!(state(member("demo-a", "a", true)), Peers::Started);
     }
 
     #[test]
-    fn what_the_lists_say_together() {
+    fn member_lists_are_combined() {
         let (b, c) = (member("demo-b", "b", true), member("demo-c", "c", true));
-        let with = |one: PeerMember| vec![one, b.clone(), c.clone()];
+        let with = |entry: PeerMember| vec![entry, b.clone(), c.clone()];
         let without = vec![b.clone(), c.clone()];
         let founder = with(member("demo-a", "a", false));
         let learner = with(member("", "a", false));
@@ -174,12 +178,12 @@ mod tests {
             (vec![without, started, learner], Peers::Started, true),
             (vec![renamed], Peers::Started, false),
         ] {
-            assert_eq!(heard(&assignment(), None, &lists), PeerReport { peers, quorum }, "{lists:?}");
+            assert_eq!(combine(&assignment(), None, &lists), PeerReport { peers, quorum }, "{lists:?}");
         }
     }
 
     #[test]
-    fn a_joiner_is_told_the_list_as_it_is() {
+    fn the_initial_cluster_must_match_the_member_list() {
         let list = vec![member("", "a", false), member("demo-b", "b", true), member("demo-c", "c", true)];
         for (told, expected) in [
             (&["a", "b", "c"][..], Peers::Unstarted),
@@ -190,9 +194,9 @@ mod tests {
         ] {
             let admission = admission(told);
             let older = vec![member("", "a", false), member("demo-b", "b", true)];
-            let said = heard(&assignment(), Some(&admission), std::slice::from_ref(&list)).peers;
-            assert_eq!(said, expected, "{told:?}");
-            let together = heard(&assignment(), Some(&admission), &[list.clone(), older]).peers;
+            let state = combine(&assignment(), Some(&admission), std::slice::from_ref(&list)).peers;
+            assert_eq!(state, expected, "{told:?}");
+            let together = combine(&assignment(), Some(&admission), &[list.clone(), older]).peers;
             assert_eq!(
                 together == Peers::Unstarted,
                 told.len() == 2 || expected == Peers::Unstarted,
@@ -212,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn all_names_are_asked_once() {
+    fn each_host_is_queried_once() {
         let mut admission = admission(&["a", "b"]);
         admission.initial_cluster.push(Peer { name: "c".into(), url: "nonsense".into() });
         let names = |hosts: BTreeSet<Host>| -> Vec<_> {

@@ -1,5 +1,5 @@
-//! What the operator and the guard of a member say to each other. Both are the same program, but not always of the same
-//! version: fields are added, never renamed.
+//! The protocol between the operator and a member's guard. The two may be from different releases, so fields
+//! can be added but never renamed.
 
 use jiff::Timestamp;
 use quorate_backup::Source;
@@ -11,27 +11,28 @@ use serde::{Deserialize, Serialize};
 
 /// The environment variable of the container that holds the [`Assignment`] as JSON.
 pub const ASSIGNMENT: &str = "QUORATE_MEMBER";
-/// The port on which the guard answers.
+/// The guard's HTTP port.
 pub const GUARD_PORT: u16 = 2382;
-/// The port of etcd for clients.
+/// etcd's plaintext client port.
 pub const CLIENT_PORT: u16 = 2379;
-/// The port of etcd for clients under TLS.
+/// etcd's TLS client port.
 pub const CLIENT_TLS_PORT: u16 = 2384;
-/// The port of etcd for its peers.
+/// etcd's plaintext peer port.
 pub const PEER_PORT: u16 = 2380;
-/// The port of etcd for its peers under TLS.
+/// etcd's TLS peer port.
 pub const PEER_TLS_PORT: u16 = 2383;
-/// The port of etcd for health and metrics.
+/// etcd's port for health checks and metrics.
 pub const METRICS_PORT: u16 = 2381;
-/// Where the member's volume is mounted. The data folder is `data` in it.
+/// The mount point of the member's volume. The data directory is its subdirectory `data`.
 pub const VOLUME: &str = "/var/lib/etcd";
-/// The folder that lives as long as the Pod: the program, and the marks that outlive a restart of the container.
+/// The directory that lasts as long as the Pod. It holds the binary and the markers that must survive a
+/// container restart.
 pub const POD_FOLDER: &str = "/quorate";
-/// Where the member's certificates are mounted, under the names that [`certificate_file`], [`key_file`] and
-/// [`authorities_file`] give.
+/// The mount point of the member's certificates. See [`certificate_file`], [`key_file`] and
+/// [`authorities_file`] for the file names.
 pub const CERTIFICATES: &str = "/etc/quorate";
 
-/// The file with a member's certificate of a side.
+/// Returns the file name of the member's peer or server certificate.
 pub fn certificate_file(side: Side) -> &'static str {
     match side {
         Side::Peer => "peer.crt",
@@ -39,7 +40,7 @@ pub fn certificate_file(side: Side) -> &'static str {
     }
 }
 
-/// The file with its key.
+/// Returns the file name of the member's peer or server private key.
 pub fn key_file(side: Side) -> &'static str {
     match side {
         Side::Peer => "peer.key",
@@ -47,7 +48,7 @@ pub fn key_file(side: Side) -> &'static str {
     }
 }
 
-/// The file with the certificates of the authorities that the member trusts.
+/// Returns the file name of the CA bundle for peer TLS or client TLS.
 pub fn authorities_file(side: Side) -> &'static str {
     match side {
         Side::Peer => "peer-ca.crt",
@@ -55,118 +56,121 @@ pub fn authorities_file(side: Side) -> &'static str {
     }
 }
 
-/// The least that a guard is told, for tests.
+/// A minimal [`Assignment`], for tests.
 #[cfg(test)]
 pub const MINIMAL: &str = r#"{"name":"demo-a","uid":"u-1","version":"3.6.16","peerUrl":"http://a.demo:2380","clientUrl":"http://a.demo:2379","peers":"demo"}"#;
 
-/// What a guard is told when its Pod is made.
+/// The guard's configuration, which the operator sets when it creates the Pod.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Assignment {
     /// The member's name.
     pub name: MemberName,
-    /// The UID of its EtcdMember: only who knows it may tell the guard to start, and the volume is marked with it.
+    /// The UID of the EtcdMember. It is the bearer token for POST requests, and is stored in the volume
+    /// marker.
     pub uid: String,
-    /// The version of the etcd binary beside the guard.
+    /// The version of the etcd binary in the container.
     pub version: EtcdVersion,
-    /// What the spec says about etcd.
+    /// The etcd options from the spec.
     #[serde(default)]
     pub options: EtcdOptions,
-    /// How it is reached, and whom it trusts.
+    /// The member's TLS settings and trusted CAs.
     #[serde(default, skip_serializing_if = "Transport::is_default")]
     pub transport: Transport,
-    /// Where its peers reach it; in plain text, while it listens under both schemes.
+    /// The advertised peer URL. This is the HTTP URL while the member serves both HTTP and HTTPS.
     pub peer_url: String,
-    /// Where its peers reach it under TLS, while it listens under both schemes.
+    /// The HTTPS peer URL while the member serves both HTTP and HTTPS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_peer_url: Option<String>,
-    /// Where clients reach it; several URLs are separated by commas.
+    /// The advertised client URLs, separated by commas.
     pub client_url: String,
     /// The DNS name that resolves to the addresses of all members, whether ready or not.
     pub peers: String,
-    /// How it enters the cluster, if that was known when the Pod was made.
+    /// The bootstrap settings, if they were known when the Pod was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,
-    /// Whether this member is known to have been started once: then an empty folder is lost data.
+    /// Whether the member is known to have started before. If so, an empty data directory means lost data.
     #[serde(default)]
     pub started: bool,
-    /// Whether no other volume of its cluster is left: at its first start on this volume it forgets the other members.
+    /// Whether this is the cluster's only remaining volume. If so, the first start on the volume forces a
+    /// single-member cluster.
     #[serde(default)]
     pub alone: bool,
-    /// The backup that it begins with, as the first member of its cluster.
+    /// The backup to restore before the member starts as the first member of its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<Source>,
 }
 
 impl Assignment {
-    /// Whether its peers reach it at a URL.
+    /// Returns whether `peer_url` is one of the member's peer URLs.
     pub fn is_at(&self, peer_url: &str) -> bool {
         self.peer_url == peer_url || self.second_peer_url.as_deref() == Some(peer_url)
     }
 }
 
-/// `POST /start`: the word on which a member starts for the first time.
+/// The body of `POST /start`, which tells the guard to start etcd for the first time.
 ///
-/// It comes once the Pods of all members it has to find have addresses, so that nobody asks for a name too early: the
-/// answer that a name does not exist stays in caches for seconds.
+/// The operator sends it once the Pods of all initial peers have addresses. An earlier DNS lookup would fail,
+/// and negative responses are cached for seconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Start {
-    /// How it enters the cluster.
+    /// The bootstrap settings with which the member joins the cluster.
     pub admission: Admission,
 }
 
-/// `POST /snapshot`: take a snapshot of the data and keep it on the member's volume. What becomes of it is in the state.
+/// The body of `POST /snapshot`, which saves a snapshot on the member's volume. [`GuardState::snapshots`]
+/// reports the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TakeSnapshot {
-    /// That of the cluster's administrator, in case authentication is on.
+    /// The admin password, which is needed if authentication is enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Password>,
-    /// The minor version that the cluster is about to get.
+    /// The minor version that the cluster is about to change to.
     pub to: Minor,
 }
 
-/// `GET /state`: what the guard does and sees.
+/// The response to `GET /state`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GuardState {
-    /// What it does.
+    /// The guard's current phase.
     pub phase: Phase,
-    /// Why, if it is not running etcd.
+    /// The reason why etcd is not running, for display only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// Why etcd could not be started even if it were told to, while it waits for that.
+    /// In [`Phase::Waiting`], the reason why etcd could not start even after a start request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfit: Option<String>,
-    /// Whether etcd was ever started on this member's volume, as far as the guard knows.
+    /// Whether the guard has evidence that the member has started before.
     pub started: bool,
-    /// Whether both a write-ahead log and a database are in the data folder now.
+    /// Whether the data directory has both a write-ahead log and a database.
     pub present: bool,
-    /// Since when etcd runs.
+    /// The time when etcd was started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// How it enters the cluster, once it was given the word to start with that.
+    /// The bootstrap settings, once the guard is allowed to start with them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<Admission>,
-    /// The snapshots of the data on this member's volume.
+    /// The snapshots on the member's volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<Snapshot>,
-    /// What came back, if the member began with a backup.
+    /// A description of the restored data, if the member was restored from a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<String>,
 }
 
-/// What a guard does.
+/// The phases of a guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// It waits for the word to start for the first time.
+    /// The guard is waiting for a precondition of the first start, or is restoring a backup.
     Waiting,
-    /// It was told and looks for the names of its peers before etcd does.
+    /// The guard is waiting for the DNS names of the peers to resolve.
     Resolving,
-    /// It does not start etcd, for the reason it gives, and looks again.
+    /// The guard refuses to start etcd for the reason in [`GuardState::why`], and keeps checking.
     Refused,
-    /// etcd runs.
+    /// etcd is running.
     Running,
     /// etcd is being stopped.
     Stopping,

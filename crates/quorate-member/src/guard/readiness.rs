@@ -1,4 +1,4 @@
-//! Whether etcd serves, by its own word.
+//! The readiness probe, which is based on etcd's `/readyz`.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -10,55 +10,56 @@ use tokio::time::Instant;
 
 use crate::Word;
 
-/// How long the first answer is held back until etcd serves. The kubelet waits for three seconds.
+/// How long a probe is held open while etcd is not ready for the first time. The kubelet's timeout is 3 s.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often etcd is asked meanwhile. It logs an error at every question that it has to say no to, so the pause grows then.
+/// The initial poll interval while a probe is held. It backs off, because etcd logs every failed check.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LONGEST_POLL_INTERVAL: Duration = Duration::from_millis(400);
-/// How long it has to answer: one that looks for a leader takes seconds to say no.
+/// The request timeout during startup. Without a leader, etcd takes seconds to report failure.
 const STARTING_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long it has once it served: as long as the kubelet waits.
+/// The request timeout after etcd has been ready once. It equals the kubelet's timeout.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What asks etcd whether it serves.
+/// Checks whether etcd is serving.
 #[derive(Debug)]
 pub(super) struct Readiness {
     http: Http,
     url: String,
-    /// Whether others reach etcd. One that has to forget them first serves only its guard.
+    /// Whether etcd is reachable from outside the Pod. It is not while it forces a new cluster.
     open: AtomicBool,
-    /// Whether it served others already.
+    /// Whether a probe has succeeded before.
     served: AtomicBool,
 }
 
 impl Readiness {
-    /// Of an etcd that says at `url` whether it serves.
+    /// Creates a check of the `/readyz` endpoint at `url`.
     pub(super) fn new(http: Http, url: String) -> Self {
         Self { http, url, open: AtomicBool::new(false), served: AtomicBool::new(false) }
     }
 
-    /// Notes that the etcd which others reach is started.
+    /// Records that etcd has been started with its external listeners.
     pub(super) fn open(&self) {
         self.open.store(true, Ordering::Relaxed);
     }
 
-    /// What it says now.
-    pub(super) async fn word(&self) -> Word {
-        self.asked(STARTING_TIMEOUT).await
+    /// Queries etcd's readiness once, with the startup timeout.
+    pub(super) async fn query(&self) -> Word {
+        self.query_within(STARTING_TIMEOUT).await
     }
 
-    async fn asked(&self, within: Duration) -> Word {
+    async fn query_within(&self, within: Duration) -> Word {
         Word::asked(&self.http, &self.url, within).await
     }
 
-    /// Whether it serves others. That it does for the first time is waited for, and so told at once.
-    pub(super) async fn told(&self) -> bool {
+    /// Returns whether etcd is serving clients. Until the first success, this waits for up to
+    /// [`HOLD_TIMEOUT`], so that the kubelet learns of the readiness without waiting for its next probe.
+    pub(super) async fn probe(&self) -> bool {
         if self.served.load(Ordering::Relaxed) {
-            return self.asked(SERVING_TIMEOUT).await == Word::Serves;
+            return self.query_within(SERVING_TIMEOUT).await == Word::Serves;
         }
         let (began, mut pause) = (Instant::now(), POLL_INTERVAL);
         while began.elapsed() < HOLD_TIMEOUT {
-            match self.word().await {
+            match self.query().await {
                 Word::Serves if self.open.load(Ordering::Relaxed) => {
                     self.served.store(true, Ordering::Relaxed);
                     return true;
@@ -77,12 +78,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_answer_waits_for_etcd_but_arrives_before_the_kubelet_gives_up() {
+    async fn the_first_probe_waits_for_etcd_but_returns_before_the_kubelet_times_out() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let readiness =
             Readiness::new(Http::new(), format!("http://{}/readyz", silent.local_addr().unwrap()));
         let began = Instant::now();
-        assert!(!readiness.told().await);
+        assert!(!readiness.probe().await);
         assert!((HOLD_TIMEOUT..SERVING_TIMEOUT).contains(&began.elapsed()), "{:?}", began.elapsed());
     }
 }

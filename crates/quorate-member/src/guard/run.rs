@@ -1,4 +1,4 @@
-//! The life of a guard: wait until etcd may be started, start it, and end as it ends.
+//! The guard's main loop: wait until etcd may start, start it, and exit when it exits.
 
 use std::{io, net::SocketAddr, path::PathBuf, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
@@ -8,8 +8,9 @@ use quorate_util::shutdown::StopSignals;
 use tokio::{net::TcpListener, process::Child};
 
 use super::{
-    command, etcd, hand_over,
+    command, etcd,
     judge::{Peers, Verdict},
+    leadership,
     markers::Markers,
     names,
     peers::{self, PeerReport},
@@ -20,56 +21,60 @@ use super::{
 };
 use crate::{Addresses, has_log, is_unheard};
 
-/// How often a guard that does not start etcd looks again, and one that runs it looks at its data.
+/// The interval for rechecking whether etcd may start, and for checking the data directory while etcd runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the data are looked for after the first start. etcd needs longer to say anything to its peers that it
-/// could forget.
+/// The interval for checking whether the first start has created data. It is shorter than the time etcd
+/// needs to acknowledge anything to its peers.
 pub(super) const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often an etcd that joins is asked whether it has caught up.
+/// The interval for checking whether a joining member has caught up.
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a guard is started with.
+/// The configuration of a guard.
 #[derive(Debug)]
 pub struct Setup {
-    /// What it is told about its member.
+    /// The member's settings from the operator.
     pub assignment: Assignment,
-    /// The etcd program.
+    /// The path of the etcd binary.
     pub etcd: PathBuf,
-    /// The member's volume.
+    /// The mount point of the member's volume.
     pub volume: PathBuf,
-    /// The folder that lives as long as the Pod.
+    /// The directory that lasts as long as the Pod.
     pub pod_folder: PathBuf,
-    /// The folder of the member's certificates.
+    /// The directory of the member's certificates.
     pub certificates: PathBuf,
-    /// Where the guard answers.
+    /// The address of the guard's HTTP server.
     pub listen: SocketAddr,
-    /// Where etcd listens and is reached.
+    /// etcd's listen and advertise URLs.
     pub addresses: Addresses,
 }
 
-/// Why a guard can't do its work.
+/// A fatal error of the guard.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardError {
-    /// Its port can't be had.
+    /// The HTTP server cannot bind or serve its address.
     #[error("the guard cannot listen on {0}: {1}; choose another address with --listen")]
     Listen(SocketAddr, #[source] io::Error),
-    /// It can't be told to stop.
-    #[error("the guard cannot listen for signals: {0}")]
+    /// The signal handlers cannot be installed.
+    #[error("the guard cannot install its signal handlers: {0}")]
     Signals(#[source] io::Error),
-    /// etcd can't be run.
-    #[error("{path} could not be run: {1}; name its path as the command of the container `etcd` in spec.podTemplate", path = .0.display())]
+    /// The etcd binary cannot be executed.
+    #[error(
+        "cannot run {path}: {1}; set the path of the etcd binary as the command of the `etcd` container in \
+         spec.podTemplate",
+        path = .0.display()
+    )]
     NotRun(PathBuf, #[source] io::Error),
-    /// What became of etcd can't be learnt.
-    #[error("the guard cannot wait for etcd: {0}")]
+    /// Waiting for the etcd process or restarting it failed.
+    #[error("the guard cannot supervise the etcd process: {0}")]
     Lost(#[source] io::Error),
 }
 
-/// That etcd may be started, and how.
+/// The parameters of an approved start of etcd.
 pub(super) struct Ready {
     first: bool,
     initial_check: bool,
-    /// Whether it forgets the other members before.
+    /// Whether a single-member cluster must be forced first.
     alone: bool,
 }
 
@@ -80,10 +85,11 @@ pub(super) struct Guard {
     pub(super) readiness: Arc<Readiness>,
 }
 
-/// Guards a member until it is told to stop or its etcd ends; gives the exit code that says which.
+/// Supervises a member until etcd exits or a stop signal arrives. Returns etcd's exit code, or 0 if the guard
+/// stopped etcd.
 ///
 /// # Errors
-/// When it can't do its work at all.
+/// Fails if the guard cannot listen, or cannot run or supervise etcd.
 pub async fn run(setup: Setup) -> Result<u8, GuardError> {
     let Setup { assignment, etcd, volume, pod_folder, certificates, listen: address, addresses } = setup;
     let mut signals = StopSignals::listen().map_err(GuardError::Signals)?;
@@ -96,12 +102,12 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
         ended = server::serve(listener, state, readiness) => {
             Err(failed(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())))
         }
-        code = guard.live(&mut signals) => code,
+        code = guard.supervise(&mut signals) => code,
     }
 }
 
 impl Guard {
-    async fn live(&self, signals: &mut StopSignals) -> Result<u8, GuardError> {
+    async fn supervise(&self, signals: &mut StopSignals) -> Result<u8, GuardError> {
         let ready = tokio::select! {
             biased;
             () = signals.received() => return Ok(0),
@@ -111,10 +117,13 @@ impl Guard {
             let ended = tokio::select! {
                 biased;
                 () = signals.received() => return Ok(0),
-                ended = self.forget_others(&ready) => ended?,
+                ended = self.force_new_cluster(&ready) => ended?,
             };
             if let Some(status) = ended {
-                tracing::warn!("etcd ended before it had forgotten the other members: {status}");
+                tracing::warn!(
+                    status = status.to_string(),
+                    "etcd exited while forcing a single-member cluster"
+                );
                 return Ok(etcd::code(status));
             }
         }
@@ -127,21 +136,21 @@ impl Guard {
                     () = signals.received() => return Ok(0),
                     () = self.restore(source) => {}
                 }
-                // etcd starts on data from now on, and that is the member's own.
+                // The restored data is the member's own, so this is no longer a first start.
                 Ready { first: false, ..ready }
             }
         };
         let started = etcd::spawn(&self.etcd, &self.flags(&ready, &self.addresses));
         let mut child = started.map_err(|source| {
-            self.take_back(ready.first);
+            self.unmark_if(ready.first);
             self.not_run(source)
         })?;
         self.readiness.open();
-        self.state.show(Phase::Running, None);
+        self.state.set_phase(Phase::Running, None);
         let mut seen = !ready.first;
-        let ended = self.until_end(&mut child, &ready, signals, &mut seen).await;
-        // Nothing was promised to anybody by a process that never had a log, for instance because of a bad flag.
-        self.take_back(!seen && !has_log(&self.state.markers.data()));
+        let ended = self.until_exit(&mut child, &ready, signals, &mut seen).await;
+        // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
+        self.unmark_if(!seen && !has_log(&self.state.markers.data()));
         ended.map_err(GuardError::Lost).map(|status| status.map_or(0, etcd::code))
     }
 
@@ -149,53 +158,57 @@ impl Guard {
         GuardError::NotRun(self.etcd.clone(), source)
     }
 
-    /// Waits until etcd may be started, and marks that it is about to be.
+    /// Waits until etcd may start. Writes the start markers, unless a restore or a forced new cluster comes
+    /// first.
     async fn until_startable(&self) -> Ready {
-        let mut heard: Option<PeerReport> = None;
+        let mut report: Option<PeerReport> = None;
         let mut resolved = None;
         loop {
-            let verdict = self.state.judge(heard.map_or(Peers::NotAsked, |heard| heard.peers));
+            let verdict = self.state.judge(report.map_or(Peers::NotAsked, |report| report.peers));
             if let (Verdict::Ask | Verdict::Start { .. }, Err(why)) =
-                (&verdict, self.state.certificates_due())
+                (&verdict, self.state.check_certificates())
             {
-                // What was never started may be told anew meanwhile.
+                // Before its first start, the member stays in `Waiting` so that it accepts new start
+                // requests.
                 let first = verdict != Verdict::Start { first: false };
-                self.rest(if first { Phase::Waiting } else { Phase::Refused }, why).await;
+                self.back_off(if first { Phase::Waiting } else { Phase::Refused }, why).await;
                 continue;
             }
-            match (verdict, heard.take()) {
-                (Verdict::Start { first }, Some(heard)) => {
-                    let alone = self.goes_on_alone();
-                    // It is marked once its etcd has forgotten the others, or its data is there.
+            match (verdict, report.take()) {
+                (Verdict::Start { first }, Some(report)) => {
+                    let alone = self.must_force_new_cluster();
+                    // These two cases write the markers later, after forcing the new cluster or restoring.
                     let later = alone || (first && self.state.assignment.restores.is_some());
                     let marked = if later { Ok(()) } else { self.mark(first) };
                     match marked {
-                        Ok(()) => return Ready { first, initial_check: first || heard.quorum, alone },
-                        Err(why) => self.rest(Phase::Refused, why).await,
+                        Ok(()) => return Ready { first, initial_check: first || report.quorum, alone },
+                        Err(why) => self.back_off(Phase::Refused, why).await,
                     }
                 }
-                // On its own data it starts whatever they say; whether they answer is asked for the sake of the check.
+                // A member with its own data always starts. The peers only determine whether the initial
+                // corruption check can run.
                 (Verdict::Start { .. }, None) => {
-                    heard = Some(self.ask(self.state.admission().as_ref()).await)
+                    report = Some(self.query_peers(self.state.admission().as_ref()).await)
                 }
-                (Verdict::Ask, _) => heard = self.resolve_and_ask(&mut resolved).await,
-                (Verdict::Wait(why), _) => self.rest(Phase::Waiting, why.into()).await,
-                (Verdict::Refuse(why), _) => self.rest(Phase::Refused, why).await,
+                (Verdict::Ask, _) => report = self.resolve_and_query(&mut resolved).await,
+                (Verdict::Wait(why), _) => self.back_off(Phase::Waiting, why.into()).await,
+                (Verdict::Refuse(why), _) => self.back_off(Phase::Refused, why).await,
             }
         }
     }
 
-    /// A client of the members, with the certificates that are there now.
+    /// Returns an HTTP client with the member's current certificates.
     pub(super) fn http(&self) -> Http {
         Http::with(self.state.credentials())
     }
 
-    /// Ends when an etcd that joins has caught up and yet lets no client in; never, if all is well.
-    async fn unheard(&self) {
-        let client_url = command::local(hand_over::first(&self.addresses.listen_client_url));
+    /// Resolves if a joining member has caught up but its client port does not respond. Otherwise, never
+    /// resolves.
+    async fn client_port_stalled(&self) {
+        let client_url = command::local(leadership::first(&self.addresses.listen_client_url));
         loop {
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
-            match is_unheard(self.readiness.word().await, || self.http(), &client_url).await {
+            match is_unheard(self.readiness.query().await, || self.http(), &client_url).await {
                 None => {}
                 Some(true) => return,
                 Some(false) => std::future::pending().await,
@@ -203,54 +216,57 @@ impl Guard {
         }
     }
 
-    pub(super) async fn rest(&self, phase: Phase, why: String) {
-        self.state.show(phase, Some(why));
+    pub(super) async fn back_off(&self, phase: Phase, why: String) {
+        self.state.set_phase(phase, Some(why));
         tokio::select! {
             () = self.state.changed() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 
-    async fn ask(&self, admission: Option<&Admission>) -> PeerReport {
-        peers::ask(&self.http(), &self.state.assignment, admission).await
+    async fn query_peers(&self, admission: Option<&Admission>) -> PeerReport {
+        peers::query(&self.http(), &self.state.assignment, admission).await
     }
 
-    /// Looks for the names that etcd will look for, once, then asks the peers; nothing when it was told anew meanwhile.
-    async fn resolve_and_ask(&self, resolved: &mut Option<Admission>) -> Option<PeerReport> {
+    /// Resolves the peers' DNS names once for each admission, then queries the peers. Returns `None` if a new
+    /// start request arrives first.
+    async fn resolve_and_query(&self, resolved: &mut Option<Admission>) -> Option<PeerReport> {
         let admission = self.state.admission();
         let found = async {
             if *resolved != admission {
-                self.state.show(Phase::Resolving, None);
-                let told =
-                    admission.iter().flat_map(|one| &one.initial_cluster).map(|peer| peer.url.as_str());
-                names::resolve(told.chain([self.state.assignment.peer_url.as_str()])).await;
+                self.state.set_phase(Phase::Resolving, None);
+                let urls = admission
+                    .iter()
+                    .flat_map(|admission| &admission.initial_cluster)
+                    .map(|peer| peer.url.as_str());
+                names::resolve(urls.chain([self.state.assignment.peer_url.as_str()])).await;
                 resolved.clone_from(&admission);
             }
-            self.ask(admission.as_ref()).await
+            self.query_peers(admission.as_ref()).await
         };
         tokio::select! {
             () = self.state.changed() => None,
-            heard = found => Some(heard),
+            report = found => Some(report),
         }
     }
 
-    /// Marks that etcd is about to be started. What was started before needs no mark to be started again.
+    /// Writes the start markers. A failure blocks only the first start.
     pub(super) fn mark(&self, first: bool) -> Result<(), String> {
         match self.state.markers.mark(&self.state.mark()) {
             Err(error) if first => {
-                Err(format!("it cannot be marked as started: {}", self.state.markers.refusal(&error)))
+                Err(format!("cannot write the start marker: {}", self.state.markers.refusal(&error)))
             }
             Err(error) => {
-                tracing::warn!("the member cannot be marked as started: {error}");
+                tracing::warn!(%error, "failed to write the start marker");
                 Ok(())
             }
             Ok(()) => Ok(()),
         }
     }
 
-    fn take_back(&self, unproven: bool) {
-        if unproven && let Err(error) = self.state.markers.unmark() {
-            tracing::warn!("etcd made no data, and the member still counts as started: {error}");
+    fn unmark_if(&self, no_data: bool) {
+        if no_data && let Err(error) = self.state.markers.unmark() {
+            tracing::warn!(%error, "failed to remove the start markers, although etcd created no data");
         }
     }
 
@@ -266,8 +282,8 @@ impl Guard {
         )
     }
 
-    /// How etcd ended by itself; nothing when it was told to.
-    async fn until_end(
+    /// Supervises etcd until it stops. Returns its exit status, or `None` if the guard stopped it.
+    async fn until_exit(
         &self,
         child: &mut Child,
         ready: &Ready,
@@ -275,22 +291,22 @@ impl Guard {
         seen: &mut bool,
     ) -> io::Result<Option<ExitStatus>> {
         let mut present = true;
-        let joins = |one: Admission| one.state == ClusterState::Existing;
+        let joins = |admission: Admission| admission.state == ClusterState::Existing;
         let mut joins = ready.first && self.state.admission().is_some_and(joins);
-        let mut unheard = pin!(self.unheard());
+        let mut client_port_stalled = pin!(self.client_port_stalled());
         loop {
             tokio::select! {
                 () = signals.received() => break,
                 status = child.wait() => {
                     let status = status?;
-                    tracing::warn!("etcd ended: {status}");
+                    tracing::warn!(status = status.to_string(), "etcd exited");
                     return Ok(Some(status));
                 }
-                () = &mut unheard, if joins => {
+                () = &mut client_port_stalled, if joins => {
                     joins = false;
-                    tracing::info!("etcd has caught up and lets no client in for seconds yet: it is started again");
-                    etcd::end(child, &self.state.markers.data()).await;
-                    // Emptied at this very moment: the next guard knows what to do.
+                    tracing::info!("restarting etcd: it has caught up, but its client port does not respond");
+                    etcd::stop(child, &self.state.markers.data()).await;
+                    // The data has just been lost. Exit, and let the restarted guard handle that.
                     if !self.state.markers.present() {
                         return Ok(None);
                     }
@@ -301,15 +317,17 @@ impl Guard {
                     let now = self.state.markers.present();
                     *seen |= now;
                     if *seen && present && !now {
-                        tracing::error!("the data folder was emptied while etcd runs; the member has to be replaced");
+                        tracing::error!(
+                            "the data directory was emptied while etcd was running; replace the member"
+                        );
                     }
                     present = now || !*seen;
                 }
             }
         }
-        self.state.show(Phase::Stopping, None);
-        hand_over::hand_over(&self.http(), &self.addresses).await;
-        etcd::end(child, &self.state.markers.data()).await;
+        self.state.set_phase(Phase::Stopping, None);
+        leadership::transfer(&self.http(), &self.addresses).await;
+        etcd::stop(child, &self.state.markers.data()).await;
         Ok(None)
     }
 }

@@ -1,4 +1,4 @@
-//! `GET /state`, `GET /ready`, `POST /start` and `POST /snapshot` at the guard's port.
+//! The guard's HTTP server: `GET /state`, `GET /ready`, `POST /start` and `POST /snapshot`.
 
 use std::sync::Arc;
 
@@ -14,19 +14,19 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
 use super::{
-    hand_over,
+    leadership,
     protocol::{Start, TakeSnapshot},
     readiness::Readiness,
-    state::{Objection, SharedState},
+    state::{SharedState, StartError},
 };
 
-/// The largest word that is read, in bytes. An admission of nine members is two kilobytes.
+/// The maximum size of a request body in bytes. A start request for nine members takes 2 kB.
 const LIMIT: usize = 64 * 1024;
 
 /// Serves until the future is dropped.
 ///
 /// # Errors
-/// When the listener breaks.
+/// Fails if the listener fails.
 pub(super) async fn serve(
     listener: TcpListener,
     shared: Arc<SharedState>,
@@ -38,11 +38,11 @@ pub(super) async fn serve(
         .route("/snapshot", post(snapshot))
         .layer(DefaultBodyLimit::max(LIMIT))
         .with_state(shared)
-        .route("/ready", get(async move || told(readiness.told().await)));
+        .route("/ready", get(async move || status_code(readiness.probe().await)));
     axum::serve(listener, app).await
 }
 
-fn told(ready: bool) -> StatusCode {
+fn status_code(ready: bool) -> StatusCode {
     if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
@@ -60,14 +60,14 @@ async fn start(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(), Refusal> {
-    let start: Start = read(&shared, &headers, &body, "is no admission")?;
-    shared.take(start).map_err(|objection| {
-        let code = match &objection {
-            Objection::Nonsense(_) => StatusCode::BAD_REQUEST,
-            Objection::TooLate(_) => StatusCode::CONFLICT,
-            Objection::NotKept(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    let start: Start = read(&shared, &headers, &body, "start")?;
+    shared.accept_start(start).map_err(|error| {
+        let code = match &error {
+            StartError::Invalid(_) => StatusCode::BAD_REQUEST,
+            StartError::TooLate(_) => StatusCode::CONFLICT,
+            StartError::NotSaved(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        (code, format!("{objection}\n"))
+        (code, format!("{error}\n"))
     })
 }
 
@@ -76,25 +76,25 @@ async fn snapshot(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let wanted: TakeSnapshot = read(&shared, &headers, &body, "names no minor version")?;
-    let credentials = shared.credentials().with_password(wanted.password);
+    let request: TakeSnapshot = read(&shared, &headers, &body, "snapshot")?;
+    let credentials = shared.credentials().with_password(request.password);
     let urls = shared.assignment.client_url.split(',');
-    let url = hand_over::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
-    shared.snapshots.begin(url.to_owned(), credentials, wanted.to);
+    let url = leadership::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
+    shared.snapshots.begin(url.to_owned(), credentials, request.to);
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Reads what the guard is told. Only who knows the UID of the member may tell it anything.
+/// Checks that the bearer token is the member's UID, and parses the body. `kind` names the request in errors.
 fn read<T: DeserializeOwned>(
     shared: &SharedState,
     headers: &HeaderMap,
     body: &[u8],
-    otherwise: &str,
+    kind: &str,
 ) -> Result<T, Refusal> {
     let bearer = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     if bearer.and_then(|value| value.strip_prefix("Bearer ")) != Some(&shared.assignment.uid) {
         return Err((StatusCode::UNAUTHORIZED, "the bearer token is not the UID of this member\n".into()));
     }
     serde_json::from_slice(body)
-        .map_err(|error| (StatusCode::BAD_REQUEST, format!("the body {otherwise}: {error}\n")))
+        .map_err(|error| (StatusCode::BAD_REQUEST, format!("invalid {kind} request: {error}\n")))
 }

@@ -1,4 +1,4 @@
-//! What the guard knows now, between those who ask at its port and the work it does.
+//! The state that the guard's HTTP server shares with its main loop.
 
 use std::{
     path::{Path, PathBuf},
@@ -21,59 +21,59 @@ use super::{
 };
 use crate::Snapshots;
 
-/// How long a member that knows how to enter the cluster waits for the word: the operator may be down.
+/// How long a member with bootstrap settings waits for a start request, in case the operator is down.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What the guard knows now.
+/// The guard's configuration and mutable state.
 #[derive(Debug)]
 pub(super) struct SharedState {
     pub(super) assignment: Assignment,
     pub(super) markers: Markers,
-    /// The folder of the member's certificates.
+    /// The directory of the member's certificates.
     certificates: PathBuf,
     pub(super) snapshots: Arc<Snapshots>,
     began: Instant,
-    now: Mutex<Now>,
-    /// Rung when somebody told something new.
+    current: Mutex<Current>,
+    /// Notified when a new start request is accepted.
     changed: Notify,
 }
 
 #[derive(Debug)]
-struct Now {
+struct Current {
     phase: Phase,
     why: Option<String>,
     since: Option<Timestamp>,
     admission: Option<Admission>,
-    word: bool,
-    /// Whether its peers said that it was started once.
-    heard_started: bool,
+    may_start: bool,
+    /// Whether a peer has reported that the member started before.
+    peers_saw_start: bool,
 }
 
-/// Why the word was not taken.
+/// The reason why a start request was rejected.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Objection {
-    /// It is not for this member.
+pub(super) enum StartError {
+    /// The request does not list this member.
     #[error("{0}")]
-    Nonsense(String),
-    /// It comes at the wrong time.
+    Invalid(String),
+    /// The guard's phase does not allow the request.
     #[error("{0}")]
     TooLate(String),
-    /// It could not be kept.
+    /// The request could not be saved.
     #[error(transparent)]
-    NotKept(#[from] FileError),
+    NotSaved(#[from] FileError),
 }
 
 impl SharedState {
     pub(super) fn new(assignment: Assignment, markers: Markers, certificates: PathBuf) -> Self {
-        // What was told later than the Pod was made is newer, and came with the word.
+        // A saved admission came from a start request, so it is newer than the Pod's assignment.
         let saved = markers.saved_admission();
-        let now = Now {
+        let current = Current {
             phase: Phase::Waiting,
             why: None,
             since: None,
-            word: saved.is_some(),
+            may_start: saved.is_some(),
             admission: saved.or_else(|| assignment.admission.clone()),
-            heard_started: false,
+            peers_saw_start: false,
         };
         let snapshots = Arc::new(Snapshots::new(markers.snapshots()));
         Self {
@@ -82,41 +82,41 @@ impl SharedState {
             certificates,
             snapshots,
             began: Instant::now(),
-            now: Mutex::new(now),
+            current: Mutex::new(current),
             changed: Notify::new(),
         }
     }
 
-    /// Judges whether etcd may be started, with what the peers said.
+    /// Decides whether etcd may start, given the peers' responses.
     pub(super) fn judge(&self, peers: Peers) -> Verdict {
-        let mut now = self.now.lock();
-        now.heard_started |= peers == Peers::Started;
-        if !now.word && now.admission.is_some() && self.began.elapsed() >= OPERATOR_TIMEOUT {
-            now.word = true;
+        let mut current = self.current.lock();
+        current.peers_saw_start |= peers == Peers::Started;
+        if !current.may_start && current.admission.is_some() && self.began.elapsed() >= OPERATOR_TIMEOUT {
+            current.may_start = true;
             tracing::info!(
-                "nobody said within {} s that it may start, so it goes on alone",
-                OPERATOR_TIMEOUT.as_secs()
+                timeout = ?OPERATOR_TIMEOUT,
+                "received no start request from the operator; proceeding without one"
             );
         }
         judge(&Facts {
             name: &self.assignment.name,
             uid: &self.assignment.uid,
-            admission: now.admission.as_ref().map(|one| one.state),
+            admission: current.admission.as_ref().map(|admission| admission.state),
             told_started: self.assignment.started,
             pod_mark: self.markers.started_in_pod(),
             owner: self.markers.owner(),
             present: self.markers.present(),
             peers,
-            word: now.word,
+            word: current.may_start,
         })
     }
 
-    /// Why etcd can't be started with the member's certificates that are there now.
-    pub(super) fn certificates_due(&self) -> Result<(), String> {
+    /// Checks that etcd can start with the member's current certificates.
+    pub(super) fn check_certificates(&self) -> Result<(), String> {
         certificates::check(&self.assignment, &self.certificates, Timestamp::now())
     }
 
-    /// How the guard talks to members now.
+    /// Returns the guard's current credentials for connecting to members.
     pub(super) fn credentials(&self) -> Credentials {
         match self.assignment.transport.is_default() {
             true => Credentials::default(),
@@ -124,89 +124,96 @@ impl SharedState {
         }
     }
 
-    /// The folder of the member's certificates.
+    /// Returns the directory of the member's certificates.
     pub(super) fn certificates(&self) -> &Path {
         &self.certificates
     }
 
-    /// How the member enters the cluster, as far as that is known.
+    /// Returns the member's bootstrap settings, if known.
     pub(super) fn admission(&self) -> Option<Admission> {
-        self.now.lock().admission.clone()
+        self.current.lock().admission.clone()
     }
 
-    /// The mark of this member's volume.
+    /// Returns the marker for this member's volume.
     pub(super) fn mark(&self) -> VolumeMark {
         let Assignment { name, uid, .. } = &self.assignment;
         VolumeMark { name: name.clone(), uid: uid.clone(), started: true }
     }
 
-    /// Shows what the guard does; says so in the log when it changes.
-    pub(super) fn show(&self, phase: Phase, why: Option<String>) {
-        let mut now = self.now.lock();
-        if (now.phase, &now.why) != (phase, &why) {
+    /// Sets the phase and its reason, and logs a change.
+    pub(super) fn set_phase(&self, phase: Phase, why: Option<String>) {
+        let mut current = self.current.lock();
+        if (current.phase, &current.why) != (phase, &why) {
             let name = &self.assignment.name;
             match (phase, &why) {
-                (Phase::Refused, Some(why)) => tracing::error!(member = %name, "etcd is not started: {why}"),
-                (_, Some(why)) => tracing::info!(member = %name, ?phase, "{why}"),
-                (_, None) => tracing::info!(member = %name, ?phase, "goes on"),
+                (Phase::Refused, Some(reason)) => {
+                    tracing::error!(member = %name, reason, "refusing to start etcd")
+                }
+                (_, Some(reason)) => {
+                    tracing::info!(member = %name, ?phase, reason, "etcd is not started yet")
+                }
+                (_, None) => tracing::info!(member = %name, ?phase, "guard changed phase"),
             }
         }
         if phase == Phase::Running {
-            now.since = Some(Timestamp::now());
+            current.since = Some(Timestamp::now());
         }
-        (now.phase, now.why) = (phase, why);
+        (current.phase, current.why) = (phase, why);
     }
 
-    /// What the guard does and sees.
+    /// Returns the response to `GET /state`.
     pub(super) fn state(&self) -> GuardState {
         let marked = matches!(self.markers.owner(), Owner::Marked(mark) if mark == self.mark());
-        let now = self.now.lock();
+        let current = self.current.lock();
         GuardState {
-            phase: now.phase,
-            why: now.why.clone(),
-            unfit: (now.phase == Phase::Waiting).then(|| self.certificates_due().err()).flatten(),
-            started: self.assignment.started || now.heard_started || marked || self.markers.started_in_pod(),
+            phase: current.phase,
+            why: current.why.clone(),
+            unfit: (current.phase == Phase::Waiting).then(|| self.check_certificates().err()).flatten(),
+            started: self.assignment.started
+                || current.peers_saw_start
+                || marked
+                || self.markers.started_in_pod(),
             present: self.markers.present(),
-            since: now.since,
-            told: now.admission.clone().filter(|_| now.word),
+            since: current.since,
+            told: current.admission.clone().filter(|_| current.may_start),
             snapshots: self.snapshots.seen(),
             restored: files::read(&self.markers.restored()).ok().flatten(),
         }
     }
 
-    /// Takes the word to start for the first time; the same word again is no error.
-    pub(super) fn take(&self, start: Start) -> Result<(), Objection> {
+    /// Accepts a request for the first start. Repeating the same request succeeds.
+    pub(super) fn accept_start(&self, start: Start) -> Result<(), StartError> {
         let Assignment { name, peer_url, .. } = &self.assignment;
         let admission = start.admission;
         let own = |peer: &Peer| peer.name == name.0 && self.assignment.is_at(&peer.url);
         if !admission.initial_cluster.iter().any(own) {
-            return Err(Objection::Nonsense(format!(
-                "the initial cluster does not name member {name} with its peer URL {peer_url}"
+            return Err(StartError::Invalid(format!(
+                "the initial cluster does not list member {name} with its peer URL {peer_url}"
             )));
         }
-        let mut now = self.now.lock();
-        let same = now.admission.as_ref() == Some(&admission);
-        let too_late = |why: &str| Err(Objection::TooLate(format!("member {name} {why}")));
-        match now.phase {
-            Phase::Waiting | Phase::Resolving if same && now.word => return Ok(()),
+        let mut current = self.current.lock();
+        let same = current.admission.as_ref() == Some(&admission);
+        let too_late = |why: &str| Err(StartError::TooLate(format!("member {name} {why}")));
+        match current.phase {
+            Phase::Waiting | Phase::Resolving if same && current.may_start => return Ok(()),
             Phase::Waiting | Phase::Resolving => {}
             Phase::Running if same => return Ok(()),
             Phase::Running => {
-                return too_late("runs already and was told otherwise how it enters the cluster");
+                return too_late("is already running with a different initial cluster configuration");
             }
-            Phase::Stopping => return too_late("is being stopped"),
+            Phase::Stopping => return too_late("is stopping"),
             Phase::Refused => {
-                return too_late(&format!("is not started: {}", now.why.as_deref().unwrap_or_default()));
+                return too_late(&format!("cannot start: {}", current.why.as_deref().unwrap_or_default()));
             }
         }
         self.markers.save_admission(&admission)?;
-        now.admission = Some(admission);
-        now.word = true;
+        current.admission = Some(admission);
+        current.may_start = true;
         self.changed.notify_one();
         Ok(())
     }
 
-    /// Ready once somebody told something new.
+    /// Resolves when a new start request is accepted.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -219,9 +226,9 @@ mod tests {
     use super::*;
     use crate::guard::protocol::MINIMAL;
 
-    fn state(folder: &std::path::Path, admission: Option<Admission>) -> SharedState {
+    fn state(dir: &std::path::Path, admission: Option<Admission>) -> SharedState {
         let assignment = Assignment { admission, ..serde_json::from_str(MINIMAL).unwrap() };
-        SharedState::new(assignment, Markers::new(folder, folder), folder.to_owned())
+        SharedState::new(assignment, Markers::new(dir, dir), dir.to_owned())
     }
 
     fn admission(token: &str) -> Admission {
@@ -230,35 +237,35 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_alone_when_nobody_gives_the_word() {
-        let folder = tempfile::tempdir().unwrap();
+    fn the_guard_proceeds_without_a_start_request_after_the_timeout() {
+        let dir = tempfile::tempdir().unwrap();
         for (admission, waited, expected) in [
             (Some(admission("t")), Duration::ZERO, false),
             (Some(admission("t")), OPERATOR_TIMEOUT, true),
             (None, OPERATOR_TIMEOUT, false),
         ] {
-            let mut state = state(folder.path(), admission);
+            let mut state = state(dir.path(), admission);
             state.began = Instant::now().checked_sub(waited).unwrap();
             assert_eq!(state.judge(Peers::NotAsked) == Verdict::Ask, expected, "{waited:?}");
         }
     }
 
     #[test]
-    fn the_word_outlives_the_process_and_the_last_one_counts() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = state(folder.path(), Some(admission("made")));
+    fn the_last_start_request_survives_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = state(dir.path(), Some(admission("made")));
         assert_eq!(first.admission(), Some(admission("made")));
         assert!(matches!(first.judge(Peers::NotAsked), Verdict::Wait(_)));
         for token in ["told", "told again", "told again"] {
-            first.take(Start { admission: admission(token) }).unwrap();
+            first.accept_start(Start { admission: admission(token) }).unwrap();
         }
-        let second = state(folder.path(), Some(admission("made")));
+        let second = state(dir.path(), Some(admission("made")));
         assert_eq!(second.admission(), Some(admission("told again")));
         assert_eq!(second.judge(Peers::NotAsked), Verdict::Ask);
     }
 
     #[test]
-    fn the_word_is_taken_only_before_the_start() {
+    fn a_new_start_request_is_accepted_only_before_the_start() {
         for (phase, same, other) in [
             (Phase::Waiting, true, true),
             (Phase::Resolving, true, true),
@@ -266,28 +273,28 @@ mod tests {
             (Phase::Refused, false, false),
             (Phase::Stopping, false, false),
         ] {
-            let folder = tempfile::tempdir().unwrap();
-            let state = state(folder.path(), Some(admission("t")));
-            state.show(phase, None);
-            let take = |token| state.take(Start { admission: admission(token) });
+            let dir = tempfile::tempdir().unwrap();
+            let state = state(dir.path(), Some(admission("t")));
+            state.set_phase(phase, None);
+            let take = |token| state.accept_start(Start { admission: admission(token) });
             assert_eq!(take("t").is_ok(), same, "{phase:?}");
             assert_eq!(take("u").is_ok(), other, "{phase:?}");
         }
     }
 
     #[test]
-    fn a_word_that_cannot_be_kept_is_not_taken() {
-        let folder = tempfile::tempdir().unwrap();
-        let state = state(&folder.path().join("missing"), None);
-        let taken = state.take(Start { admission: admission("t") });
-        assert!(matches!(taken, Err(Objection::NotKept(_))), "{taken:?}");
+    fn a_start_request_that_cannot_be_saved_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = state(&dir.path().join("missing"), None);
+        let taken = state.accept_start(Start { admission: admission("t") });
+        assert!(matches!(taken, Err(StartError::NotSaved(_))), "{taken:?}");
         assert_eq!(state.admission(), None);
     }
 
     #[test]
-    fn what_the_peers_said_is_shown() {
-        let folder = tempfile::tempdir().unwrap();
-        let state = state(folder.path(), None);
+    fn a_start_reported_by_peers_is_shown_in_the_state() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = state(dir.path(), None);
         assert!(!state.state().started);
         assert!(matches!(state.judge(Peers::Started), Verdict::Refuse(_)));
         assert!(state.state().started);

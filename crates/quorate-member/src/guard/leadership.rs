@@ -1,4 +1,4 @@
-//! Handing leadership over before etcd is stopped: without that the cluster does not write until it elected anew.
+//! Transfers leadership before etcd stops. Otherwise, writes would stall until the next election.
 
 use std::time::Duration;
 
@@ -9,23 +9,20 @@ use quorate_plan::{MemberId, Report, Scheme};
 use super::command::local;
 use crate::Addresses;
 
-/// How long all of it may take; a Pod that is deleted is killed in the end.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the other voters have to say that they are well, so that one that hangs leaves time for the hand-over.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout for the whole transfer, which must fit into the Pod's grace period.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for each voter's status, so that an unresponsive voter leaves time for the transfer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Hands leadership to a voter that is well, if this member leads; says in the log what came of it.
-pub(super) async fn hand_over(http: &Http, addresses: &Addresses) {
-    match tokio::time::timeout(HAND_OVER_TIMEOUT, attempt(http, addresses)).await {
-        Ok(Ok(Some(to))) => tracing::info!("member {to} leads now"),
+/// Transfers leadership to a healthy voter if this member is the leader, and logs the result.
+pub(super) async fn transfer(http: &Http, addresses: &Addresses) {
+    match tokio::time::timeout(TRANSFER_TIMEOUT, attempt(http, addresses)).await {
+        Ok(Ok(Some(to))) => tracing::info!(leader_id = %to, "transferred leadership"),
         Ok(Ok(None)) => {}
-        Ok(Err(why)) => {
-            tracing::warn!("leadership could not be handed over, etcd is stopped all the same: {why}")
+        Ok(Err(error)) => tracing::warn!(error, "failed to transfer leadership; stopping etcd anyway"),
+        Err(_) => {
+            tracing::warn!(timeout = ?TRANSFER_TIMEOUT, "leadership transfer timed out; stopping etcd");
         }
-        Err(_) => tracing::warn!(
-            "leadership could not be handed over within {} s, etcd is stopped all the same",
-            HAND_OVER_TIMEOUT.as_secs()
-        ),
     }
 }
 
@@ -41,43 +38,46 @@ async fn attempt(http: &Http, addresses: &Addresses) -> Result<Option<MemberId>,
     if report.leader != Some(report.id) {
         return Ok(None);
     }
-    let reply = http.get(&peers, ANSWER_TIMEOUT).await.map_err(|fault| format!("{peers}: {fault}"))?;
+    let reply = http.get(&peers, RESPONSE_TIMEOUT).await.map_err(|fault| format!("{peers}: {fault}"))?;
     let list = PeerMember::list(&reply.body).map_err(|error| format!("{peers}: {error}"))?;
-    let others = list.iter().filter(|one| !one.is_learner && one.id != report.id.0);
-    let reports = join_all(others.map(|one| ask(http, one))).await;
+    let others = list.iter().filter(|member| !member.is_learner && member.id != report.id.0);
+    let reports = join_all(others.map(|member| query(http, member))).await;
     let Some(to) = choose(&report, reports.into_iter().flatten()) else {
-        return Err("no other voter is well".into());
+        return Err("no other voter is healthy".into());
     };
     own.move_leader(to).await.map_err(|failure| failure.to_string())?;
     Ok(Some(to))
 }
 
-/// What a voter says of itself at its client URL, if it answers just now.
-async fn ask(http: &Http, member: &PeerMember) -> Option<Report> {
+/// Returns a voter's status from its client URL, or `None` if it does not respond in time.
+async fn query(http: &Http, member: &PeerMember) -> Option<Report> {
     let endpoint = Endpoint {
         client_url: usable(member.client_urls.iter().map(String::as_str), http.credentials())?.to_owned(),
         peer_url: member.peer_urls.first()?.clone(),
         metrics_url: None,
     };
     let client = MemberClient::new(endpoint, http.clone(), None);
-    let report = tokio::time::timeout(ANSWER_TIMEOUT, client.report()).await.ok()?.ok()?;
+    let report = tokio::time::timeout(RESPONSE_TIMEOUT, client.report()).await.ok()?.ok()?;
     (report.id.0 == member.id).then_some(report)
 }
 
-/// Of the voters that are ready and follow this leader, the one that has got furthest.
+/// Returns the ready follower with the highest raft index. Learners are excluded.
 fn choose(own: &Report, others: impl Iterator<Item = Report>) -> Option<MemberId> {
-    let fit = others.filter(|one| {
-        one.cluster_id == own.cluster_id && one.leader == Some(own.id) && one.ready && !one.learner
+    let fit = others.filter(|member| {
+        member.cluster_id == own.cluster_id
+            && member.leader == Some(own.id)
+            && member.ready
+            && !member.learner
     });
-    fit.max_by_key(|one| (one.raft_index, one.id)).map(|one| one.id)
+    fit.max_by_key(|member| (member.raft_index, member.id)).map(|member| member.id)
 }
 
-/// The first of several URLs that are separated by commas.
+/// Returns the first URL of a comma-separated list.
 pub(super) fn first(urls: &str) -> &str {
     urls.split(',').next().unwrap_or(urls)
 }
 
-/// The first of some client URLs that can be used with these credentials.
+/// Returns the first client URL that is usable with these credentials.
 pub(super) fn usable<'u>(
     mut urls: impl Iterator<Item = &'u str>,
     credentials: &Credentials,
@@ -116,21 +116,21 @@ mod tests {
     }
 
     #[test]
-    fn the_voter_that_is_well_and_furthest() {
+    fn the_healthy_voter_with_the_highest_index_is_chosen() {
         let own = report(1, |_| {});
         let chosen = |others: Vec<Report>| choose(&own, others.into_iter()).map(|id| id.0);
         assert_eq!(chosen(vec![]), None);
-        assert_eq!(chosen(vec![report(2, |_| {}), report(3, |one| one.raft_index = 101)]), Some(3));
+        assert_eq!(chosen(vec![report(2, |_| {}), report(3, |member| member.raft_index = 101)]), Some(3));
         assert_eq!(
-            chosen(vec![report(2, |one| one.ready = false), report(3, |one| one.raft_index = 1)]),
+            chosen(vec![report(2, |member| member.ready = false), report(3, |member| member.raft_index = 1)]),
             Some(3)
         );
         assert_eq!(
             chosen(vec![
-                report(2, |one| one.learner = true),
-                report(3, |one| one.leader = None),
-                report(4, |one| one.leader = Some(MemberId(2))),
-                report(5, |one| one.cluster_id = ClusterId(8)),
+                report(2, |member| member.learner = true),
+                report(3, |member| member.leader = None),
+                report(4, |member| member.leader = Some(MemberId(2))),
+                report(5, |member| member.cluster_id = ClusterId(8)),
             ]),
             None
         );
