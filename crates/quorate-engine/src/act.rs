@@ -1,4 +1,4 @@
-//! Carrying a step out: one call on the platform or one call to etcd.
+//! Runs a step by calling the platform or etcd.
 
 use std::time::Duration;
 
@@ -7,40 +7,40 @@ use quorate_plan::{MemberId, Membership, Step, World, maintenance::NOSPACE};
 
 use super::{
     auth::AuthCache,
-    maintenance::Caretaker,
-    observe::{Clients, spokesman},
+    maintenance::Maintenance,
+    observe::{Clients, preferred_client},
     platform::Platform,
 };
 
-/// How long to rest after a step that failed for no reason that passes quickly.
+/// The back-off after a failed step, unless the class of the failure specifies another delay.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Why a step was not carried out.
+/// The reason why a step failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// etcd refused, or its answer got lost.
+    /// etcd rejected the request, or its response was lost.
     #[error(transparent)]
     Etcd(#[from] Failure),
-    /// The platform refused.
+    /// The platform operation failed.
     #[error("{0}")]
     Platform(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// No member is fit to be asked.
-    #[error("no member answers that could be asked")]
+    /// No responsive member can take the request.
+    #[error("no member is available to take the request")]
     NobodyToAsk,
 }
 
 impl StepError {
-    /// How long to rest before the next look.
+    /// Returns how long to wait before the next reconcile pass.
     pub fn pause(&self) -> Duration {
         match self {
             StepError::Etcd(Failure { class: Class::RetryAfter(pause), .. }) => *pause,
-            // What became of it shows in the member list at once, if a quorum answers.
+            // If there is a quorum, the member list shows immediately whether the change was applied.
             StepError::Etcd(Failure { class: Class::Ambiguous, .. }) => Duration::ZERO,
             _ => RETRY_INTERVAL,
         }
     }
 
-    /// A metric's label.
+    /// Returns the value of the `result` label in the steps metric.
     pub fn result(&self) -> &'static str {
         match self {
             StepError::Etcd(failure) => match failure.class {
@@ -53,11 +53,11 @@ impl StepError {
     }
 }
 
-pub(super) async fn carry_out<P: Platform>(
+pub(super) async fn run_step<P: Platform>(
     platform: &P,
     clients: &Clients,
     auth: &mut AuthCache,
-    caretaker: &mut Caretaker,
+    maintenance: &mut Maintenance,
     world: &World,
     step: &Step,
 ) -> Result<(), StepError> {
@@ -86,75 +86,83 @@ pub(super) async fn carry_out<P: Platform>(
         }
         Step::RecordFormed { cluster_id } => platform.record_formed(*cluster_id).await,
         Step::RecordJoin(join) => platform.record_join(join).await,
-        Step::ReleaseClaim => return done(ask(clients, world, None)?.release_claim().await),
-        Step::EnableDowngrade { to } => return done(ask(clients, world, None)?.downgrade(Some(*to)).await),
-        Step::AdvanceLog => return done(ask(clients, world, None)?.advance_log().await),
-        Step::CancelDowngrade => return done(ask(clients, world, None)?.downgrade(None).await),
+        Step::ReleaseClaim => return accept_done(client_for(clients, world, None)?.release_claim().await),
+        Step::EnableDowngrade { to } => {
+            return accept_done(client_for(clients, world, None)?.downgrade(Some(*to)).await);
+        }
+        Step::AdvanceLog => return accept_done(client_for(clients, world, None)?.advance_log().await),
+        Step::CancelDowngrade => return accept_done(client_for(clients, world, None)?.downgrade(None).await),
         Step::UpdatePeerUrl { id, peer_url, .. } => {
-            return done(ask(clients, world, None)?.update_peer_url(*id, peer_url).await);
+            return accept_done(client_for(clients, world, None)?.update_peer_url(*id, peer_url).await);
         }
         Step::AddLearner { peer_url, .. } => {
-            return done(ask(clients, world, None)?.add_learner(peer_url).await.map(drop));
+            return accept_done(client_for(clients, world, None)?.add_learner(peer_url).await.map(drop));
         }
-        Step::Promote { id, .. } => return done(ask(clients, world, None)?.promote(*id).await),
+        Step::Promote { id, .. } => return accept_done(client_for(clients, world, None)?.promote(*id).await),
         Step::MoveLeader { from, to, .. } => {
             let (_, client) = clients
-                .answering(world)
+                .responding(world)
                 .find(|(report, _)| report.id == *from)
                 .ok_or(StepError::NobodyToAsk)?;
-            return done(client.move_leader(*to).await);
+            return accept_done(client.move_leader(*to).await);
         }
         Step::Defragment { name } => {
-            caretaker.defragment(name, clients.get(name).ok_or(StepError::NobodyToAsk)?.clone());
+            maintenance.defragment(name, clients.get(name).ok_or(StepError::NobodyToAsk)?.clone());
             Ok(())
         }
         Step::Compact { revision } => {
-            return done(ask(clients, world, None)?.compact(*revision).await);
+            return accept_done(client_for(clients, world, None)?.compact(*revision).await);
         }
         Step::DisarmNospace => {
-            return done(disarm(ask(clients, world, None)?, |_, alarm| alarm == NOSPACE).await);
+            return accept_done(disarm(client_for(clients, world, None)?, |_, alarm| alarm == NOSPACE).await);
         }
         Step::Auth(change) => {
-            return done(auth.change(ask(clients, world, None)?, change, clients.password()).await);
+            return accept_done(
+                auth.change(client_for(clients, world, None)?, change, clients.password()).await,
+            );
         }
-        // Another member is asked than the one that goes: its answer would end with its process.
+        // Send the request to another member: the removed member could exit before it responds.
         Step::Remove { id, .. } | Step::Retire { id, .. } => {
-            return done(ask(clients, world, Some(*id))?.remove(*id).await);
+            return accept_done(client_for(clients, world, Some(*id))?.remove(*id).await);
         }
     };
     done_by_platform.map_err(refused)
 }
 
-/// An alarm outlives the member that it was raised for, and keeps the writes of all others out.
+/// Disarms the alarms of removed members. An alarm outlives its member and keeps blocking all writes.
 async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepError> {
     let Membership::Known(list) = &world.membership else { return Ok(()) };
-    let client = ask(clients, world, None)?;
-    match disarm(client, |of, _| of != MemberId(0) && list.iter().all(|one| one.id != of)).await {
-        // A person has to do it then, as all else that takes the role root.
+    let client = client_for(clients, world, None)?;
+    match disarm(client, |member_id, _| {
+        member_id != MemberId(0) && list.iter().all(|member| member.id != member_id)
+    })
+    .await
+    {
+        // Without the root role, an administrator has to disarm the alarm manually.
         Err(Failure { class: Class::Forbidden, .. }) => Ok(()),
-        result => done(result),
+        result => accept_done(result),
     }
 }
 
-async fn disarm(client: &MemberClient, which: impl Fn(MemberId, &str) -> bool) -> Result<(), Failure> {
-    for (of, alarm) in client.alarms().await? {
-        if which(of, &alarm) {
-            client.disarm(of, &alarm).await?;
+async fn disarm(client: &MemberClient, selected: impl Fn(MemberId, &str) -> bool) -> Result<(), Failure> {
+    for (member_id, alarm) in client.alarms().await? {
+        if selected(member_id, &alarm) {
+            client.disarm(member_id, &alarm).await?;
         }
     }
     Ok(())
 }
 
-fn ask<'c>(
+fn client_for<'c>(
     clients: &'c Clients,
     world: &World,
     not: Option<MemberId>,
 ) -> Result<&'c MemberClient, StepError> {
-    spokesman(clients, world, not).ok_or(StepError::NobodyToAsk)
+    preferred_client(clients, world, not).ok_or(StepError::NobodyToAsk)
 }
 
-/// Some refusals say that the step was carried out before: its first answer got lost.
-fn done(result: Result<(), Failure>) -> Result<(), StepError> {
+/// Treats a rejection as success if it shows that an earlier attempt was applied and its response lost.
+fn accept_done(result: Result<(), Failure>) -> Result<(), StepError> {
     match result {
         Err(Failure { class: Class::Done | Class::MineAlready, .. }) | Ok(()) => Ok(()),
         Err(failure) => Err(failure.into()),

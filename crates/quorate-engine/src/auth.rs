@@ -1,5 +1,5 @@
-//! etcd's auth store as it was read last. Every question for it is a write to the members' logs, so a cluster in which nothing
-//! happens is asked none.
+//! A cache of etcd's auth store. Every read of the store appends to the members' raft logs, so the store of
+//! an idle cluster is not read again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,10 +13,16 @@ use quorate_plan::{
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::observe::{Clients, spokesman};
+use super::observe::{Clients, preferred_client};
 
-/// How long the store counts as unknown after a call that failed, so that the rules after that for users get their turn.
-const PAUSE: Duration = Duration::from_secs(3);
+/// How long the store counts as unknown after a failed call, so that the rules after `users` can run.
+const BACKOFF: Duration = Duration::from_secs(3);
+
+/// Returns the prefix of the role that marks users with the current password. A fingerprint of the admin
+/// password completes the name.
+pub(super) fn password_role_prefix() -> String {
+    format!("{OWN}:password:")
+}
 
 #[derive(Default)]
 pub(super) struct AuthCache {
@@ -28,25 +34,27 @@ struct Read {
     store: Arc<AuthStore>,
     cluster: Option<ClusterId>,
     at: Instant,
-    /// The raft index if nothing has happened since but the question itself.
+    /// The expected raft index if this read was the only request since.
     quiet_index: u64,
 }
 
 impl AuthCache {
-    /// Adds the store to a look. Before anything is changed upon it, etcd confirms that it is still the same.
-    pub async fn look(&mut self, world: &mut World, clients: &Clients) {
-        let able = matches!(world.membership, Membership::Known(_))
+    /// Adds the auth store to the observed state. If a change is pending, the cached store is first
+    /// revalidated against etcd.
+    pub async fn observe(&mut self, world: &mut World, clients: &Clients) {
+        let readable = matches!(world.membership, Membership::Known(_))
             && world.record.open_join().is_none()
             && world.missing_role.is_none()
-            && self.failed.is_none_or(|at| at.elapsed() >= PAUSE);
-        let (true, Some(operator), Some(client)) = (able, clients.user(), spokesman(clients, world, None))
+            && self.failed.is_none_or(|at| at.elapsed() >= BACKOFF);
+        let (true, Some(operator), Some(client)) =
+            (readable, clients.user(), preferred_client(clients, world, None))
         else {
             return;
         };
         let cluster = world.record.cluster_id;
         let password = clients.password().filter(|_| !world.desired.knows_clients());
-        let password_role = password.map(|password| format!("{OWN}:password:{}", password.fingerprint()));
-        let reports = world.incarnations.iter().filter_map(|one| one.report.as_ref());
+        let password_role = password.map(|password| password_role_prefix() + &password.fingerprint());
+        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
         let index = reports.map(|report| report.raft_index).max().unwrap_or_default();
         if let Some(read) = self.read.as_ref().filter(|read| {
             read.cluster == cluster
@@ -65,13 +73,13 @@ impl AuthCache {
                 self.read = Some(Read { store, cluster, at: Instant::now(), quiet_index: index + 1 });
             }
             Err(error) => {
-                debug!(%error, "no users");
+                debug!(%error, "failed to read etcd users and roles");
                 self.failed = Some(Instant::now());
             }
         }
     }
 
-    /// Makes a change in etcd, and here.
+    /// Applies a change to etcd and to the cache. A failure clears the cache.
     pub async fn change(
         &mut self,
         client: &MemberClient,
@@ -94,7 +102,7 @@ async fn read(
     password_role: Option<String>,
     known: Option<Arc<AuthStore>>,
 ) -> Result<Arc<AuthStore>, Failure> {
-    // First: what changes while the rest is read shows as another revision the next time.
+    // Read the revision first, so that a concurrent change shows up as a newer revision next time.
     let (enabled, revision) = client.auth_status().await?;
     if let Some(known) = known.filter(|known| (known.enabled, known.revision) == (enabled, revision)) {
         return Ok(known);

@@ -1,4 +1,4 @@
-//! Comparing the members' data: HashKV of every voter at one revision.
+//! Checks data consistency by comparing the HashKV of every voter at the same revision.
 
 use std::time::Duration;
 
@@ -14,28 +14,29 @@ use tracing::{debug, error, info};
 
 use super::observe::Clients;
 
-/// Begins a comparison beside the passes.
-pub(super) fn begin(question: Question, clients: &Clients) -> Option<JoinHandle<Divergence>> {
-    let asked: Option<Vec<_>> =
+/// Starts a comparison in the background. Returns `None` if a member has no client.
+pub(super) fn start(question: Question, clients: &Clients) -> Option<JoinHandle<Divergence>> {
+    let voters: Option<Vec<_>> =
         question.members.iter().map(|(name, _)| Some((name.clone(), clients.get(name)?.clone()))).collect();
-    Some(tokio::spawn(run(question, asked?)))
+    Some(tokio::spawn(run(question, voters?)))
 }
 
-/// A member applies no write while it hashes, so that one is asked after the other: the rest is a quorum meanwhile.
-async fn run(question: Question, asked: Vec<(MemberName, MemberClient)>) -> Divergence {
+/// Hashes one voter at a time. A member applies no writes while it hashes, so the others must form the
+/// quorum.
+async fn run(question: Question, voters: Vec<(MemberName, MemberClient)>) -> Divergence {
     let mut hashes = Vec::new();
     let mut took = Duration::ZERO;
-    for (name, client) in asked {
+    for (name, client) in voters {
         let began = Instant::now();
         match client.read_database().and_then(|()| client.hash_kv(question.revision)).await {
             Ok((hash, compact_revision)) => hashes.push(Hash { name, hash, compact_revision }),
             Err(Failure { class: Class::Forbidden, .. }) => {
                 return question.answered(Timestamp::now(), took, Outcome::Forbidden);
             }
-            Err(error) => debug!(%error, "no hash"),
+            Err(error) => debug!(member = %name, %error, "failed to hash member data"),
         }
         took = took.max(began.elapsed());
-        // etcd hashes on when its caller has given up.
+        // etcd keeps hashing after the call times out, so the next voter must not start.
         if took >= Call::HashKv.deadline() {
             break;
         }
@@ -44,16 +45,16 @@ async fn run(question: Question, asked: Vec<(MemberName, MemberClient)>) -> Dive
     question.answered(Timestamp::now(), took, outcome)
 }
 
-/// Says what changed since the last comparison.
+/// Logs the result of a comparison. Only an inconsistency and its end are logged above debug level.
 pub(super) fn log(before: Option<&Divergence>, now: &Divergence) {
     match &now.outcome {
         Outcome::Differ(hashes) => error!("{}", divergence::describe(hashes)),
         Outcome::Agree if before.is_some_and(|last| matches!(last.outcome, Outcome::Differ(_))) => {
-            info!("the members hold the same data again");
+            info!("member data is consistent again");
         }
-        Outcome::Agree => debug!("the members hold the same data"),
-        Outcome::Unclear(why) => debug!(why, "the members' data could not be compared"),
-        Outcome::Forbidden => debug!("etcd's authentication keeps the members' data from being compared"),
+        Outcome::Agree => debug!("member data is consistent"),
+        Outcome::Unclear(why) => debug!(reason = why, "cannot compare member data"),
+        Outcome::Forbidden => debug!("cannot compare member data without the etcd root role"),
     }
 }
 
@@ -65,25 +66,28 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_voter_is_left_to_its_writes_while_another_one_hashes() {
+    async fn only_one_voter_hashes_at_a_time() {
         let [first, second] = [
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
         ];
-        let asked = [&first, &second].map(|listener| {
+        let voters = [&first, &second].map(|listener| {
             let url = format!("http://{}", listener.local_addr().unwrap());
             let endpoint = Endpoint { client_url: url.clone(), peer_url: url.clone(), metrics_url: None };
             (MemberName(url), MemberClient::new(endpoint, Http::new(), None))
         });
         let comparison =
-            tokio::spawn(run(Question { members: Vec::new(), voters: 2, revision: 1 }, asked.into()));
+            tokio::spawn(run(Question { members: Vec::new(), voters: 2, revision: 1 }, voters.into()));
         let _busy = first.accept().await.unwrap();
-        assert!(timeout(Duration::from_millis(100), second.accept()).await.is_err(), "it was asked, too");
+        assert!(
+            timeout(Duration::from_millis(100), second.accept()).await.is_err(),
+            "both voters were queried"
+        );
         tokio::time::pause();
         tokio::time::advance(Call::HashKv.deadline()).await;
         tokio::time::resume();
         tokio::select! {
-            _ = second.accept() => panic!("it was asked while the first one may hash on"),
+            _ = second.accept() => panic!("queried while the first voter may still be hashing"),
             done = comparison => assert!(matches!(done.unwrap().outcome, Outcome::Unclear(_))),
         }
     }

@@ -1,4 +1,4 @@
-//! Which connections to members stay open between passes.
+//! Limits the member connections that stay open between reconcile passes.
 
 use std::sync::{
     Arc,
@@ -7,8 +7,9 @@ use std::sync::{
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Which clusters' connections to their members stay open from one pass to the next. An operator may have hundreds of
-/// clusters, and each connection takes 60 KiB.
+/// A shared limit on the clusters that keep their member connections open between reconcile passes.
+///
+/// An operator may manage hundreds of clusters, and each connection uses 60 KiB.
 #[derive(Debug, Clone)]
 pub struct ConnectionLimit {
     busy: Arc<Semaphore>,
@@ -16,18 +17,18 @@ pub struct ConnectionLimit {
 }
 
 impl ConnectionLimit {
-    /// Those of so many clusters that something happens to, and of none at rest.
+    /// Creates a limit that lets up to `busy` unsettled clusters, and no settled cluster, keep connections.
     pub fn new(busy: usize) -> Self {
         Self { busy: Arc::new(Semaphore::new(busy)), settled: Arc::default() }
     }
 
-    /// Whether those of clusters at rest do, too.
+    /// Sets whether settled clusters keep their connections. They do not count toward the limit.
     pub fn settled(&self, kept: bool) {
         self.settled.store(kept, Ordering::Relaxed);
     }
 }
 
-/// What one cluster has of that.
+/// One cluster's share of a [`ConnectionLimit`].
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     shared: Option<ConnectionLimit>,
@@ -35,13 +36,14 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    /// One of many clusters.
+    /// Creates the share of a cluster that competes with others for the limit.
     pub(super) fn sharing(shared: ConnectionLimit) -> Self {
         Self { shared: Some(shared), permit: None }
     }
 
-    /// Whether its connections stay open. One that is looked after alone keeps them while something happens to it.
-    pub(super) fn goes_on(&mut self, settled: bool) -> bool {
+    /// Returns whether the cluster keeps its connections. Without a shared limit, it keeps them until it
+    /// settles.
+    pub(super) fn keep_open(&mut self, settled: bool) -> bool {
         let Some(shared) = &self.shared else { return !settled };
         if settled {
             self.permit = None;
@@ -59,17 +61,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_kept_as_far_as_there_is_room() {
-        let room = ConnectionLimit::new(1);
-        let [mut first, mut second] = [(); 2].map(|()| Connections::sharing(room.clone()));
-        assert_eq!([first.goes_on(false), second.goes_on(false)], [true, false]);
-        assert_eq!([first.goes_on(false), second.goes_on(false)], [true, false]);
-        assert_eq!([first.goes_on(true), second.goes_on(false)], [false, true]);
-        assert_eq!([first.goes_on(false), second.goes_on(false)], [false, true]);
-        room.settled(true);
-        assert_eq!([first.goes_on(true), second.goes_on(true)], [true, true]);
-        assert_eq!([first.goes_on(false), second.goes_on(true)], [true, true], "those at rest take no room");
+    fn connections_are_kept_up_to_the_limit() {
+        let limit = ConnectionLimit::new(1);
+        let [mut first, mut second] = [(); 2].map(|()| Connections::sharing(limit.clone()));
+        assert_eq!([first.keep_open(false), second.keep_open(false)], [true, false]);
+        assert_eq!([first.keep_open(false), second.keep_open(false)], [true, false]);
+        assert_eq!([first.keep_open(true), second.keep_open(false)], [false, true]);
+        assert_eq!([first.keep_open(false), second.keep_open(false)], [false, true]);
+        limit.settled(true);
+        assert_eq!([first.keep_open(true), second.keep_open(true)], [true, true]);
+        assert_eq!(
+            [first.keep_open(false), second.keep_open(true)],
+            [true, true],
+            "settled clusters do not count"
+        );
         let mut alone = Connections::default();
-        assert_eq!([alone.goes_on(false), alone.goes_on(true)], [true, false]);
+        assert_eq!([alone.keep_open(false), alone.keep_open(true)], [true, false]);
     }
 }

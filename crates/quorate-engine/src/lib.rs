@@ -1,7 +1,8 @@
-//! The reconciler. [`Engine::pass`] observes a cluster, asks the planner for steps, runs them and publishes the status.
+//! The reconciler. [`Engine::pass`] observes a cluster, gets steps from the planner, runs them and publishes
+//! the status.
 //!
-//! A [`Platform`] reports its members, and [`look`] adds what each member says about itself. The engine makes no decisions,
-//! and keeps no state that the safety of a step depends on.
+//! A [`Platform`] reports its members, and [`look`] adds the status that each member reports. The reconciler
+//! makes no decisions, and keeps no state that the safety of a step depends on.
 //!
 //! ```
 //! use quorate_api::{EtcdClusterSpec, validate};
@@ -33,9 +34,10 @@ mod compare;
 mod connection_limit;
 mod maintenance;
 mod observe;
-mod old;
 mod platform;
 mod poll_interval;
+mod source_members;
+mod step_log;
 #[cfg(test)]
 mod tests;
 
@@ -43,7 +45,7 @@ use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use tokio::{task::JoinHandle, time::Instant};
-use tracing::{Instrument, debug, info, info_span, warn};
+use tracing::{Instrument, info_span, warn};
 
 pub use self::{
     act::StepError,
@@ -57,10 +59,10 @@ use quorate_plan::{
 use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, maintenance::Caretaker, poll_interval::PollInterval,
+    auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
 };
 
-/// Looks after one cluster.
+/// The reconciler of one cluster.
 pub struct Engine<P> {
     platform: P,
     policy: Policy,
@@ -70,56 +72,56 @@ pub struct Engine<P> {
     divergence: Option<Divergence>,
     comparing: Option<JoinHandle<Divergence>>,
     auth: AuthCache,
-    caretaker: Caretaker,
+    maintenance: Maintenance,
     published: Option<ClusterStatus>,
-    at_rest: bool,
-    shown_at: Option<Instant>,
+    settled: bool,
+    published_at: Option<Instant>,
     poll_interval: PollInterval,
     complaint: Complaint,
 }
 
-/// What became of a step.
+/// The result of an attempted step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// The step.
+    /// The step that was attempted.
     pub step: Step,
-    /// Why it was not carried out.
+    /// The error message, if the step failed.
     pub error: Option<String>,
 }
 
-/// What a pass came to.
+/// The result of a reconcile pass.
 #[derive(Debug)]
 pub struct Pass {
-    /// The status that was published.
+    /// The computed status. [`Engine::publish`] may delay publishing a minor change.
     pub status: ClusterStatus,
-    /// What was decided.
+    /// The planner's decision, or a `Wait` with the error if a step failed.
     pub decision: Decision,
-    /// The steps that were tried.
+    /// The attempted steps, in order.
     pub outcomes: Vec<Outcome>,
-    /// How long to rest before the next pass, if nothing changes.
+    /// How long to wait before the next reconcile pass, unless something changes.
     pub rest: Duration,
 }
 
-/// What a look shows.
-struct Look {
+/// The observed state, with the metadata that the planner does not need.
+struct Observation {
     world: World,
-    /// The generation of the spec that was looked at.
+    /// The generation of the observed spec.
     generation: Option<i64>,
-    /// The members that were started for the first time.
+    /// The members whose first start is not recorded yet.
     first_starts: Vec<MemberName>,
 }
 
-/// What became of a decision.
+/// The result of running a decision.
 struct Acted {
-    /// The same, or a wait for the step that failed.
+    /// The original decision, or a `Wait` if a step failed.
     decision: Decision,
     outcomes: Vec<Outcome>,
     rest: Duration,
 }
 
 impl<P: Platform> Engine<P> {
-    /// Takes a platform. `published` is the status that was shown last, if it is known: it only keeps the times at
-    /// which conditions changed.
+    /// Creates a reconciler. `published` is the last published status, if known. It preserves the transition
+    /// times of conditions and never affects a decision.
     pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<ClusterStatus>) -> Self {
         Self {
             platform,
@@ -130,48 +132,48 @@ impl<P: Platform> Engine<P> {
             divergence: None,
             comparing: None,
             auth: AuthCache::default(),
-            caretaker: Caretaker::default(),
+            maintenance: Maintenance::default(),
             published,
-            at_rest: false,
-            shown_at: None,
+            settled: false,
+            published_at: None,
             poll_interval: PollInterval::default(),
             complaint: Complaint::default(),
         }
     }
 
-    /// Shares the right to keep connections with engines of other clusters: those that get no permit make them anew in
-    /// every pass.
+    /// Shares a connection limit with the reconcilers of other clusters. A reconciler without a permit
+    /// reconnects to its members in every reconcile pass.
     pub fn sharing(mut self, limit: ConnectionLimit) -> Self {
         self.connections = Connections::sharing(limit);
         self
     }
 
-    /// The platform it looks after.
+    /// Returns the platform that runs the cluster.
     pub fn platform(&self) -> &P {
         &self.platform
     }
 
-    /// The status that was published last.
+    /// Returns the last published status.
     pub fn status(&self) -> Option<&ClusterStatus> {
         self.published.as_ref()
     }
 
-    /// Looks, decides, carries the decision out and publishes the status.
+    /// Runs one reconcile pass: observes the cluster, decides, runs the steps and publishes the status.
     ///
     /// # Errors
-    /// When the platform can't be looked at, or the status can't be published. A step that failed is no error: it is
-    /// shown in the status, and the next pass looks again.
+    /// Fails if the platform cannot be observed or updated, or the status cannot be published. A failed step
+    /// is not an error: the status reports it, and the next reconcile pass decides again.
     pub async fn pass(&mut self) -> Result<Pass, P::Error> {
-        let span = info_span!("pass");
+        let span = info_span!("reconcile");
         let pass = self.pass_in_span().instrument(span).await;
-        self.at_rest = pass.as_ref().is_ok_and(|pass| pass.decision == Decision::Settled);
-        if !self.connections.goes_on(self.at_rest) {
-            self.clients.hang_up();
+        self.settled = pass.as_ref().is_ok_and(|pass| pass.decision == Decision::Settled);
+        if !self.connections.keep_open(self.settled) {
+            self.clients.disconnect();
         }
         pass
     }
 
-    /// Waits until the next pass is due or something changed.
+    /// Waits for `rest`, or until the cluster changes.
     pub async fn rest(&self, rest: Duration) {
         tokio::select! {
             () = self.until_due(rest) => {}
@@ -179,22 +181,23 @@ impl<P: Platform> Engine<P> {
         }
     }
 
-    /// Meanwhile the leader of a cluster at rest is asked now and then whether it still leads: no watch tells whom etcd elects.
+    /// Sleeps for `rest`, or until a settled cluster changes its leader or raises an alarm. The leader is
+    /// polled, because no watch reports an election.
     async fn until_due(&self, rest: Duration) {
         let due = Instant::now() + rest;
-        while self.at_rest && Instant::now() + self.policy.glance < due {
+        while self.settled && Instant::now() + self.policy.glance < due {
             tokio::time::sleep(self.policy.glance).await;
-            // In a box, so that a cluster at rest does not take the room of a call.
-            if !Box::pin(self.leads_on()).await {
+            // Boxed, so that the future of an idle cluster does not reserve memory for the call.
+            if !Box::pin(self.leader_unchanged()).await {
                 return;
             }
         }
         tokio::time::sleep_until(due).await;
     }
 
-    /// Whether the member that was shown to lead still does, and knows of no alarm. It is not asked if its connection was not
-    /// kept.
-    async fn leads_on(&self) -> bool {
+    /// Returns whether the leader in the published status is still the leader and reports no alarm. Returns
+    /// `true` without a query if the connection to the leader was closed.
+    async fn leader_unchanged(&self) -> bool {
         let leader = self.published.as_ref().and_then(|status| status.leader.clone());
         let Some(client) = leader.and_then(|name| self.clients.get(&MemberName(name))) else { return true };
         let report = client.report_of_ready().await;
@@ -204,8 +207,8 @@ impl<P: Platform> Engine<P> {
     async fn pass_in_span(&mut self) -> Result<Pass, P::Error> {
         let started = Instant::now();
         let unapplied = self.platform.ensure().await?;
-        let (look, now, decision) = self.observe_and_decide(&unapplied).await?;
-        let Look { world, generation, first_starts } = look;
+        let (observation, now, decision) = self.observe_and_decide(&unapplied).await?;
+        let Observation { world, generation, first_starts } = observation;
         self.record_starts(&first_starts).await;
         let Acted { decision, outcomes, rest } = self.act(&world, decision).await;
         let status = plan::status::describe(&world, &decision, generation, self.published.as_ref(), now);
@@ -218,147 +221,152 @@ impl<P: Platform> Engine<P> {
         Ok(Pass { status, decision, outcomes, rest })
     }
 
-    /// Puts right what the cluster has once, as a pass does before it looks. Answers what had to be left as it is, in words.
+    /// Runs [`Platform::ensure`], the first stage of a reconcile pass. Returns a message for each part of the
+    /// spec that could not be applied.
     ///
     /// # Errors
-    /// When the platform can't.
+    /// Returns the platform's error.
     pub async fn ensure(&self) -> Result<Vec<String>, P::Error> {
         self.platform.ensure().await
     }
 
-    /// One look at everything a decision needs, and the generation of the spec it saw.
+    /// Returns the observed state and the generation of the observed spec.
     ///
     /// # Errors
-    /// When the platform can't be looked at.
+    /// Fails if the platform cannot be observed.
     pub async fn observe(&mut self) -> Result<(World, Option<i64>), P::Error> {
-        let Look { world, generation, .. } = self.observe_with(false, &[]).await?;
+        let Observation { world, generation, .. } = self.observe_with(false, &[]).await?;
         Ok((world, generation))
     }
 
-    /// While a cluster is at rest the kubelet's word is good enough to see that it still is; whatever is to be done is decided
-    /// on what the members say themselves.
+    /// Observes the cluster and calls the planner.
+    ///
+    /// The kubelet's readiness is enough to confirm that a settled cluster is still settled. Any other
+    /// decision is made again from the readiness that the members report directly.
     async fn observe_and_decide(
         &mut self,
         unapplied: &[String],
-    ) -> Result<(Look, Timestamp, Decision), P::Error> {
-        let mut trusting = self.at_rest;
+    ) -> Result<(Observation, Timestamp, Decision), P::Error> {
+        let mut trust_kubelet = self.settled;
         loop {
-            let look = self.observe_with(trusting, unapplied).await?;
+            let observation = self.observe_with(trust_kubelet, unapplied).await?;
             let now = Timestamp::now();
-            let decision = plan::decide(&look.world, now);
-            if !trusting || decision == Decision::Settled {
-                return Ok((look, now, decision));
+            let decision = plan::decide(&observation.world, now);
+            if !trust_kubelet || decision == Decision::Settled {
+                return Ok((observation, now, decision));
             }
-            trusting = false;
+            trust_kubelet = false;
         }
     }
 
-    async fn observe_with(&mut self, trusting: bool, unapplied: &[String]) -> Result<Look, P::Error> {
+    async fn observe_with(
+        &mut self,
+        trust_kubelet: bool,
+        unapplied: &[String],
+    ) -> Result<Observation, P::Error> {
         let mut observed = self.platform.observe().await?;
         observed.desired.not_applied.extend(unapplied.iter().cloned());
-        if !trusting {
+        if !trust_kubelet {
             observed.ready_by_kubelet.clear();
         }
         let generation = observed.generation;
         let first_starts = std::mem::take(&mut observed.first_starts);
         self.collect_comparison().await;
-        self.caretaker.collect().await;
+        self.maintenance.collect().await;
         let mut world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
-        self.caretaker.look(&mut world, &self.clients).await;
-        self.auth.look(&mut world, &self.clients).await;
+        self.maintenance.observe(&mut world, &self.clients).await;
+        self.auth.observe(&mut world, &self.clients).await;
         self.compare(&world);
-        Ok(Look { world, generation, first_starts })
+        Ok(Observation { world, generation, first_starts })
     }
 
-    /// Before anything is done: the next operator has to know of them, whatever becomes of this one.
+    /// Records first starts before any step runs, so that they survive a crash of the operator.
     async fn record_starts(&self, members: &[MemberName]) {
         if !members.is_empty()
             && let Err(error) = self.platform.record_starts(members).await
         {
-            warn!(%error, "it is recorded at the next look");
+            warn!(%error, "failed to record the first start of members; retrying in the next reconcile pass");
         }
     }
 
-    /// Carries the steps of a decision out, up to the first one that fails: the next pass looks again.
+    /// Runs the steps of a decision, and stops at the first failure.
     async fn act(&mut self, world: &World, decision: Decision) -> Acted {
         let mut outcomes = Vec::new();
         for step in decision.steps() {
             let Err(error) = self.carry_out(world, step).await else {
-                info!(step = step.kind(), member = step.member(), reason = decision.reason(), "done");
+                step_log::success(step, decision.reason());
                 self.metrics.step(step.kind(), "done");
                 self.complaint.settle();
                 outcomes.push(Outcome { step: step.clone(), error: None });
                 continue;
             };
-            self.complain(step, &error);
+            self.log_failure(step, &error);
             self.metrics.step(step.kind(), error.result());
             outcomes.push(Outcome { step: step.clone(), error: Some(error.to_string()) });
-            // A step that failed is something to wait for; the status says what it met.
+            // Turn the decision into a wait, so that the status shows the error.
             let rest = error.pause();
             let reason = format!("{}; {error}", decision.reason());
             let operation = decision.operation().cloned();
             return Acted { decision: Decision::Wait { operation, reason, again: rest }, outcomes, rest };
         }
         if decision == Decision::Settled {
-            self.caretaker.scan_if_full(world, &self.clients);
+            self.maintenance.scan_if_full(world, &self.clients);
         }
-        let rest = self.poll_interval.rest(&decision, &self.policy);
+        let rest = self.poll_interval.next(&decision, &self.policy);
         Acted { decision, outcomes, rest }
     }
 
-    /// Lets clients reach the members that they may use, and no others.
+    /// Routes clients to the members that are in service, and away from the others.
     async fn serve(&self, world: &World) -> Result<(), P::Error> {
         let Some(open) = plan::status::in_service(world) else { return Ok(()) };
-        let names = world.incarnations.iter().map(|one| one.name.clone());
-        // Only those that were looked at: a member that came since is the next look's concern.
+        let names = world.incarnations.iter().map(|member| member.name.clone());
+        // Only observed members are closed. The next reconcile pass handles any member added since.
         let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
         self.platform.serve(&open, &closed).await
     }
 
-    /// Carries one step out.
+    /// Runs one step.
     ///
     /// # Errors
-    /// When it was refused, or its answer got lost. It is never retried here: the next look tells what became of it.
+    /// Fails if the step was rejected or its response was lost. The step is not retried: the next
+    /// observation shows whether it took effect.
     pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        act::carry_out(&self.platform, &self.clients, &mut self.auth, &mut self.caretaker, world, step).await
+        act::run_step(&self.platform, &self.clients, &mut self.auth, &mut self.maintenance, world, step).await
     }
 
-    /// A step that is refused again and again for the same reason is told once.
-    fn complain(&mut self, step: &Step, error: &StepError) {
-        let words = error.to_string();
-        if self.complaint.is_new(&words) {
-            warn!(step = step.kind(), member = step.member(), error = words, "not done");
-        } else {
-            debug!(step = step.kind(), member = step.member(), error = words, "still not done");
-        }
+    /// Logs a failed step. Consecutive failures with the same error produce only one warning.
+    fn log_failure(&mut self, step: &Step, error: &StepError) {
+        let message = error.to_string();
+        let repeated = !self.complaint.is_new(&message);
+        step_log::failure(step, &message, repeated);
     }
 
-    /// Counts a pass that failed, and gives the status that says so: people look at it, and an old one would tell them that all
-    /// is well.
+    /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
+    /// could wrongly show a healthy cluster.
     pub fn pass_failed(&self, why: &str) -> ClusterStatus {
         self.metrics.failed_pass();
         plan::status::blind(self.status(), why, Timestamp::now())
     }
 
-    /// Shows a status, on difference only; one that says little that is new may have to wait for a later pass.
+    /// Publishes a status if it has changed. A minor change may be delayed until a later reconcile pass.
     ///
     /// # Errors
-    /// When the platform can't.
+    /// Returns the platform's error.
     pub async fn publish(&mut self, status: ClusterStatus) -> Result<(), P::Error> {
-        if let Some(shown) = &self.published {
-            let due = plan::status::notable::due_after(shown, &status, &self.policy);
-            let waited = self.shown_at.map_or(Duration::MAX, |at| at.elapsed());
-            if *shown == status || waited < due {
+        if let Some(published) = &self.published {
+            let due = plan::status::notable::due_after(published, &status, &self.policy);
+            let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
+            if *published == status || waited < due {
                 return Ok(());
             }
         }
         self.platform.publish(&status).await?;
         self.published = Some(status);
-        self.shown_at = Some(Instant::now());
+        self.published_at = Some(Instant::now());
         Ok(())
     }
 
-    /// Takes the result of a finished comparison.
+    /// Stores the result of a finished data comparison.
     async fn collect_comparison(&mut self) {
         if let Some(task) = self.comparing.take_if(|task| task.is_finished())
             && let Ok(result) = task.await
@@ -368,12 +376,13 @@ impl<P: Platform> Engine<P> {
         }
     }
 
-    /// Begins a comparison when it is due. It runs beside the passes, since hashing a large database takes seconds.
+    /// Starts a data comparison if one is due. It runs in the background, because hashing a large database
+    /// takes seconds.
     fn compare(&mut self, world: &World) {
         if self.comparing.is_none()
             && let Some(question) = plan::comparison::due(world, Timestamp::now())
         {
-            self.comparing = compare::begin(question, &self.clients);
+            self.comparing = compare::start(question, &self.clients);
         }
     }
 }

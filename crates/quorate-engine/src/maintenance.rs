@@ -1,4 +1,4 @@
-//! What the care of the database takes beside a look: samples, and the calls that last longer than a pass may.
+//! State for database maintenance: periodic samples, and calls that take too long for a reconcile pass.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,17 +11,17 @@ use quorate_plan::{
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, info, warn};
 
-use super::observe::{Clients, spokesman};
+use super::observe::{Clients, preferred_client};
 
-/// How many samples are kept: those of a day.
+/// The number of samples to keep, which covers one day.
 const SAMPLES: usize = 96;
-/// How long the largest prefixes count as known.
+/// The minimum interval between scans for the largest key prefixes.
 const SCAN_INTERVAL: Duration = Duration::from_secs(600);
 
 type Task<T> = Option<JoinHandle<Result<T, Failure>>>;
 
 #[derive(Default)]
-pub(super) struct Caretaker {
+pub(super) struct Maintenance {
     cluster: Option<ClusterId>,
     findings: Findings,
     defragmenting: Task<()>,
@@ -31,27 +31,28 @@ pub(super) struct Caretaker {
     syncs: BTreeMap<MemberName, Syncs>,
 }
 
-impl Caretaker {
-    /// Takes what has ended. Before the members are asked, so that their reports are newer.
+impl Maintenance {
+    /// Collects the results of finished tasks. Call this before querying the members, so that their reports
+    /// are newer than the results.
     pub async fn collect(&mut self) {
-        if let Some(result) = ended(&mut self.defragmenting).await
+        if let Some(result) = take_finished(&mut self.defragmenting).await
             && let Some(name) = self.findings.defragmenting.take()
         {
             match &result {
-                Ok(()) => info!(member = %name, "it is defragmented"),
-                Err(error) => warn!(member = %name, error, "it is not defragmented"),
+                Ok(()) => info!(member = %name, "defragmented member"),
+                Err(error) => warn!(member = %name, error, "failed to defragment member"),
             }
             self.findings.defragmented.insert(name, (Timestamp::now(), result.err()));
         }
-        match ended(&mut self.scanning).await {
+        match take_finished(&mut self.scanning).await {
             Some(Ok(largest)) => self.findings.largest = largest,
-            Some(Err(error)) => debug!(error, "no largest prefixes"),
+            Some(Err(error)) => debug!(error, "failed to scan for the largest key prefixes"),
             None => {}
         }
     }
 
-    /// Adds the findings to a look.
-    pub async fn look(&mut self, world: &mut World, clients: &Clients) {
+    /// Updates the findings and adds them to the observed state.
+    pub async fn observe(&mut self, world: &mut World, clients: &Clients) {
         if self.cluster != world.record.cluster_id {
             *self = Self { cluster: world.record.cluster_id, ..Self::default() };
         }
@@ -60,23 +61,23 @@ impl Caretaker {
         }
         if !world.is_full() {
             (self.scanned, self.findings.largest, self.findings.compacted) = (None, Vec::new(), None);
-        } else if let Some(client) = spokesman(clients, world, None)
+        } else if let Some(client) = preferred_client(clients, world, None)
             && let Ok(compacted) = Box::pin(client.compacted()).await
             && self.findings.compacted < Some(compacted)
         {
-            // Whoever compacted, every member has more to give back.
+            // After any compaction, including a client's, defragmenting can free space on every member again.
             self.findings.compacted = Some(compacted);
             self.findings.defragmented.clear();
         }
         self.findings.agreed = comparison::agreed(world).or(self.findings.agreed);
         world.findings = self.findings.clone();
         if self.findings.defragmenting.is_none() {
-            world.findings.defragmenting = Box::pin(left_defragmenting(world, clients)).await;
+            world.findings.defragmenting = Box::pin(inherited_defragmentation(world, clients)).await;
         }
     }
 
     async fn sample(&mut self, world: &World, clients: &Clients) {
-        let reports = world.incarnations.iter().filter_map(|one| one.report.as_ref());
+        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
         let Some(report) = reports.filter(|report| report.ready).max_by_key(|report| report.db_size_in_use)
         else {
             return;
@@ -88,53 +89,58 @@ impl Caretaker {
             revision: report.revision,
             in_use: report.db_size_in_use,
         });
-        // A failure is told for a while after the last try, and a database that stays full is tried once an hour.
+        // Results expire after an hour. This limits how long a failure is reported, and lets a database that
+        // stays full be defragmented once an hour.
         defragmented.retain(|_, (at, _)| Timestamp::now().duration_since(*at).as_hours() < 1);
-        // An operator that starts has enough to do.
+        // Skip the disk metrics on the first sample, to reduce the load when the operator starts.
         if self.sampled.replace(Instant::now()).is_none() {
             return;
         }
         slow_disks.clear();
         let before = std::mem::take(&mut self.syncs);
-        for one in world.incarnations.iter().filter(|one| one.report.is_some()) {
-            let Some(client) = clients.get(&one.name) else { continue };
+        for member in world.incarnations.iter().filter(|member| member.report.is_some()) {
+            let Some(client) = clients.get(&member.name) else { continue };
             let Ok(syncs) = client.syncs().await else { continue };
-            if syncs.slow_since(before.get(&one.name).copied().unwrap_or_default()) {
-                slow_disks.push(one.name.clone());
+            if syncs.slow_since(before.get(&member.name).copied().unwrap_or_default()) {
+                slow_disks.push(member.name.clone());
             }
-            self.syncs.insert(one.name.clone(), syncs);
+            self.syncs.insert(member.name.clone(), syncs);
         }
     }
 
-    /// Begins to find out what fills a database for which nothing more can be done.
+    /// Starts a scan for the largest key prefixes if the database is still full after maintenance.
     pub fn scan_if_full(&mut self, world: &World, clients: &Clients) {
         let due = world.is_full()
             && self.scanning.is_none()
             && self.scanned.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL);
-        if let Some(client) = spokesman(clients, world, None).filter(|_| due).cloned() {
+        if let Some(client) = preferred_client(clients, world, None).filter(|_| due).cloned() {
             self.scanned = Some(Instant::now());
             self.scanning = Some(tokio::spawn(async move { client.largest_prefixes().await }));
         }
     }
 
-    /// Has a member begin to defragment.
+    /// Starts defragmenting a member in the background.
     pub fn defragment(&mut self, name: &MemberName, client: MemberClient) {
         self.findings.defragmenting = Some(name.clone());
         self.defragmenting = Some(tokio::spawn(async move { client.defragment().await }));
     }
 }
 
-/// The member that an engine before this one has had begin to defragment. One that takes longer than the call may is ill.
-async fn left_defragmenting(world: &World, clients: &Clients) -> Option<MemberName> {
+/// Returns the member that is still running a defragmentation started by a previous reconciler. A member that
+/// exceeds the deadline of the call counts as unhealthy instead.
+async fn inherited_defragmentation(world: &World, clients: &Clients) -> Option<MemberName> {
     let is_silent =
-        |one: &&Incarnation| one.running() && one.report.as_ref().is_none_or(|report| !report.ready);
+        |member: &&Incarnation| member.running() && member.report.as_ref().is_none_or(|report| !report.ready);
     let in_time = |since| elapsed(since, Timestamp::now()) < Call::Defragment.deadline();
-    let one =
-        world.incarnations.iter().filter(|one| one.draining_since().is_some_and(in_time)).find(is_silent)?;
-    clients.get(&one.name)?.defragments().await.ok()?.then(|| one.name.clone())
+    let member = world
+        .incarnations
+        .iter()
+        .filter(|member| member.draining_since().is_some_and(in_time))
+        .find(is_silent)?;
+    clients.get(&member.name)?.defragments().await.ok()?.then(|| member.name.clone())
 }
 
-async fn ended<T>(task: &mut Task<T>) -> Option<Result<T, String>> {
+async fn take_finished<T>(task: &mut Task<T>) -> Option<Result<T, String>> {
     Some(match task.take_if(|task| task.is_finished())?.await {
         Ok(result) => result.map_err(|failure| failure.to_string()),
         Err(error) => Err(error.to_string()),

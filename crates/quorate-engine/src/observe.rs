@@ -1,4 +1,4 @@
-//! What the members say, added to what the platform sees.
+//! Queries the members and merges their reports with the platform's observation.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,19 +16,20 @@ use quorate_plan::{
 };
 use quorate_telemetry::metrics::Metrics;
 
-use super::{old, platform::Observed};
+use super::{platform::Observed, source_members};
 
-/// One client a member, kept while there is something to do as long as the member is there under the same addresses.
+/// The etcd clients of a cluster, one for each member. A client is reused while the member's endpoint and the
+/// credentials stay the same, unless the reconciler closes its connections between reconcile passes.
 pub struct Clients {
     http: Http,
     observer: Observer,
     by_name: BTreeMap<MemberName, (Endpoint, MemberClient)>,
-    /// In the order of [`World::old`].
+    /// The clients of the source members of a migration, in the order of [`World::old`].
     old: Vec<MemberClient>,
 }
 
 impl Clients {
-    /// None yet. Every call is counted in `metrics`.
+    /// Creates an empty set of clients that record every call in `metrics`.
     pub fn new(metrics: Arc<Metrics>) -> Self {
         Self {
             http: Http::new(),
@@ -38,12 +39,16 @@ impl Clients {
         }
     }
 
-    /// Closes the clients of members that are gone and opens those of new ones; all of them, when they are to be talked to
-    /// with other certificates.
-    pub(super) fn follow(&mut self, endpoints: &BTreeMap<MemberName, Endpoint>, credentials: Credentials) {
+    /// Drops the clients of removed members and creates clients for new members. Recreates all clients if
+    /// the credentials have changed.
+    pub(super) fn sync_endpoints(
+        &mut self,
+        endpoints: &BTreeMap<MemberName, Endpoint>,
+        credentials: Credentials,
+    ) {
         if *self.http.credentials() != credentials {
             self.http = Http::with(credentials);
-            self.hang_up();
+            self.disconnect();
         }
         self.by_name.retain(|name, (endpoint, _)| endpoints.get(name) == Some(endpoint));
         for (name, endpoint) in endpoints {
@@ -55,40 +60,52 @@ impl Clients {
         }
     }
 
-    /// Closes all connections; the next look opens them anew. A comparison that is under way keeps its own.
-    pub(super) fn hang_up(&mut self) {
+    /// Closes all connections until the next observation. A running data comparison keeps its connections.
+    pub(super) fn disconnect(&mut self) {
         self.by_name.clear();
         self.old.clear();
     }
 
-    /// Asks the members that others run: where the join found them, and those that are not there where etcd lists them.
-    async fn ask_old(&mut self, join: &Join, own: &str, learner: Option<MemberId>) -> old::Answers {
+    /// Queries the source members at the endpoints recorded for the migration. Members that are not found
+    /// there are queried at the client URLs in etcd's member list.
+    async fn query_source_members(
+        &mut self,
+        join: &Join,
+        own: &str,
+        learner: Option<MemberId>,
+    ) -> source_members::Responses {
         let client = |url: &String| {
             MemberClient::new(Endpoint::at(url), self.http.by_url(), Some(Arc::clone(&self.observer)))
         };
         self.old.truncate(join.endpoints.len());
-        if !self.old.iter().map(|one| &one.endpoint().client_url).eq(&join.endpoints) {
+        if !self.old.iter().map(|member| &member.endpoint().client_url).eq(&join.endpoints) {
             self.old = join.endpoints.iter().map(client).collect();
         }
-        let mut answers = old::look(&self.old, join.cluster_id, learner).await;
-        let more: Vec<_> = answers.unasked(&self.old, own).await.iter().flatten().map(client).collect();
-        answers.members.extend(old::look(&more, join.cluster_id, learner).await.members);
+        let mut answers = source_members::query_all(&self.old, join.cluster_id, learner).await;
+        let more: Vec<_> =
+            answers.undiscovered_urls(&self.old, own).await.iter().flatten().map(client).collect();
+        answers.members.extend(source_members::query_all(&more, join.cluster_id, learner).await.members);
         self.old.extend(more);
         answers
     }
 
-    /// All members that answered in a look, the cluster's own first.
-    pub(super) fn answering<'c, 'w>(
+    /// Returns the report and client of each member that responded, with source members last.
+    pub(super) fn responding<'c, 'w>(
         &'c self,
         world: &'w World,
     ) -> impl Iterator<Item = (&'w Report, &'c MemberClient)> {
-        let own = world.incarnations.iter().filter_map(|one| one.report.as_ref().zip(self.get(&one.name)));
+        let own =
+            world.incarnations.iter().filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
         own.chain(
-            world.old.iter().zip(&self.old).filter_map(|(one, client)| Some((one.report.as_ref()?, client))),
+            world
+                .old
+                .iter()
+                .zip(&self.old)
+                .filter_map(|(member, client)| Some((member.report.as_ref()?, client))),
         )
     }
 
-    /// The user that etcd takes the operator for; `None` in plain text without a password.
+    /// Returns the etcd user of the operator, or `None` without client TLS and without a password.
     pub(super) fn user(&self) -> Option<String> {
         let secured = |(endpoint, _): &(Endpoint, _)| Scheme::of(&endpoint.client_url) == Scheme::Https;
         self.http
@@ -98,52 +115,54 @@ impl Clients {
             .or_else(|| self.password().map(|_| ADMIN.to_owned()))
     }
 
-    /// That of the cluster's administrator.
+    /// Returns the admin password.
     pub(super) fn password(&self) -> Option<Password> {
         Some(self.http.credentials().login.as_ref()?.password().clone())
     }
 
-    /// The client of a member.
     pub(super) fn get(&self, name: &MemberName) -> Option<&MemberClient> {
         self.by_name.get(name).map(|(_, client)| client)
     }
 }
 
-/// Asks every member that runs, all at once, and reads the member list through one that knows. Whether it serves is not asked
-/// of a member that the platform vouches for.
+/// Builds the observed state. Queries all running members concurrently, then reads the member list.
+///
+/// The readiness check is skipped for members in [`Observed::ready_by_kubelet`].
 pub async fn look(
     observed: Observed,
     clients: &mut Clients,
     policy: Policy,
     divergence: Option<Divergence>,
 ) -> World {
-    clients.follow(&observed.endpoints, observed.credentials);
+    clients.sync_endpoints(&observed.endpoints, observed.credentials);
     let (mut incarnations, mut successor) = (observed.incarnations, observed.successor);
-    let wanted = observed.desired.version;
+    let desired = observed.desired.version;
     let formed = observed.record.cluster_id.is_some();
-    let asked = incarnations
+    let queries = incarnations
         .iter()
         .chain(successor.iter().filter_map(|successor| successor.member.as_ref()))
-        .map(|one| report(clients, one, wanted, observed.ready_by_kubelet.contains(&one.name), formed));
-    let answers = join_all(asked).await;
+        .map(|member| {
+            report(clients, member, desired, observed.ready_by_kubelet.contains(&member.name), formed)
+        });
+    let answers = join_all(queries).await;
     let mut silent = BTreeMap::new();
     let next = successor.iter_mut().filter_map(|successor| successor.member.as_mut());
-    for (one, answer) in incarnations.iter_mut().chain(next).zip(answers) {
+    for (member, answer) in incarnations.iter_mut().chain(next).zip(answers) {
         match answer {
-            Some(Ok(report)) => one.report = Some(report),
-            Some(Err(silence)) => _ = silent.insert(one.name.clone(), silence),
+            Some(Ok(report)) => member.report = Some(report),
+            Some(Err(silence)) => _ = silent.insert(member.name.clone(), silence),
             None => {}
         }
     }
-    tell_leader(&mut incarnations);
+    fill_in_leader(&mut incarnations);
     let learner = incarnations
         .iter()
-        .find_map(|one| one.report.as_ref().filter(|report| report.learner).map(|report| report.id));
-    let old::Answers { members: old, list } = match observed.record.open_join() {
-        Some(join) => Box::pin(clients.ask_old(join, &observed.cluster, learner)).await,
+        .find_map(|member| member.report.as_ref().filter(|report| report.learner).map(|report| report.id));
+    let source_members::Responses { members: old, list } = match observed.record.open_join() {
+        Some(join) => Box::pin(clients.query_source_members(join, &observed.cluster, learner)).await,
         None => {
             clients.old.clear();
-            old::Answers::default()
+            source_members::Responses::default()
         }
     };
     let membership = match (list, observed.record.cluster_id) {
@@ -153,9 +172,9 @@ pub async fn look(
             Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() }
         }
     };
-    let reports = || incarnations.iter().filter_map(|one| one.report.as_ref());
+    let reports = || incarnations.iter().filter_map(|member| member.report.as_ref());
     let forbidden = divergence.as_ref().is_some_and(|last| last.outcome == Outcome::Forbidden);
-    // A member that does not serve can't be logged in to, whatever the password is.
+    // A login to a member that is not serving fails with any password, so it proves nothing about the role.
     let refuses = |report: &Report| report.term == 0 && (report.ready || clients.password().is_none());
     let missing_role = forbidden || reports().any(refuses);
     World {
@@ -183,38 +202,39 @@ pub async fn look(
     }
 }
 
-/// Where etcd's authentication keeps Status from the operator, each member only says whether it leads itself.
-fn tell_leader(incarnations: &mut [Incarnation]) {
-    let mut reports: Vec<_> = incarnations.iter_mut().filter_map(|one| one.report.as_mut()).collect();
+/// Fills in the leader when etcd's authentication denies the Status call. In that case each member reports
+/// only whether it is the leader itself.
+fn fill_in_leader(incarnations: &mut [Incarnation]) {
+    let mut reports: Vec<_> = incarnations.iter_mut().filter_map(|member| member.report.as_mut()).collect();
     let leader = reports.iter().find(|report| report.leader == Some(report.id)).map(|report| report.id);
     for report in reports.iter_mut().filter(|report| report.leader == Some(MemberId(0))) {
         report.leader = leader;
     }
 }
 
-/// What a member that runs says of itself, or why it does not; `None` of one that does not run.
+/// Returns a member's report or the reason why there is none. Returns `None` if the member is not running.
 async fn report(
     clients: &Clients,
-    one: &Incarnation,
-    wanted: EtcdVersion,
+    member: &Incarnation,
+    desired: EtcdVersion,
     ready_by_kubelet: bool,
     formed: bool,
 ) -> Option<Result<Report, Silence>> {
-    let client = clients.get(&one.name).filter(|_| one.running())?;
+    let client = clients.get(&member.name).filter(|_| member.running())?;
     let answer = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
     match answer {
         Ok(mut report) => {
-            if version::asks_cluster_version(one.version, wanted) {
+            if version::asks_cluster_version(member.version, desired) {
                 report.cluster_version = client.cluster_version().await.ok();
             }
-            if version::asks_raft_snapshots(one.version, wanted) {
+            if version::asks_raft_snapshots(member.version, desired) {
                 report.raft_snapshots = client.raft_snapshots().await.ok();
             }
             Some(Ok(report))
         }
         Err(error) => {
-            tracing::debug!(member = %one.name, %error, "no report");
-            // Later nothing depends on it, and whoever looks for a new leader is not to wait for one more answer.
+            tracing::debug!(member = %member.name, %error, "failed to read member status");
+            // Only bootstrap needs this extra call. Later, it would delay the detection of a new leader.
             let leaderless = !formed && client.has_leader().await == Ok(false);
             let unheard = || Silence::Unheard(format!("{}: {}", error.member, error.message));
             Some(Err(if leaderless { Silence::NoLeader } else { unheard() }))
@@ -222,7 +242,7 @@ async fn report(
     }
 }
 
-/// The member list, read linearizably: through the leader where it is known, else through any member that answers.
+/// Reads the member list linearizably, from the leader if possible and otherwise from another voter.
 async fn membership(
     clients: &Clients,
     incarnations: &[Incarnation],
@@ -230,21 +250,23 @@ async fn membership(
     expected: ClusterId,
 ) -> Membership {
     let unheard = silent.iter().find_map(|(name, silence)| match silence {
-        Silence::Unheard(why) => Some(format!("no member answers ({name} at {why})")),
+        Silence::Unheard(why) => Some(format!("no member responds ({name} at {why})")),
         Silence::NoLeader => None,
     });
-    let mut why = unheard.unwrap_or_else(|| "no member answers".to_owned());
-    for one in in_order_of_asking(incarnations) {
-        let Some(client) = clients.get(&one.name) else { continue };
+    let mut why = unheard.unwrap_or_else(|| "no member responds".to_owned());
+    for member in voters_to_query(incarnations) {
+        let Some(client) = clients.get(&member.name) else { continue };
         match client.members().await {
             Ok((cluster_id, list)) if cluster_id == expected => return Membership::Known(list),
-            Ok((cluster_id, _)) => why = format!("{} belongs to another cluster, {cluster_id}", one.name),
-            // Its `/readyz` has read linearizably just now, so that what it tells its peers since then is no older.
-            Err(Failure { class: Class::Forbidden, .. }) if is_ready(one, expected) => {
+            Ok((cluster_id, _)) => {
+                why = format!("{} belongs to another cluster (ID {cluster_id})", member.name)
+            }
+            // The member's `/readyz` has just done a linearizable read, so its peer endpoint is up to date.
+            Err(Failure { class: Class::Forbidden, .. }) if is_ready(member, expected) => {
                 match client.hearsay().await {
                     Ok(list) => return Membership::Known(list),
                     Err(_) if clients.http.credentials().is_bound() => {
-                        return Membership::Known(as_they_say(incarnations));
+                        return Membership::Known(list_from_reports(incarnations));
                     }
                     Err(error) => why = error.to_string(),
                 }
@@ -255,51 +277,54 @@ async fn membership(
     Membership::Unknown { why, hearsay: hearsay(clients, incarnations).await }
 }
 
-/// The members that were told how to enter the cluster, each as it says itself: all that is known where etcd tells its list to
-/// members alone. One that a person added is not among them.
-fn as_they_say(incarnations: &[Incarnation]) -> Vec<Listed> {
-    let admitted = incarnations.iter().filter_map(|one| Some((one, one.admission.as_ref()?)));
-    let listed = admitted.map(|(one, admission)| Listed {
-        id: one.report.as_ref().map(|report| report.id).or(admission.id).unwrap_or(MemberId(0)),
-        name: one.name.0.clone(),
-        peer_urls: vec![one.peer_url.clone()],
-        learner: one.report.as_ref().is_some_and(|report| report.learner),
+/// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
+/// its list only to members. It omits any member that was added manually.
+fn list_from_reports(incarnations: &[Incarnation]) -> Vec<Listed> {
+    let admitted = incarnations.iter().filter_map(|member| Some((member, member.admission.as_ref()?)));
+    let listed = admitted.map(|(member, admission)| Listed {
+        id: member.report.as_ref().map(|report| report.id).or(admission.id).unwrap_or(MemberId(0)),
+        name: member.name.0.clone(),
+        peer_urls: vec![member.peer_url.clone()],
+        learner: member.report.as_ref().is_some_and(|report| report.learner),
     });
     listed.collect()
 }
 
-fn is_ready(one: &Incarnation, cluster_id: ClusterId) -> bool {
-    one.report.as_ref().is_some_and(|report| report.ready && report.cluster_id == cluster_id)
+fn is_ready(member: &Incarnation, cluster_id: ClusterId) -> bool {
+    member.report.as_ref().is_some_and(|report| report.ready && report.cluster_id == cluster_id)
 }
 
-/// Members that answered, the leader first. A learner can't be asked.
-fn in_order_of_asking(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
-    let mut answering: Vec<_> = incarnations
+/// Returns up to two voters that have a leader, with the leader first. Learners do not serve the member list.
+fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
+    let mut responding: Vec<_> = incarnations
         .iter()
-        .filter_map(|one| {
-            one.report.as_ref().filter(|r| !r.learner && r.leader.is_some()).map(|report| (one, report))
+        .filter_map(|member| {
+            member.report.as_ref().filter(|r| !r.learner && r.leader.is_some()).map(|report| (member, report))
         })
         .collect();
-    answering.sort_by_key(|(_, report)| report.leader != Some(report.id));
-    // Two are enough: without a quorum none of them answers, and each takes its whole deadline.
-    answering.into_iter().map(|(one, _)| one).take(2).collect()
+    responding.sort_by_key(|(_, report)| report.leader != Some(report.id));
+    // Two are enough: without a quorum, every attempt runs until its deadline and fails.
+    responding.into_iter().map(|(member, _)| member).take(2).collect()
 }
 
-/// What any running member says without a quorum, on its peer URL.
+/// Returns the longest member list that a running member serves on its peer URL. This needs no quorum, so the
+/// list may be stale.
 async fn hearsay(clients: &Clients, incarnations: &[Incarnation]) -> Vec<Listed> {
-    let asked = incarnations.iter().filter(|one| one.running()).filter_map(|one| clients.get(&one.name));
-    let answers = join_all(asked.map(MemberClient::hearsay)).await;
+    let queries =
+        incarnations.iter().filter(|member| member.running()).filter_map(|member| clients.get(&member.name));
+    let answers = join_all(queries.map(MemberClient::hearsay)).await;
     answers.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
 
-/// The member to ask for a change of the membership: the leader, since etcd's own checks are those of whom one asks.
-pub(super) fn spokesman<'c>(
+/// Returns the client of a ready member other than `not`. Prefers the leader, because the member that
+/// receives a membership change runs etcd's safety checks.
+pub(super) fn preferred_client<'c>(
     clients: &'c Clients,
     world: &World,
     not: Option<MemberId>,
 ) -> Option<&'c MemberClient> {
     clients
-        .answering(world)
+        .responding(world)
         .filter(|(report, _)| report.ready && Some(report.id) != not)
         .min_by_key(|(report, _)| report.leader != Some(report.id))
         .map(|(_, client)| client)
@@ -314,20 +339,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn hanging_up_closes_the_connections() {
+    async fn disconnect_closes_the_connections() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let endpoint = Endpoint { client_url: url.clone(), peer_url: url, metrics_url: None };
         let name = MemberName("a".to_owned());
         let mut clients = Clients::new(Arc::new(Metrics::of_operator()));
-        clients.follow(&BTreeMap::from([(name.clone(), endpoint)]), Credentials::default());
-        // Whoever listens never answers, so that the call ends by its deadline and the connection stays.
+        clients.sync_endpoints(&BTreeMap::from([(name.clone(), endpoint)]), Credentials::default());
+        // The listener never responds, so the call times out and the connection stays open.
         let client = clients.get(&name).unwrap().clone();
         let (report, accepted) = tokio::join!(client.report(), listener.accept());
         assert!(report.is_err());
         let (mut stream, _) = accepted.unwrap();
         drop(client);
-        clients.hang_up();
+        clients.disconnect();
         let end = async { while stream.read(&mut [0; 1024]).await.unwrap() > 0 {} };
         tokio::time::timeout(Duration::from_secs(5), end).await.expect("the connection is closed");
     }

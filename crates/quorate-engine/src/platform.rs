@@ -1,4 +1,4 @@
-//! What a platform is: a few verbs about members. There are three: one machine, several hosts, and Kubernetes.
+//! The interface between the reconciler and a platform: local mode, several hosts or Kubernetes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,60 +15,63 @@ use quorate_plan::{
     version::Minor,
 };
 
-/// What a platform sees of one cluster. The members' own words are added by the engine.
+/// A platform's observation of one cluster. The reconciler adds the members' own reports.
 #[derive(Debug, Clone)]
 pub struct Observed {
     /// The name of the cluster.
     pub cluster: String,
-    /// What tells it from another of the same name.
+    /// Distinguishes the cluster from others with the same name.
     pub uid: String,
-    /// Counts the edits of the spec.
+    /// The generation of the spec, which increases with each edit.
     pub generation: Option<i64>,
-    /// The spec, checked.
+    /// The validated spec.
     pub desired: Desired,
-    /// The facts that can't be observed again.
+    /// The persisted facts that cannot be observed again.
     pub record: Record,
     /// The members that exist.
     pub incarnations: Vec<Incarnation>,
-    /// What is known of the certificates.
+    /// The state of the peer and client certificates.
     pub certificates: Sides<Certificates>,
-    /// The snapshots of the data that are kept for changes of the minor version.
+    /// The snapshots taken before changes of the minor version.
     pub snapshots: Vec<Snapshot>,
-    /// The members of a former cluster of this name whose volumes are still there.
+    /// The members of a former cluster with this name whose volumes still exist.
     pub orphaned_volumes: Vec<MemberName>,
-    /// The cluster that is to take the place of this one, with other data.
+    /// The cluster that will replace this cluster with different data.
     pub successor: Option<Successor>,
-    /// How its backups go; `None` while the platform does not know yet.
+    /// The state of the backups, or `None` if the platform does not know it yet.
     pub backups: Option<Backups>,
-    /// What came back, if its data is from a restore.
+    /// A description of the restored data, if the cluster was restored.
     pub restored: Option<String>,
-    /// By which members get addresses that are known before their places are; `None` where each place gets its own.
+    /// The domain that gives a member its addresses before the member is created. `None` if addresses are
+    /// assigned at creation.
     pub domain: Option<PeerDomain>,
-    /// The hosts, each for one member; none where the platform finds places by itself.
+    /// The hosts, each of which runs one member. Empty if the platform places members itself.
     pub hosts: Vec<Host>,
-    /// How they are talked to.
+    /// The credentials for connecting to the members.
     pub credentials: Credentials,
-    /// Where each of them is reached.
+    /// The URLs of each member.
     pub endpoints: BTreeMap<MemberName, Endpoint>,
-    /// Those that somebody else sees serve, by asking the same `/readyz` again and again: on Kubernetes the kubelet.
+    /// The members that the platform already knows to be ready. On Kubernetes, the kubelet polls `/readyz`.
     pub ready_by_kubelet: BTreeSet<MemberName>,
-    /// Those that were started for the first time, as long as no record says so.
+    /// The members whose first start is not recorded yet.
     pub first_starts: Vec<MemberName>,
 }
 
-/// The verbs. Each is done when its future is ready, and doing one again after a crash does no harm.
+/// The operations that the reconciler needs from a platform.
+///
+/// An operation is complete when its future resolves. Each must be safe to repeat after a crash.
 pub trait Platform {
-    /// Why a verb failed, in words for a person.
+    /// The error of an operation. Its message is shown to users.
     type Error: Error + Send + Sync + 'static;
 
-    /// Puts right what the cluster has once, such as its Services, and what its members have beside etcd. Answers what it had to
-    /// leave as it is, in words: the status tells that of the spec.
+    /// Creates or repairs the cluster-wide resources, such as Services, and the members' resources other than
+    /// etcd. Returns a status message for each part of the spec that could not be applied.
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
-    /// Looks at everything. It only reads.
+    /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
-    /// Records that members were started for the first time: an empty volume is a lost one from then on.
+    /// Records the first start of members. From then on, an empty volume means that data was lost.
     fn record_starts(&self, members: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Writes the serial down, then makes a place for a member of this name, made from this recipe.
+    /// Persists `serial`, then allocates the resources of a new member from the member template `recipe`.
     fn reserve(
         &self,
         name: &MemberName,
@@ -76,57 +79,59 @@ pub trait Platform {
         recipe: &Recipe,
         admission: Option<&Admission>,
     ) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Makes a member of a volume that a former cluster of this name left; `alone` when no other volume is left.
+    /// Creates a member on a volume left by a former cluster with this name. `alone` is set if no other
+    /// volume is left.
     fn adopt(
         &self,
         name: &MemberName,
         alone: bool,
         transport: &Transport,
     ) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Records how a member enters the cluster.
+    /// Records the bootstrap settings with which a member joins the cluster.
     fn admit(
         &self,
         name: &MemberName,
         admission: &Admission,
     ) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Starts a member's process on its data, with or without etcd's initial corruption check. Refuses when the data is
-    /// gone.
+    /// Starts a member's process. `check` enables etcd's initial corruption check. Must fail if the member
+    /// has lost its data.
     fn start(&self, name: &MemberName, check: bool) -> impl Future<Output = Result<(), Self::Error>>;
     /// Stops a member's process and keeps its data.
     fn stop(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Makes a member anew from another recipe, on the data it has. Its process ends, if it runs.
+    /// Recreates a member from another member template and keeps its data. A running process is stopped.
     fn recreate(&self, name: &MemberName, recipe: &Recipe) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Begins to take a snapshot of the data through a member, and keeps it: what becomes of it shows in later looks.
+    /// Starts saving a snapshot from a member. Later observations report the result.
     fn snapshot(&self, name: &MemberName, to: Minor) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Makes a new authority of the cluster's own. The first of a side signs at once, a further one is only trusted yet.
-    /// There is at most one of those.
+    /// Creates a CA for the cluster. The first CA of `side` signs immediately. An additional CA is only
+    /// trusted at first, and there is at most one such CA.
     fn add_authority(&self, side: Side) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Lets an authority sign from now on.
+    /// Makes a CA the signer of new certificates.
     fn use_authority(&self, side: Side, id: &AuthorityId) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Forgets an authority that does not sign (any more).
+    /// Removes a CA that is not the signer.
     fn drop_authority(&self, side: Side, id: &AuthorityId) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Records that clients are told to leave a member, or that they may come back.
+    /// Records whether clients are being drained from a member.
     fn drain(&self, name: &MemberName, draining: bool) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Ends a member's process, if any, and deletes it with its data. Where another cluster takes the place of this one, the data
-    /// is set aside instead, for whoever wants it back.
+    /// Stops a member and deletes it with its data. If a successor replaces the cluster, the data is moved
+    /// aside instead, so that it can be recovered.
     fn discard(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Records that the cluster formed.
+    /// Records that the cluster has formed.
     fn record_formed(&self, cluster_id: ClusterId) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Records how far the join of the cluster is.
+    /// Records the progress of a migration.
     fn record_join(&self, join: &Join) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Makes sure, by a read that is newer than any write before it, that what is about to be removed or deleted is what
-    /// the look showed.
+    /// Verifies with an uncached, consistent read that the member to be removed or deleted still matches the
+    /// last observation.
     fn confirm(&self, step: &Step) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Lets clients reach the members in `open`, and not those in `closed`.
+    /// Routes clients to the members in `open`, and away from the members in `closed`.
     fn serve(
         &self,
         open: &[MemberName],
         closed: &[MemberName],
     ) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Sees to it that the wanted users whom etcd has get their certificates. What fails of that keeps no member from being looked after.
+    /// Issues certificates to the desired users that exist in etcd. A failure must not block the
+    /// reconciliation of members.
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World);
-    /// Shows the status to people.
+    /// Publishes the status of the cluster.
     fn publish(&self, status: &ClusterStatus) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Ready as soon as something changed since the last look. It may be ready for no reason.
+    /// Resolves when something has changed since the last observation. Spurious wakeups are allowed.
     fn changed(&self) -> impl Future<Output = ()>;
 }

@@ -1,14 +1,14 @@
-//! How long to rest between two passes.
+//! The interval between reconcile passes.
 
 use std::time::Duration;
 
 use quorate_plan::{Decision, Policy};
 use tokio::time::Instant;
 
-/// How soon a wait is looked at again at first; each further look takes half as long again, up to what the plan says.
+/// The first interval of a `Wait`. It grows by 50% with each pass, up to the limit in the decision.
 const FIRST_INTERVAL: Duration = Duration::from_millis(150);
 
-/// How long to rest between passes: shortly while something is about to happen, and longer the longer nothing does.
+/// A back-off that starts short during an operation and grows while nothing changes.
 #[derive(Debug, Default)]
 pub(super) struct PollInterval {
     waited: u32,
@@ -16,7 +16,7 @@ pub(super) struct PollInterval {
 }
 
 impl PollInterval {
-    pub(super) fn rest(&mut self, decision: &Decision, policy: &Policy) -> Duration {
+    pub(super) fn next(&mut self, decision: &Decision, policy: &Policy) -> Duration {
         match decision {
             Decision::Act { .. } => {
                 *self = Self::default();
@@ -29,9 +29,9 @@ impl PollInterval {
             }
             Decision::Settled => {
                 self.waited = 0;
-                // By time and not by looks: events wake passes in flurries.
-                let calm = self.settled.get_or_insert_with(Instant::now).elapsed();
-                calm.max(policy.rest).min(policy.longest_rest)
+                // Back off by elapsed time rather than by count, because events trigger passes in bursts.
+                let settled_for = self.settled.get_or_insert_with(Instant::now).elapsed();
+                settled_for.max(policy.rest).min(policy.longest_rest)
             }
         }
     }
@@ -44,26 +44,26 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_stays_as_it_is_is_looked_at_ever_less_often() {
+    async fn the_interval_grows_while_nothing_changes() {
         let policy = Policy::kubernetes();
         let mut interval = PollInterval::default();
         let wait = Decision::Wait { operation: None, reason: String::new(), again: Duration::from_secs(1) };
         let operation = Operation { kind: OperationKind::ScaleOut, member: None, since: None };
         let act = Decision::Act { steps: Vec::new(), operation, reason: String::new() };
-        let mut rests = async |decision, looks| {
-            let mut rests = Vec::new();
-            for _ in 0..looks {
-                let rest = interval.rest(decision, &policy);
+        let mut intervals = async |decision, passes| {
+            let mut intervals = Vec::new();
+            for _ in 0..passes {
+                let rest = interval.next(decision, &policy);
                 tokio::time::advance(rest).await;
-                rests.push(rest.as_millis());
+                intervals.push(rest.as_millis());
             }
-            rests
+            intervals
         };
-        assert_eq!(rests(&wait, 8).await, [150, 225, 337, 506, 759, 1000, 1000, 1000]);
-        assert_eq!(rests(&Decision::Settled, 5).await, [20_000, 20_000, 40_000, 60_000, 60_000]);
-        assert_eq!(rests(&wait, 2).await, [150, 225]);
-        assert_eq!(rests(&Decision::Settled, 1).await, [20_000]);
-        assert_eq!(rests(&act, 2).await, [0, 0]);
-        assert_eq!(rests(&wait, 1).await, [150]);
+        assert_eq!(intervals(&wait, 8).await, [150, 225, 337, 506, 759, 1000, 1000, 1000]);
+        assert_eq!(intervals(&Decision::Settled, 5).await, [20_000, 20_000, 40_000, 60_000, 60_000]);
+        assert_eq!(intervals(&wait, 2).await, [150, 225]);
+        assert_eq!(intervals(&Decision::Settled, 1).await, [20_000]);
+        assert_eq!(intervals(&act, 2).await, [0, 0]);
+        assert_eq!(intervals(&wait, 1).await, [150]);
     }
 }

@@ -13,19 +13,19 @@ use quorate_plan::{
 
 use super::*;
 
-/// A place where there is nothing yet, and where nothing that is done leaves a trace. It counts how often it is looked at.
+/// A platform that has no members and ignores every operation. It counts its observations.
 #[derive(Default)]
-struct Nowhere(AtomicUsize);
+struct EmptyPlatform(AtomicUsize);
 
 macro_rules! does_nothing {
-    ($($verb:ident($($of:ty),*);)+) => {
-        $(async fn $verb(&self, $(_: $of),*) -> Result<(), Infallible> {
+    ($($method:ident($($of:ty),*);)+) => {
+        $(async fn $method(&self, $(_: $of),*) -> Result<(), Infallible> {
             Ok(())
         })+
     };
 }
 
-impl Platform for Nowhere {
+impl Platform for EmptyPlatform {
     type Error = Infallible;
 
     fn hand_out(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
@@ -85,36 +85,36 @@ impl Platform for Nowhere {
 }
 
 #[tokio::test]
-async fn what_is_to_be_done_is_not_decided_on_the_word_of_others() {
-    let mut engine = Engine::new(Nowhere::default(), Policy::default(), Arc::default(), None);
-    let looks = |engine: &Engine<Nowhere>| engine.platform().0.swap(0, Ordering::Relaxed);
-    engine.at_rest = true;
+async fn steps_are_not_decided_from_kubelet_readiness() {
+    let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
+    let observations = |engine: &Engine<EmptyPlatform>| engine.platform().0.swap(0, Ordering::Relaxed);
+    engine.settled = true;
     let pass = engine.pass().await.unwrap();
     assert!(!pass.outcomes.is_empty(), "{:?}", pass.decision);
-    assert_eq!(looks(&engine), 2, "as if it were at rest, and then with its own eyes");
+    assert_eq!(observations(&engine), 2, "once with the kubelet's readiness, and once without");
     engine.pass().await.unwrap();
-    assert_eq!(looks(&engine), 1, "it is not at rest any more");
+    assert_eq!(observations(&engine), 1, "the cluster is no longer settled");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_leads_no_more_ends_the_rest() {
-    let mut engine = Engine::new(Nowhere::default(), Policy::kubernetes(), Arc::default(), None);
+async fn a_lost_leader_ends_the_wait_early() {
+    let mut engine = Engine::new(EmptyPlatform::default(), Policy::kubernetes(), Arc::default(), None);
     let pass = engine.pass().await.unwrap();
     let name = MemberName("demo-x".into());
     engine.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status });
     let minute = Duration::from_secs(60);
-    let rested = async |engine: &Engine<Nowhere>| {
+    let waited = async |engine: &Engine<EmptyPlatform>| {
         let start = Instant::now();
         engine.rest(minute).await;
         start.elapsed()
     };
-    engine.at_rest = true;
-    assert!(rested(&engine).await >= minute, "nobody is asked whose connection was not kept");
-    // Nobody listens there.
+    engine.settled = true;
+    assert!(waited(&engine).await >= minute, "the leader is not polled without an open connection");
+    // Nothing listens on this port.
     let url = "http://127.0.0.1:1".to_owned();
     let endpoint = Endpoint { client_url: url.clone(), peer_url: url, metrics_url: None };
-    engine.clients.follow(&BTreeMap::from([(name, endpoint)]), Credentials::default());
-    assert!(rested(&engine).await < minute);
-    engine.at_rest = false;
-    assert!(rested(&engine).await >= minute, "while something happens passes come soon enough");
+    engine.clients.sync_endpoints(&BTreeMap::from([(name, endpoint)]), Credentials::default());
+    assert!(waited(&engine).await < minute);
+    engine.settled = false;
+    assert!(waited(&engine).await >= minute, "the leader of an unsettled cluster is not polled");
 }

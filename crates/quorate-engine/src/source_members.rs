@@ -1,0 +1,65 @@
+//! Queries the source members of a cluster that is being migrated.
+
+use futures::future::join_all;
+use quorate_etcd::MemberClient;
+use quorate_plan::{ClusterId, Listed, MemberId, OldMember, Report, Scheme};
+
+/// The responses of a set of source members.
+#[derive(Default)]
+pub(super) struct Responses {
+    /// One entry for each client, in the same order.
+    pub members: Vec<OldMember>,
+    /// The member list, if any member returned it for the expected cluster.
+    pub list: Option<Vec<Listed>>,
+}
+
+/// Queries all source members concurrently.
+pub(super) async fn query_all(
+    clients: &[MemberClient],
+    cluster: ClusterId,
+    learner: Option<MemberId>,
+) -> Responses {
+    let answers = join_all(clients.iter().map(|client| query(client, cluster, learner))).await;
+    let (members, lists): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+    Responses { members, list: lists.into_iter().flatten().next() }
+}
+
+impl Responses {
+    /// Returns the client URLs of listed source members that did not respond through `clients`. These members
+    /// were added or changed their address after the migration began. `own` is the Quorate cluster's name.
+    pub async fn undiscovered_urls(&self, clients: &[MemberClient], own: &str) -> Option<Vec<String>> {
+        let answered =
+            |id| self.members.iter().flat_map(|member| &member.report).any(|report| report.id == id);
+        let others =
+            self.list.iter().flatten().filter(|member| !member.name.is_empty() && !member.is_named_for(own));
+        let missing: Vec<_> = others.map(|member| member.id).filter(|id| !answered(*id)).collect();
+        missing.first()?;
+        let serves = |member: &OldMember| member.report.as_ref().is_some_and(|report| report.ready);
+        let (serving, client) = self.members.iter().zip(clients).find(|(member, _)| serves(member))?;
+        let is_new = |url: &String| {
+            Scheme::of(url) == Scheme::of(&serving.client_url)
+                && self.members.iter().all(|member| member.client_url != *url)
+        };
+        let advertised = client.client_urls().await.ok()?.into_iter();
+        Some(advertised.filter(|(id, url)| missing.contains(id) && is_new(url)).map(|(_, url)| url).collect())
+    }
+}
+
+/// Queries one source member. A linearizable read checks its health, because etcd has no `/readyz` before
+/// 3.5.11.
+async fn query(
+    client: &MemberClient,
+    cluster: ClusterId,
+    learner: Option<MemberId>,
+) -> (OldMember, Option<Vec<Listed>>) {
+    let reached = async { client.has_reached(learner?).await.ok() };
+    let (report, list, reached) = tokio::join!(client.report_of_ready(), client.members(), reached);
+    let list = list.ok().filter(|(id, _)| *id == cluster).map(|(_, list)| list);
+    let report = report.ok().filter(|report| report.cluster_id == cluster);
+    let member = OldMember {
+        client_url: client.endpoint().client_url.clone(),
+        report: report.map(|report| Report { ready: report.ready && list.is_some(), ..report }),
+        misses_learner: reached == Some(false),
+    };
+    (member, list)
+}
