@@ -1,48 +1,50 @@
-//! What is known of members beside their reports: why one is silent, and what etcd refuses to the operator.
+//! Why a member did not report its status, and which permission the operator lacks in etcd.
 
 use std::fmt;
 
 use super::auth::ADMIN;
 
-/// Why a member that runs did not say how it is.
+/// The reason why a running member did not report its status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Silence {
-    /// Its etcd runs and says that it knows no leader.
+    /// etcd is running and responded that it has no leader.
     NoLeader,
-    /// Nothing was heard of it, in words.
+    /// The member did not respond. Holds the error message.
     Unheard(String),
 }
 
-/// etcd's authentication is on, and the operator has not the role `root`.
+/// etcd authentication is enabled, and the operator does not have the `root` role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingRole {
-    /// The user that etcd takes the operator for: the common name of its certificate, or that of its password. `None` without both.
+    /// The etcd user of the operator: the common name of its certificate, or the user that it logs in as with
+    /// a password. `None` if it has neither.
     pub user: Option<String>,
 }
 
-/// As whom the operator signs its own certificates.
+/// The common name of the operator's own client certificates, and therefore its etcd user name.
 pub const OPERATOR: &str = "quorate-operator";
 
-/// What is the matter, and what to do.
+/// Describes the problem and how to fix it.
 impl fmt::Display for MissingRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user.as_deref().unwrap_or(OPERATOR);
         let password = if user == ADMIN { "" } else { " --no-password" };
-        f.write_str("etcd's authentication is on, and the operator ")?;
+        f.write_str("etcd authentication is enabled, and the operator ")?;
         match &self.user {
             Some(_) if user == ADMIN => {
-                f.write_str("can't log in with the password of the cluster's login (a Secret, or a folder)")?
+                f.write_str("cannot log in with the cluster's admin credentials (a Secret or a directory)")?
             }
-            Some(user) => write!(f, "is the user {user}, which has not the role root")?,
+            Some(user) => write!(f, "connects as user {user}, which does not have the root role")?,
             None => write!(
                 f,
-                "has no user in plain text: with spec.tls.client.mode: Managed it is the user {user}, which needs the role root"
+                "has no user without client TLS; with spec.tls.client.mode: Managed it connects as user \
+                 {user}, which needs the root role"
             )?,
         }
         write!(
             f,
-            " (`etcdctl user add {user}{password}`, `etcdctl user grant-role {user} root`). Until then members are started \
-             and clients sent to them, and nobody joins or leaves"
+            " (run `etcdctl user add {user}{password}` and `etcdctl user grant-role {user} root`). Until \
+             then, members are started and serve clients, but none can be added or removed"
         )
     }
 }

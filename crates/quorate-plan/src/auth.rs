@@ -1,7 +1,8 @@
-//! etcd's users and roles: as they are, as they are wanted, and what changes them.
+//! etcd users and roles: their current state, their desired state, and the changes between the two.
 //!
-//! The user `billing` is Quorate's if there is a role `quorate:billing`. That role is made first and deleted last, so whatever a
-//! crash leaves is found again, and everything without such a role is people's.
+//! Quorate manages the user `billing` if the role `quorate:billing` exists. That role is created first and
+//! deleted last, so anything that a crash leaves behind is found again. Users without such a role are
+//! unmanaged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,97 +10,100 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The user without whom etcd does not turn authentication on, and the role that may do everything.
+/// The user that must exist before etcd enables authentication, and the role that has all permissions.
 pub const ROOT: &str = "root";
-/// The user of the certificate that all clients share, and with which backups are taken.
+/// The user of the shared client certificate, which backups also use.
 pub const CLIENT: &str = "client";
-/// The user with a password and the role root: the operator, backups and people, wherever a certificate makes no user.
+/// The user with a password and the `root` role. The operator, backups and administrators log in as this user
+/// when a client certificate cannot identify them.
 pub const ADMIN: &str = "quorate-admin";
-/// How the names of all roles begin that Quorate makes.
+/// The name prefix of all roles that Quorate creates.
 pub const OWN: &str = "quorate:";
-/// How the name of the empty role begins that says when access was taken away.
+/// The name prefix of the empty role that records when access was revoked.
 pub(super) const REVOKED: &str = "quorate::revoked:";
 
-/// What may be done with keys.
+/// The operations that are permitted on keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum May {
-    /// Get and watch.
+    /// Get and watch keys.
     Read,
-    /// Put and delete.
+    /// Put and delete keys.
     Write,
-    /// Both.
+    /// Get, watch, put and delete keys.
     ReadWrite,
 }
 
 /// A permission of a role.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permission {
-    /// The first key.
+    /// The first key of the range.
     pub from: Vec<u8>,
-    /// The first key after the range; a single zero for a range without an end.
+    /// The exclusive end of the range. A single zero byte means that the range is unbounded.
     pub to: Vec<u8>,
-    /// What may be done.
+    /// The permitted operations.
     pub may: May,
 }
 
 impl Permission {
-    /// Whether both are about the same keys.
+    /// Returns whether both permissions cover the same key range.
     pub fn has_range_of(&self, other: &Self) -> bool {
         (&self.from, &self.to) == (&other.from, &other.to)
     }
 
-    /// Whether it lets all keys of another one be read.
+    /// Returns whether this permission grants read access to every key in the range of `other`.
     pub(super) fn reads(&self, other: &Self) -> bool {
         let as_far = self.to == [0] || (other.to != [0] && !other.to.is_empty() && self.to >= other.to);
         self.may != May::Write && self.from <= other.from && as_far
     }
 }
 
-/// The users that are wanted, by their names in etcd.
+/// The desired users and their permissions, by etcd user name.
 pub type Users = BTreeMap<String, Vec<Permission>>;
 
 /// etcd's auth store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AuthStore {
-    /// The user that etcd takes the operator for.
+    /// The etcd user that the operator connects as.
     pub operator: String,
-    /// While users are to have passwords: the empty role of those who have the one of today. etcd tells nothing of passwords.
+    /// The empty role that marks users who have the current password, because etcd reveals nothing about
+    /// passwords. `None` if users do not need passwords.
     pub password_role: Option<String>,
-    /// Whether authentication is on.
+    /// Whether authentication is enabled.
     pub enabled: bool,
-    /// Counts the changes.
+    /// The auth revision, which counts changes to the store.
     pub revision: u64,
     /// All users, with their roles.
     pub users: BTreeMap<String, Vec<String>>,
-    /// The roles that Quorate made.
+    /// The roles that Quorate created, with their permissions.
     pub roles: BTreeMap<String, Vec<Permission>>,
 }
 
-/// One call that changes it. Each fails the requests that are under way, so only differences are written.
+/// An etcd call that changes the auth store. Every change fails the requests in flight, so only differences
+/// are written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuthChange {
-    /// Make a role.
+    /// Create a role.
     RoleAdd(String),
-    /// Give a role a permission, in place of one for the same range.
+    /// Grant a permission to a role, replacing any permission for the same range.
     RoleGrant(String, Permission),
-    /// Take a range from a role.
+    /// Revoke a role's permission for a range.
     RoleRevoke(String, Permission),
     /// Delete a role.
     RoleDelete(String),
-    /// Make a user without a password.
+    /// Create a user without a password.
     UserAdd(String),
-    /// Make a user with its password. One that was made without can never get any.
+    /// Create a user with a password. A user that was created without a password can never be given one.
     UserAddWithPassword(String),
-    /// Give a user a role.
+    /// Grant a role to a user.
     UserGrant(String, String),
     /// Delete a user.
     UserDelete(String),
-    /// Turn authentication on or off.
+    /// Enable or disable authentication.
     Switch(bool),
 }
 
 impl AuthChange {
-    /// etcd's name of the call.
+    /// Returns the name of the etcd RPC.
     pub fn name(&self) -> &'static str {
         match self {
             Self::RoleAdd(_) => "RoleAdd",
@@ -115,24 +119,24 @@ impl AuthChange {
     }
 }
 
-/// How far a wanted user is.
+/// The state of a desired user in etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UserState {
-    /// etcd has it as it is wanted. Only then does it get a certificate.
+    /// The user exists with the desired permissions. A certificate is issued only in this state.
     Ready,
-    /// Not yet.
+    /// The user has not been created or updated yet.
     Pending,
-    /// People made a user of that name, and a certificate would be a key to all that they gave it.
+    /// An unmanaged user has this name. A certificate would grant all of that user's permissions.
     Taken,
 }
 
-/// The role of a user.
+/// Returns the name of the role that Quorate creates for a user.
 pub(super) fn role_of(user: &str) -> String {
     format!("{OWN}{user}")
 }
 
 impl AuthStore {
-    /// How far a user is that is wanted with these permissions.
+    /// Returns the state of a user that should have the permissions `wanted`.
     pub fn state(&self, user: &str, wanted: &[Permission]) -> UserState {
         let role = role_of(user);
         let same = |held| BTreeSet::from_iter(held) == BTreeSet::from_iter(wanted);
@@ -148,34 +152,35 @@ impl AuthStore {
         }
     }
 
-    /// When access was taken away, as long as members may be older, with the roles that say so.
+    /// Returns the times at which access was revoked, each with the role that records it. A record is kept
+    /// until all members have restarted.
     pub(super) fn revocations(&self) -> impl Iterator<Item = (Timestamp, &String)> {
         self.roles.keys().filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
     }
 
-    /// Whether a user is to have a password, and is not known to have that of today.
+    /// Returns whether a user needs a password and is not known to have the current one.
     pub(super) fn lacks_password(&self, user: &str) -> bool {
         self.password_role
             .as_ref()
             .is_some_and(|role| self.users.get(user).is_none_or(|roles| !roles.contains(role)))
     }
 
-    /// Does what etcd did, so that a thousand users need not be read again.
+    /// Applies a change that etcd has accepted, which avoids reading all users again.
     pub fn apply(&mut self, change: &AuthChange) {
         self.revision += u64::from(*change != AuthChange::Switch(true));
         match change.clone() {
             AuthChange::RoleAdd(role) => _ = self.roles.entry(role).or_default(),
             AuthChange::RoleGrant(role, permission) => {
                 let held = self.roles.entry(role).or_default();
-                held.retain(|one| !one.has_range_of(&permission));
+                held.retain(|existing| !existing.has_range_of(&permission));
                 held.push(permission);
             }
             AuthChange::RoleRevoke(role, permission) => {
-                self.roles.entry(role).or_default().retain(|one| !one.has_range_of(&permission));
+                self.roles.entry(role).or_default().retain(|existing| !existing.has_range_of(&permission));
             }
             AuthChange::RoleDelete(role) => {
                 self.roles.remove(&role);
-                self.users.values_mut().for_each(|roles| roles.retain(|one| *one != role));
+                self.users.values_mut().for_each(|roles| roles.retain(|name| *name != role));
             }
             AuthChange::UserAdd(user) | AuthChange::UserAddWithPassword(user) => {
                 _ = self.users.entry(user).or_default()

@@ -1,40 +1,40 @@
-//! What is known of a cluster's backups. It is shown to people, and no decision depends on it.
+//! The state of a cluster's backups. It is only reported in the status, and no decision depends on it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How the backups of a cluster go.
+/// The state of a cluster's backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Backups {
-    /// The newest one that was verified.
+    /// The newest verified backup.
     pub newest: Option<VerifiedBackup>,
-    /// Why the last one failed, if it did.
+    /// The error of the last backup, if it failed.
     pub failure: Option<String>,
-    /// How changes between them are recorded; `None` unless the spec asks for it.
+    /// The state of the change log recorder. `None` unless the spec enables it.
     pub recording: Option<Recording>,
 }
 
-/// A backup that was restored for a test and held what the cluster held.
+/// A backup that passed verification: a test restore produced the same data as the cluster had.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct VerifiedBackup {
-    /// Where it lies in the store.
+    /// The location of the backup in the backup store.
     pub place: String,
-    /// The revision of its data.
+    /// The etcd revision of the backup.
     pub revision: i64,
-    /// Its size in bytes.
+    /// The size of the backup, in bytes.
     pub bytes: i64,
-    /// The time of its data.
+    /// The point in time that the backup captures.
     pub time: String,
 }
 
-/// Whether changes get into the store.
+/// The state of the change log recorder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Recording {
-    /// It is too early to tell.
+    /// The recorder has just started, and its state is not known yet.
     Starts,
-    /// They do.
+    /// Changes are being written to the backup store.
     Works,
-    /// They don't, for this reason.
+    /// Changes are not being written. Holds the error message.
     Fails(String),
 }

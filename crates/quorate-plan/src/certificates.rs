@@ -1,8 +1,8 @@
-//! Certificates: what is known of them, when a leaf is due for another one, and until when they are valid.
+//! The observed state of certificates and CAs, their expiry, and when a certificate must be reissued.
 //!
-//! Whoever keeps certificates fills these values from what it parsed. How an authority takes over from another one is
-//! decided in `authorities`; a leaf disrupts nobody (etcd reads it anew for each connection), so the platform makes it
-//! itself, whenever [`leaf_due`] says so.
+//! The platform that stores the certificates parses them into these types. CA rotation is decided in
+//! `rules::authorities`. Reissuing a leaf certificate causes no disruption, because etcd reloads it for every
+//! connection, so the platform does that on its own whenever [`leaf_due`] returns a reason.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,31 +11,33 @@ use serde::{Deserialize, Serialize};
 
 use super::transport::{AuthorityId, Listen};
 
-/// How long before it was made a certificate begins to be valid: clocks differ, and one that is wrong by an hour, as after a
-/// mistaken time zone, is to cut nobody off.
+/// How far the start of a certificate's validity is backdated. This tolerates clock skew, including a clock
+/// that is an hour off because of a wrong time zone.
 pub const BACKDATED: Duration = Duration::from_secs(2 * 3600);
 
-/// Who a side's certificates are from.
+/// The source of the peer or client certificates.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Source {
-    /// Nobody: plain text.
+    /// No certificates: connections use plaintext.
     #[default]
     None,
-    /// An authority of the cluster's own, which the operator keeps.
+    /// A per-cluster CA that the operator manages.
     Managed,
-    /// A person or another program: they are taken as they come.
+    /// An administrator or another program provides the certificates, and they are used as they are.
     Given,
 }
 
 impl Source {
-    /// Who they are from: whom the spec asks for, and when it says nothing an authority of the cluster's own in a new
-    /// cluster, while one that is there stays as it is. `members` and `left`: how its members listen on that side, and how
-    /// those did whose volumes a former cluster left.
+    /// Returns the source to use for peer or client TLS. `members` is how the existing members listen, and
+    /// `left` is how the members listened whose volumes a previous cluster left behind.
     ///
-    /// Such volumes count more than the spec until a cluster formed over them: etcd's list has URLs under TLS then, and a
-    /// member has to listen there before it can be told otherwise.
+    /// The spec (`asked`) decides. If it names no source, a new cluster gets a managed CA, and an existing
+    /// cluster keeps its mode.
+    ///
+    /// Leftover volumes that used TLS override the spec until the cluster has formed on them. Their member
+    /// list has `https` URLs, and the members must listen there before the URLs can be changed.
     pub fn of(asked: Option<Self>, formed: bool, members: &[Listen], left: &[Listen]) -> Self {
-        let under_tls = |all: &[Listen]| all.iter().any(|one| *one != Listen::Plain);
+        let under_tls = |all: &[Listen]| all.iter().any(|listen| *listen != Listen::Plain);
         match asked {
             Some(Self::None) | None if !formed && under_tls(left) => Self::Managed,
             Some(asked) => asked,
@@ -45,12 +47,12 @@ impl Source {
         }
     }
 
-    /// Whether that side is to be under TLS.
+    /// Returns whether this source enables TLS.
     pub fn under_tls(self) -> bool {
         self != Self::None
     }
 
-    /// As the status calls it.
+    /// Returns the name that the status shows.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "None",
@@ -60,50 +62,51 @@ impl Source {
     }
 }
 
-/// What is known of the certificates of one side. It is filled as long as some member listens under TLS on that side, also
-/// while the spec does not want it any more.
+/// The observed peer or client certificates. They are observed for as long as any member has a TLS listener
+/// of that kind, even after the spec has disabled TLS.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Certificates {
-    /// The authorities that members and clients shall trust, the oldest first.
+    /// The CAs that members and clients should trust, oldest first.
     pub authorities: Vec<Authority>,
-    /// The one that signs; `None` while there is none of the cluster's own.
+    /// The CA that issues certificates. `None` if the cluster has no managed CA.
     pub issuer: Option<AuthorityId>,
-    /// The certificates in use: those of the members that exist, and of clients.
+    /// The certificates in use by existing members and by clients.
     pub leaves: Vec<Leaf>,
-    /// What is wrong with them, in words: a Secret that is missing or holds something else. While there is a problem, no
-    /// member is changed on this side.
+    /// Why the certificates cannot be used, such as a missing or malformed Secret. While this is set, the
+    /// corresponding TLS settings of members are not changed.
     pub problem: Option<String>,
-    /// What fails with the members' certificates although they are used, in words.
+    /// A defect of the member certificates that does not prevent their use.
     pub shortcoming: Option<String>,
 }
 
 impl Certificates {
-    /// Whom members shall trust.
+    /// Returns the IDs of the CAs that members should trust.
     pub fn trusted(&self) -> BTreeSet<AuthorityId> {
-        self.authorities.iter().map(|one| one.id.clone()).collect()
+        self.authorities.iter().map(|ca| ca.id.clone()).collect()
     }
 
-    /// When the first of the certificates in use ends.
+    /// Returns the earliest expiry time of the certificates in use.
     pub fn expires(&self) -> Option<Timestamp> {
         self.leaves.iter().map(|leaf| leaf.until).min()
     }
 
-    /// When the authority that signs ends; where that is somebody else's matter, the first of those that are trusted.
+    /// Returns the expiry time of the issuing CA or, if certificates are issued externally, the earliest
+    /// expiry time of the trusted CAs.
     pub fn authority_expires(&self) -> Option<Timestamp> {
-        let signs = |one: &&Authority| self.issuer.as_ref().is_none_or(|issuer| *issuer == one.id);
-        self.authorities.iter().filter(signs).map(|one| one.until).min()
+        let signs = |ca: &&Authority| self.issuer.as_ref().is_none_or(|issuer| *issuer == ca.id);
+        self.authorities.iter().filter(signs).map(|ca| ca.until).min()
     }
 }
 
 /// A certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authority {
-    /// What tells it from others.
+    /// The fingerprint of the CA certificate.
     pub id: AuthorityId,
-    /// When it was made. Of one that was made here that is [`BACKDATED`] after its certificate begins to be valid: a wish
-    /// for a new authority is fulfilled by one that was made after it.
+    /// When the CA was created. For a managed CA, this is [`BACKDATED`] after the start of its validity. A CA
+    /// that was created after a rotation request satisfies that request.
     pub since: Timestamp,
-    /// Until when its certificate is valid.
+    /// When the CA certificate expires.
     pub until: Timestamp,
 }
 
@@ -112,54 +115,55 @@ pub struct Authority {
 pub struct Leaf {
     /// The name of the member, or `client`.
     pub holder: String,
-    /// Who signed it; of a chain, the authority it ends in.
+    /// The issuing CA. For a certificate chain, the CA at the end of the chain.
     pub issuer: AuthorityId,
-    /// When it was made, as for [`Authority::since`].
+    /// When the certificate was issued, computed like [`Authority::since`].
     pub since: Timestamp,
-    /// Until when it is valid.
+    /// When the certificate expires.
     pub until: Timestamp,
 }
 
-/// From when a certificate is valid that was made at a moment, where that is still to come: whoever made it had a clock that was
-/// ahead.
+/// Returns when a certificate that was issued at `made` becomes valid, if that time is still in the future.
+/// This happens when the issuer's clock was ahead.
 pub fn awaited(made: Timestamp, now: Timestamp) -> Option<Timestamp> {
     made.checked_sub(BACKDATED).ok().filter(|valid| *valid > now)
 }
 
-/// What stands in the place where a leaf is kept.
+/// The contents of the location where a leaf certificate is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kept {
-    /// Nothing.
+    /// No certificate is stored.
     Missing,
-    /// Something that is no certificate, or whose key does not fit.
+    /// The contents are not a certificate, or the private key does not match.
     Unreadable {
-        /// Why, in words and without any of its contents.
+        /// The error message. It never includes the stored contents.
         why: String,
     },
     /// A certificate with its key.
     Leaf(LeafFacts),
 }
 
-/// What a certificate says.
+/// The fields of a parsed leaf certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeafFacts {
-    /// Who signed it.
+    /// The issuing CA.
     pub issuer: AuthorityId,
-    /// Its names: DNS names in lower case and IP addresses in their shortest form, all as text.
+    /// The subject alternative names as text: DNS names in lower case, and IP addresses in their shortest
+    /// form.
     pub names: BTreeSet<String>,
-    /// From when it is valid.
+    /// The start of the validity period.
     pub not_before: Timestamp,
-    /// Until when it is valid.
+    /// The end of the validity period.
     pub not_after: Timestamp,
 }
 
 impl LeafFacts {
-    /// When it is renewed.
+    /// Returns when the certificate is due for renewal.
     pub fn renewal(&self) -> Timestamp {
         renewal(made(self.not_before), self.not_after)
     }
 
-    /// How it is shown to the plan.
+    /// Returns the summary of this certificate that the planner uses.
     pub fn leaf(&self, holder: &str) -> Leaf {
         Leaf {
             holder: holder.to_owned(),
@@ -170,46 +174,52 @@ impl LeafFacts {
     }
 }
 
-/// What a leaf has to be.
+/// The requirements that a leaf certificate must meet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedLeaf {
-    /// Who signs now.
+    /// The current issuing CA.
     pub issuer: AuthorityId,
-    /// Every name and address that its holder is reached by, written as in [`LeafFacts::names`].
+    /// Every DNS name and IP address of the holder, formatted as in [`LeafFacts::names`].
     pub names: BTreeSet<String>,
 }
 
-/// Why another leaf has to be made now, in words; `None` while the one that is there will do.
+/// Returns why a new certificate must be issued, or `None` if the stored certificate is still suitable.
 ///
-/// Names beyond those that are wanted do no harm: a name that comes back would cost a certificate each time.
+/// Extra names are accepted. Otherwise a name that comes and goes would cause a new certificate each time.
 pub fn leaf_due(kept: &Kept, wanted: &WantedLeaf, now: Timestamp) -> Option<String> {
     let leaf = match kept {
-        Kept::Missing => return Some("there is none".into()),
-        Kept::Unreadable { why } => return Some(format!("it can't be used: {why}")),
+        Kept::Missing => return Some("no certificate exists".into()),
+        Kept::Unreadable { why } => return Some(format!("the certificate cannot be used: {why}")),
         Kept::Leaf(leaf) => leaf,
     };
     let missing: Vec<_> = wanted.names.difference(&leaf.names).map(String::as_str).collect();
     if leaf.issuer != wanted.issuer {
-        Some(format!("{} signed it, and {} signs now", leaf.issuer, wanted.issuer))
+        Some(format!(
+            "the certificate was issued by CA {}, but the current CA is {}",
+            leaf.issuer, wanted.issuer
+        ))
     } else if !missing.is_empty() {
-        Some(format!("it does not name {}", missing.join(", ")))
+        Some(format!("the certificate is not valid for {}", missing.join(", ")))
     } else if now < leaf.not_before {
-        Some(format!("it is not valid before {:.0}", leaf.not_before))
+        Some(format!("the certificate is not valid before {:.0}", leaf.not_before))
     } else if now >= leaf.not_after {
-        Some(format!("it expired at {:.0}", leaf.not_after))
+        Some(format!("the certificate expired at {:.0}", leaf.not_after))
     } else if now >= leaf.renewal() {
-        Some(format!("two thirds of its life are over, it is valid until {:.0}", leaf.not_after))
+        Some(format!(
+            "the certificate is past two thirds of its lifetime and expires at {:.0}",
+            leaf.not_after
+        ))
     } else {
         None
     }
 }
 
-/// When something that is valid from one moment to another is renewed: after two thirds of that time.
+/// Returns the renewal time for a validity period, which is two thirds of the way through it.
 pub fn renewal(since: Timestamp, until: Timestamp) -> Timestamp {
     until.checked_sub(until.duration_since(since) / 3).unwrap_or(since)
 }
 
-/// When a certificate of Quorate's own was made.
+/// Returns when Quorate issued a certificate, given the backdated start of its validity.
 pub fn made(not_before: Timestamp) -> Timestamp {
     not_before.checked_add(BACKDATED).unwrap_or(not_before)
 }
@@ -251,16 +261,21 @@ mod tests {
             ("two thirds", kept.clone(), 28_200, Some("two thirds")),
             ("over", kept.clone(), 38_200, Some("expired")),
             ("a clock behind", kept, 999, Some("not valid before 1970-01-01T00:16:40Z")),
-            ("none", Kept::Missing, 1000, Some("none")),
+            ("none", Kept::Missing, 1000, Some("no certificate exists")),
             ("garbage", Kept::Unreadable { why: "no PEM".into() }, 1000, Some("no PEM")),
-            ("rotated", other(&|leaf| leaf.issuer = id("9f3c")), 1000, Some("9f3c signed it, and 1a2b")),
+            (
+                "rotated",
+                other(&|leaf| leaf.issuer = id("9f3c")),
+                1000,
+                Some("by CA 9f3c, but the current CA is 1a2b"),
+            ),
             ("moved", other(&|leaf| leaf.names = names(&["a.b"])), 1000, Some("127.0.0.1, localhost")),
         ];
         for (case, kept, now, expected) in table {
             let due = leaf_due(&kept, &wanted, second(now));
             match expected {
-                Some(words) => {
-                    assert!(due.as_ref().is_some_and(|due| due.contains(words)), "{case}: {due:?}");
+                Some(text) => {
+                    assert!(due.as_ref().is_some_and(|due| due.contains(text)), "{case}: {due:?}");
                 }
                 None => assert_eq!(due, None, "{case}"),
             }
@@ -275,14 +290,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_cluster_is_given_what_nobody_asked_for() {
+    fn only_a_new_cluster_defaults_to_managed_tls() {
         use Listen::{Both, Plain, Tls};
         let unsaid = |formed, members: &[Listen]| Source::of(None, formed, members, &[]);
         assert_eq!(unsaid(false, &[]), Source::Managed);
         assert_eq!(unsaid(true, &[]), Source::None, "its members are lost, not new");
         for formed in [false, true] {
             assert_eq!(unsaid(formed, &[Plain, Plain]), Source::None);
-            assert_eq!(unsaid(formed, &[Plain, Both]), Source::Managed, "on its way");
+            assert_eq!(unsaid(formed, &[Plain, Both]), Source::Managed, "switching to TLS");
             assert_eq!(unsaid(formed, &[Tls]), Source::Managed);
             for asked in [Source::None, Source::Managed, Source::Given] {
                 assert_eq!(Source::of(Some(asked), formed, &[Plain, Tls], &[Plain]), asked);
@@ -306,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_to_end_counts() {
+    fn the_earliest_expiry_counts() {
         let leaf =
             |until| Leaf { holder: "a".into(), issuer: id("1"), since: second(0), until: second(until) };
         let authority =

@@ -1,4 +1,4 @@
-//! When the data of the voters is compared, and at which revision.
+//! Decides when to compare the voters' data, and at which revision.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,22 +11,27 @@ use super::{
     world::{Membership, World, waited},
 };
 
-/// What is to be compared now: after each change of the voters, and again after a while. `None` while nothing is, or not every
-/// voter answers; only the first comparison does without those that are silent, since nobody goes before there was one.
+/// Returns the comparison to run, if one is due. Data is compared periodically and after every change to the
+/// set of voters.
+///
+/// Returns `None` while any voter is unresponsive. Only the first comparison skips such voters, because
+/// removals wait for it.
 pub fn due(world: &World, now: Timestamp) -> Option<Question> {
     let Membership::Known(list) = &world.membership else { return None };
     let view = View::new(world, list, now);
     let voters: BTreeSet<_> =
         view.own_voters().filter(|seat| !seat.awaits_verdict(world)).map(|seat| seat.listed.id).collect();
     let last = world.divergence.as_ref();
-    // A join changes the voters several times in a row, and a large database holds each of them up for seconds.
+    // A migration changes the voters several times in a row, and hashing a large database would delay each
+    // change by seconds.
     let joins = world.record.open_join().is_some();
     if last.is_some_and(|last| {
         (joins || last.voters == voters) && waited(last.at, now) < pause(last, &world.policy)
     }) {
         return None;
     }
-    let reports = world.incarnations.iter().filter_map(|one| Some((&one.name, one.report.as_ref()?)));
+    let reports =
+        world.incarnations.iter().filter_map(|member| Some((&member.name, member.report.as_ref()?)));
     let mut asked: Vec<_> = reports.filter(|(_, report)| voters.contains(&report.id)).collect();
     if asked.len() < voters.len() && last.is_some() {
         return None;
@@ -39,7 +44,7 @@ pub fn due(world: &World, now: Timestamp) -> Option<Question> {
     })
 }
 
-/// When the last comparison was made, if all of today's voters took part and agreed.
+/// Returns the time of the last comparison, if all current voters took part in it and their hashes matched.
 pub fn agreed(world: &World) -> Option<Timestamp> {
     let Membership::Known(list) = &world.membership else { return None };
     let last = world.divergence.as_ref().filter(|last| last.outcome == Outcome::Agree)?;
@@ -47,8 +52,9 @@ pub fn agreed(world: &World) -> Option<Timestamp> {
     all.then_some(last.at)
 }
 
-/// How long members are left to their work after a comparison. However large the database is, one takes a member at most a
-/// thousandth of its time; one that came to no result a hundredth, since an answer that never came took the whole deadline.
+/// Returns the minimum delay until the next comparison. Regardless of the database size, a member spends at
+/// most 0.1% of its time on comparisons. The limit is 1% after an inconclusive comparison, because a missing
+/// response uses up the whole deadline.
 fn pause(last: &Divergence, policy: &Policy) -> Duration {
     let (pause, share) = match last.outcome {
         Outcome::Unclear(_) | Outcome::Forbidden => (policy.compare / 9, 100),

@@ -1,4 +1,4 @@
-//! What to do now: the steps or the wait, the work that they belong to, and the reason.
+//! The result of planning: steps to run or a reason to wait, and the operation that they belong to.
 
 use std::time::Duration;
 
@@ -6,46 +6,46 @@ use jiff::Timestamp;
 
 use super::{name::MemberName, step::Step, world::Incarnation};
 
-/// How soon to look again at something that is about to change by itself.
+/// How soon to observe the cluster again while waiting for something that is expected to change.
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a person would call the work in progress.
+/// The kind of operation in progress, as shown in the status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationKind {
-    /// The first members form the cluster.
+    /// The initial members are forming the cluster.
     Bootstrap,
-    /// A member joins.
+    /// A member is being added.
     ScaleOut,
-    /// A member leaves because fewer are wanted.
+    /// A surplus member is being removed.
     ScaleIn,
-    /// A member leaves so that another can take its place.
+    /// A member is being removed so that a new member can replace it.
     Replace,
-    /// A member is restarted because a person asked for it.
+    /// A member is being restarted with an unchanged template.
     Restart,
-    /// Members are changed one by one, because the spec changed.
+    /// A rolling update is applying a spec change.
     Roll,
-    /// Members get a newer version one by one.
+    /// A rolling update is installing a newer etcd version.
     Upgrade,
-    /// Members get an older version one by one.
+    /// A rolling update is installing an older etcd version.
     Downgrade,
-    /// A member that ended is started again.
+    /// A member that exited is being restarted.
     Recover,
-    /// Another cluster takes the place of this one, with other data.
+    /// The cluster is being replaced by a new cluster with restored data.
     Restore,
-    /// A member gives the free pages of its database back.
+    /// A member is being defragmented.
     Defragment,
-    /// The alarm NOSPACE is ended.
+    /// Space is being reclaimed to clear the NOSPACE alarm.
     MakeSpace,
-    /// Users or roles change, or authentication goes on or off.
+    /// Users or roles are being changed, or authentication is being enabled or disabled.
     Auth,
-    /// All members are stopped.
+    /// All members are being stopped for hibernation.
     Sleep,
-    /// The members of a cluster that was joined are waited for, or retired.
+    /// A migration is waiting for source members or removing them.
     Join,
 }
 
 impl OperationKind {
-    /// Its name in the status.
+    /// Returns the name that the status shows.
     pub fn name(self) -> &'static str {
         match self {
             OperationKind::Bootstrap => "Bootstrap",
@@ -67,70 +67,70 @@ impl OperationKind {
     }
 }
 
-/// The work in progress: what the status shows as `operation`.
+/// The operation in progress, which the status shows as `operation`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// What kind of work.
+    /// The kind of operation.
     pub kind: OperationKind,
-    /// The member it is about.
+    /// The member that the operation affects.
     pub member: Option<MemberName>,
-    /// Since when, as far as it can be observed.
+    /// When the operation started, if that can be observed.
     pub since: Option<Timestamp>,
 }
 
 impl Operation {
-    /// Work on the cluster as a whole.
+    /// Returns an operation on the cluster as a whole.
     pub(super) fn on_cluster(kind: OperationKind) -> Self {
         Self { kind, member: None, since: None }
     }
 
-    /// Work on a member, since clients were told to leave it.
+    /// Returns an operation on a member, dated from when the member was drained.
     pub(super) fn on_draining(kind: OperationKind, member: Option<&Incarnation>) -> Self {
         Self {
             kind,
-            member: member.map(|one| one.name.clone()),
+            member: member.map(|member| member.name.clone()),
             since: member.and_then(Incarnation::draining_since),
         }
     }
 }
 
-/// What to do now, and why.
+/// The next action for a cluster, and the reason for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Carry these steps out, in order, and stop at the first that fails. At most one of them disrupts.
+    /// Run the steps in order, and stop at the first failure. At most one step is disruptive.
     Act {
-        /// The steps.
+        /// The steps to run.
         steps: Vec<Step>,
-        /// The work they belong to.
+        /// The operation that the steps belong to.
         operation: Operation,
-        /// Why, in words.
+        /// A human-readable explanation.
         reason: String,
     },
-    /// Do nothing now.
+    /// Take no action yet.
     Wait {
-        /// The work that waits, if any is in progress.
+        /// The operation that is waiting, if any.
         operation: Option<Operation>,
-        /// What it waits for, in words.
+        /// A human-readable description of what is being waited for.
         reason: String,
-        /// When to look again at the latest.
+        /// The maximum delay until the next reconcile pass.
         again: Duration,
     },
-    /// Everything is as wanted.
+    /// The cluster matches the spec.
     Settled,
 }
 
 impl Decision {
-    /// Carries steps out.
+    /// Returns a decision to run `steps`.
     pub(super) fn act(operation: Operation, steps: Vec<Step>, reason: impl Into<String>) -> Self {
         Self::Act { steps, operation, reason: reason.into() }
     }
 
-    /// Waits for something that is about to change by itself.
+    /// Returns a decision to wait for something that is expected to change soon.
     pub(super) fn wait(operation: impl Into<Option<Operation>>, reason: impl Into<String>) -> Self {
         Self::Wait { operation: operation.into(), reason: reason.into(), again: RECHECK_INTERVAL }
     }
 
-    /// The steps to carry out.
+    /// Returns the steps to run.
     pub fn steps(&self) -> &[Step] {
         match self {
             Decision::Act { steps, .. } => steps,
@@ -138,7 +138,7 @@ impl Decision {
         }
     }
 
-    /// The work in progress.
+    /// Returns the operation in progress.
     pub fn operation(&self) -> Option<&Operation> {
         match self {
             Decision::Act { operation, .. } => Some(operation),
@@ -147,11 +147,11 @@ impl Decision {
         }
     }
 
-    /// Why, in words.
+    /// Returns the human-readable reason for the decision.
     pub fn reason(&self) -> &str {
         match self {
             Decision::Act { reason, .. } | Decision::Wait { reason, .. } => reason,
-            Decision::Settled => "everything is as wanted",
+            Decision::Settled => "the cluster matches the spec",
         }
     }
 }

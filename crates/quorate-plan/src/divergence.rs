@@ -1,7 +1,7 @@
-//! Do all voters hold the same data? Compared from outside, by HashKV at one revision.
+//! Detects data divergence by comparing the HashKV results of all voters at the same revision.
 //!
-//! etcd's own periodic check stops all writes of the cluster when it finds a difference, and on 3.5 can't name the
-//! culprit; comparing from outside gives the same news without the outage.
+//! etcd's own periodic corruption check blocks all writes when it finds a mismatch, and on 3.5 it cannot
+//! identify the corrupt member. Comparing the hashes externally detects the same problem without an outage.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,19 +15,19 @@ use super::name::{MemberId, MemberName};
 /// The result of one comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Divergence {
-    /// When it was made.
+    /// When the comparison finished.
     pub at: Timestamp,
     /// How long the slowest voter took to read and hash its database.
     pub took: Duration,
     /// The IDs of the voters that were compared.
     pub voters: BTreeSet<MemberId>,
-    /// What it found.
+    /// The outcome of the comparison.
     pub outcome: Outcome,
 }
 
 impl Divergence {
-    /// What is known after this comparison. One that came to no result takes no difference back, with the time that it took to
-    /// find it: whoever differed from the others does so yet, and may only be down.
+    /// Combines this result with the previous one. An inconclusive comparison keeps an earlier mismatch and
+    /// its duration, because the diverged member still has different data and may only be down.
     pub fn after(self, last: Option<&Self>) -> Self {
         let differed = |last: &&Self| match last.outcome {
             Outcome::Differ(_) => last.voters.is_subset(&self.voters),
@@ -42,65 +42,69 @@ impl Divergence {
     }
 }
 
-/// What a comparison found.
+/// The outcome of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// All hashes are equal.
     Agree,
-    /// They are not; the members by their hash.
+    /// The hashes differ. Holds each member's hash.
     Differ(Vec<(MemberName, u32)>),
-    /// It could not be made: somebody did not answer, or had compacted differently.
+    /// The comparison was inconclusive, because a voter did not respond or had compacted to a different
+    /// revision.
     Unclear(String),
-    /// etcd's authentication is on and keeps the operator from it.
+    /// etcd authentication is enabled, and the operator lacks permission to call HashKV.
     Forbidden,
 }
 
-/// One member's answer to HashKV.
+/// A member's response to HashKV.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hash {
-    /// Whose it is.
+    /// The member that responded.
     pub name: MemberName,
-    /// The hash of all keys up to the revision asked for.
+    /// The hash of all keys up to the requested revision.
     pub hash: u32,
-    /// The revision below which this member has compacted; hashes over different ones can't be compared.
+    /// The member's compact revision. Hashes are comparable only if their compact revisions are equal.
     pub compact_revision: i64,
 }
 
-/// What to compare.
+/// The parameters of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Question {
-    /// Whom to ask, one after the other, the leader last.
+    /// The members to query, one at a time and the leader last.
     pub members: Vec<(MemberName, MemberId)>,
-    /// How many voters there are, the silent ones included.
+    /// The number of voters, including unresponsive voters.
     pub voters: usize,
-    /// The lowest revision among them: one that each has.
+    /// The lowest revision among the members, which all of them have.
     pub revision: i64,
 }
 
 impl Question {
-    /// What came of it. Who was silent was not compared, so that the next comparison is due as soon as it answers.
+    /// Returns the result of this comparison. Unresponsive voters are not recorded as compared, so another
+    /// comparison is due as soon as they respond.
     pub fn answered(&self, at: Timestamp, took: Duration, outcome: Outcome) -> Divergence {
         Divergence { at, took, voters: self.members.iter().map(|(_, id)| *id).collect(), outcome }
     }
 }
 
-/// Compares the answers of `expected` voters. A difference is one whoever else is silent; that all agree, all have to say.
+/// Compares the hashes from a cluster of `expected` voters. Any two different hashes prove a mismatch, but
+/// agreement requires a hash from every voter.
 pub fn compare(hashes: &[Hash], expected: usize) -> Outcome {
     let differ =
         |by: fn(&Hash) -> i64| hashes.windows(2).any(|pair| matches!(pair, [a, b] if by(a) != by(b)));
-    if differ(|one| one.compact_revision) {
+    if differ(|entry| entry.compact_revision) {
         return Outcome::Unclear("the voters have not compacted to the same revision yet".into());
     }
-    if differ(|one| one.hash.into()) {
-        return Outcome::Differ(hashes.iter().map(|one| (one.name.clone(), one.hash)).collect());
+    if differ(|entry| entry.hash.into()) {
+        return Outcome::Differ(hashes.iter().map(|entry| (entry.name.clone(), entry.hash)).collect());
     }
     match hashes.len() < expected {
-        true => Outcome::Unclear(format!("{} of {expected} voters told their hash", hashes.len())),
+        true => Outcome::Unclear(format!("only {} of {expected} voters returned a hash", hashes.len())),
         false => Outcome::Agree,
     }
 }
 
-/// A difference in words: who agrees with whom. The majority is named as such, but it is not always right.
+/// Describes a mismatch by grouping the members by hash, smallest group first. The majority is not always
+/// correct.
 pub fn describe(hashes: &[(MemberName, u32)]) -> String {
     let mut groups: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
     for (name, hash) in hashes {
@@ -108,9 +112,9 @@ pub fn describe(hashes: &[(MemberName, u32)]) -> String {
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(_, names)| names.len());
-    let words: Vec<_> =
+    let parts: Vec<_> =
         groups.iter().map(|(hash, names)| format!("{} ({hash:08x})", names.join(", "))).collect();
-    format!("the members hold different data at one revision: {}", words.join(" against "))
+    format!("the members have different data at the same revision: {}", parts.join(" vs. "))
 }
 
 #[cfg(test)]
@@ -128,23 +132,23 @@ mod tests {
             panic!("they differ");
         };
         let text = describe(&differ);
-        assert!(text.contains("b (00000002) against a, c (00000001)"), "{text}");
+        assert!(text.contains("b (00000002) vs. a, c (00000001)"), "{text}");
     }
 
     #[test]
-    fn what_cannot_be_compared_is_no_difference() {
+    fn incomparable_hashes_are_not_a_mismatch() {
         assert!(matches!(compare(&[hash("a", 1, 5), hash("b", 2, 9)], 2), Outcome::Unclear(_)));
         assert!(matches!(compare(&[hash("a", 1, 5)], 3), Outcome::Unclear(_)));
         assert!(matches!(compare(&[hash("a", 1, 5), hash("b", 1, 5)], 3), Outcome::Unclear(_)));
     }
 
     #[test]
-    fn a_difference_is_one_whoever_else_is_silent() {
+    fn a_mismatch_does_not_need_all_voters() {
         assert!(matches!(compare(&[hash("a", 1, 5), hash("b", 2, 5)], 3), Outcome::Differ(_)));
     }
 
     #[test]
-    fn a_difference_is_taken_back_only_by_a_result() {
+    fn only_a_conclusive_comparison_clears_a_mismatch() {
         let found = |voters: &[u64], outcome: &Outcome| Divergence {
             at: Timestamp::UNIX_EPOCH,
             took: Duration::ZERO,

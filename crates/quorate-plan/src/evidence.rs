@@ -1,40 +1,42 @@
-//! What the last lines of a member's log prove about its data.
+//! Finds evidence about a member's data in the last lines of its log.
 
-/// Texts that etcd prints only when its data is damaged, and what they mean. Each was seen on a real server or stands
-/// in the place of etcd's source that is named.
+/// Log messages that etcd emits only when its data is corrupt, each with its meaning. Each was observed on a
+/// real server or comes from the named part of etcd's source.
 const CORRUPTION: &[(&str, &str)] = &[
-    // raft: the leader counts on entries that this member once had (measured: its folder was emptied).
-    ("is out of range [lastIndex(", "its raft log lost entries that the leader counts on"),
-    // server/storage/wal: a checksum in the write-ahead log does not fit.
-    ("walpb: crc mismatch", "a checksum of its write-ahead log does not fit"),
-    ("wal: crc mismatch", "a checksum of its write-ahead log does not fit"),
-    // server/etcdserver/api/snap: the same for a raft snapshot.
-    ("snap: crc mismatch", "a checksum of its raft snapshot does not fit"),
-    // go.etcd.io/bbolt: both meta pages are bad, or a page is not what it should be.
-    ("invalid database", "its database file is damaged"),
-    ("assertion failed: Page expected to be", "its database file is damaged"),
-    ("page already freed", "its database file is damaged"),
+    // raft: the leader expects entries that this member once had (measured with an emptied data directory).
+    ("is out of range [lastIndex(", "its raft log lost entries that it had acknowledged"),
+    // server/storage/wal: a checksum mismatch in the write-ahead log.
+    ("walpb: crc mismatch", "its write-ahead log has a checksum mismatch"),
+    ("wal: crc mismatch", "its write-ahead log has a checksum mismatch"),
+    // server/etcdserver/api/snap: a checksum mismatch in a raft snapshot.
+    ("snap: crc mismatch", "its raft snapshot has a checksum mismatch"),
+    // go.etcd.io/bbolt: both meta pages are invalid, or a page is inconsistent.
+    ("invalid database", "its database file is corrupt"),
+    ("assertion failed: Page expected to be", "its database file is corrupt"),
+    ("page already freed", "its database file is corrupt"),
 ];
 
-/// What a log proves about the data: `None` when nothing. An unreadable image, a taken port, a full disk or an
-/// out-of-memory kill is never evidence.
+/// Describes the data corruption that a log proves, if any. An unavailable image, a port conflict, a full
+/// disk or an out-of-memory kill is never evidence of corruption.
 pub fn of_corruption(log: &str) -> Option<String> {
     let (text, meaning) = CORRUPTION.iter().find(|(text, _)| log.contains(text))?;
     let line = log.lines().rev().find(|line| line.contains(text)).unwrap_or_default();
     Some(format!("{meaning} ({})", shorten(line)))
 }
 
-/// Whether a log says that etcd's check at the start found a peer with other data. It does not know whose are right.
+/// Returns whether etcd's initial corruption check found a peer with different data. The check cannot tell
+/// which member is correct.
 pub fn of_a_difference(log: &str) -> bool {
     log.contains("found data inconsistency with peers")
 }
 
-/// Whether a log says that there was no room left for the data.
+/// Returns whether the log reports a full disk.
 pub fn of_a_full_disk(log: &str) -> bool {
     log.contains("no space left on device")
 }
 
-/// The line of a log that says most about its end: the last panic, fatal error or usage error, else the last line.
+/// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
+/// last line.
 pub fn telling_line(log: &str) -> Option<&str> {
     const ALARMING: [&str; 4] =
         ["panic: ", "\"level\":\"panic\"", "\"level\":\"fatal\"", "flag provided but not defined"];
@@ -42,7 +44,7 @@ pub fn telling_line(log: &str) -> Option<&str> {
     lines().find(|line| ALARMING.iter().any(|text| line.contains(text))).or_else(|| lines().next())
 }
 
-/// The lines of a log just before the telling one, at most two: what it was about when that happened.
+/// Returns up to two log lines before the [`telling_line`], as context.
 pub fn lines_before(log: &str) -> Vec<&str> {
     let Some(telling) = telling_line(log) else { return Vec::new() };
     let lines: Vec<_> = log.lines().filter(|line| !line.trim().is_empty()).collect();
@@ -50,7 +52,7 @@ pub fn lines_before(log: &str) -> Vec<&str> {
     lines.into_iter().take(at).skip(at.saturating_sub(2)).collect()
 }
 
-/// At most 200 characters of a line, so that a status stays readable.
+/// Truncates a line to 200 characters, to keep the status readable.
 pub fn shorten(line: &str) -> String {
     const LIMIT: usize = 200;
     let line = line.trim();
@@ -67,14 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_emptied_folder_is_evidence() {
+    fn an_emptied_data_directory_is_evidence() {
         let log = "info\npanic: tocommit(41) is out of range [lastIndex(0)]. Was the raft log corrupted, truncated, or lost?\n";
         let fault = of_corruption(log).unwrap();
         assert!(fault.starts_with("its raft log lost entries") && fault.contains("tocommit(41)"), "{fault}");
     }
 
     #[test]
-    fn what_came_just_before_is_told_in_order() {
+    fn the_preceding_lines_are_returned_in_order() {
         let log = "first\nsecond\n\nthird\npanic: no\nafter\n";
         assert_eq!(telling_line(log), Some("panic: no"));
         assert_eq!(lines_before(log), ["second", "third"]);
@@ -82,15 +84,16 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_the_surroundings_are_not() {
+    fn environment_failures_are_not_evidence() {
         for log in [
             "listen tcp 127.0.0.1:2380: bind: address already in use",
             "write /data/member/wal/0.wal: no space left on device",
             "signal: killed",
-            // Fatal for members whose data is right, when another one's folder was emptied: wiping would lose the data.
+            // Members with correct data crash with this when another member's data directory was emptied.
+            // Wiping them would lose the data.
             "panic: need non-empty snapshot",
             "the member has been permanently removed from the cluster",
-            // The initial corruption check of 3.6 and later: it does not know whose data is right.
+            // The initial corruption check of 3.6 and later cannot tell which member is correct.
             "checkInitialHashKV failed: 8e9e found data inconsistency with peers",
             "",
         ] {
@@ -99,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_that_tells_most_is_found_behind_later_noise() {
+    fn the_fatal_line_is_found_despite_later_output() {
         let log =
             "{\"level\":\"info\"}\n{\"level\":\"fatal\",\"msg\":\"discovery failed\"}\n\tmain.go:31\n\n";
         assert_eq!(telling_line(log), Some("{\"level\":\"fatal\",\"msg\":\"discovery failed\"}"));

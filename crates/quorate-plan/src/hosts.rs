@@ -1,45 +1,51 @@
-//! Hosts that have one member each: which of them gets the next one, and what their zones are worth.
+//! Member placement on hosts: selects the host for the next member, and checks the spread across zones. Each
+//! host runs at most one member.
 
 use super::quorum::quorum;
 
-/// A host, as a look shows it.
+/// The observed state of a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Host {
-    /// Its name: the `node` of its member.
+    /// The host name, which is also the `node` of its member.
     pub name: String,
-    /// What fails together with it, such as a rack; empty where nobody said.
+    /// The failure domain of the host, such as a rack. Empty if unspecified.
     pub zone: String,
-    /// Whether it has a member.
+    /// Whether the host has a member.
     pub occupied: bool,
-    /// Whether a person takes it out.
+    /// Whether an administrator is removing the host.
     pub leaving: bool,
-    /// Why it can't look after a member now, in words.
+    /// Why the host cannot currently manage a member.
     pub trouble: Option<String>,
 }
 
-/// The host for the next member: the first free one of the zone with the fewest.
+/// Returns the host for the next member: the first spare host in the zone with the fewest members.
 ///
 /// # Errors
-/// Why there is none, in words.
+/// Returns a message if no spare host is available.
 pub fn choose(hosts: &[Host]) -> Result<&Host, String> {
-    let spares = || hosts.iter().filter(|one| !one.occupied && !one.leaving);
-    let chosen = spares().filter(|one| one.trouble.is_none()).min_by_key(|one| members_in(hosts, &one.zone));
+    let spares = || hosts.iter().filter(|host| !host.occupied && !host.leaving);
+    let chosen =
+        spares().filter(|host| host.trouble.is_none()).min_by_key(|host| members_in(hosts, &host.zone));
     chosen.ok_or_else(|| {
         let troubles: String =
-            spares().filter_map(|one| Some(format!(" ({})", one.trouble.as_ref()?))).collect();
-        format!("no host is free{troubles}: add one with `quorate host add NAME=ADDRESS`")
+            spares().filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?))).collect();
+        format!("no spare host is available{troubles}; add a host with `quorate host add NAME=ADDRESS`")
     })
 }
 
-/// The zone whose loss would stop the cluster, in words; nothing where all hosts are in one.
+/// Returns a warning if losing a single zone would cost the cluster its quorum. Returns `None` if all hosts
+/// are in the same zone.
 pub fn zone_warning(hosts: &[Host]) -> Option<String> {
-    let fullest = &hosts.iter().max_by_key(|one| members_in(hosts, &one.zone))?.zone;
-    let (there, all) = (members_in(hosts, fullest), hosts.iter().filter(|one| one.occupied).count());
-    (there > 0 && all - there < quorum(all) && hosts.iter().any(|one| one.zone != *fullest)).then(|| {
-        format!("zone {fullest:?} has {there} of {all} members, so its loss stops the cluster: it takes three zones to outlive one")
+    let fullest = &hosts.iter().max_by_key(|host| members_in(hosts, &host.zone))?.zone;
+    let (there, all) = (members_in(hosts, fullest), hosts.iter().filter(|host| host.occupied).count());
+    (there > 0 && all - there < quorum(all) && hosts.iter().any(|host| host.zone != *fullest)).then(|| {
+        format!(
+            "zone {fullest:?} has {there} of {all} members, so losing it causes quorum loss: use three \
+             zones to tolerate a zone failure"
+        )
     })
 }
 
 fn members_in(hosts: &[Host], zone: &str) -> usize {
-    hosts.iter().filter(|one| one.occupied && one.zone == zone).count()
+    hosts.iter().filter(|host| host.occupied && host.zone == zone).count()
 }

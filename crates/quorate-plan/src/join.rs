@@ -1,6 +1,8 @@
-//! Moving in: Quorate's members join an etcd that others run, and its old members are retired when a person says so.
+//! Migration of an existing etcd cluster. Quorate's members join the cluster, and its source members are
+//! removed when an administrator finishes the migration.
 //!
-//! Until then the old members stay a quorum by themselves. Whatever becomes of Quorate or of the network to it, their clients go on.
+//! Until then, the source members keep a quorum on their own, so their clients are unaffected if Quorate or
+//! the network to it fails.
 
 use std::collections::BTreeSet;
 
@@ -14,67 +16,70 @@ use super::{
     version::EtcdVersion,
 };
 
-/// The key by which a second Quorate knows that this cluster is being joined.
+/// The key that tells a second Quorate instance that this cluster is already being migrated.
 pub const CLAIM: &str = "/quorate/join";
-/// The key of the agent that runs the engine of a cluster over hosts. Such a cluster is not joined.
+/// The key held by the leading agent of a cluster on hosts. Such a cluster cannot be the source of a
+/// migration.
 pub const LEADER: &str = "/quorate/leader";
 
-/// What is recorded of a join.
+/// The recorded state of a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Join {
-    /// The cluster. After a restore there is another one, which has no old members.
+    /// The ID of the migrated cluster. A restore creates a cluster with a new ID and no source members.
     #[schemars(with = "String")]
     pub cluster_id: ClusterId,
-    /// How far it is: Joining, Retiring, Finished or Abandoned.
+    /// The phase of the migration: Joining, Retiring, Finished or Abandoned.
     #[schemars(with = "String")]
     pub phase: JoinPhase,
-    /// Since when.
+    /// When the current phase began.
     #[schemars(with = "String")]
     pub since: Timestamp,
-    /// A client URL of each old member.
+    /// One client URL for each source member.
     pub endpoints: Vec<String>,
-    /// The version of the first members that join.
+    /// The etcd version of the first members that join.
     #[schemars(with = "String")]
     pub version: EtcdVersion,
-    /// Which sides the old members have under TLS.
+    /// Whether the source members use peer TLS and client TLS.
     pub tls: Sides<bool>,
-    /// Their authorities, which were taken over.
+    /// The fingerprints of the CAs that were imported from the source cluster.
     #[schemars(with = "Vec<String>")]
     pub authorities: BTreeSet<AuthorityId>,
-    /// Whether a user was made for the operator.
+    /// Whether an etcd user was created for the operator.
     pub made_admin: bool,
 }
 
-/// How far a join is.
+/// The phase of a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinPhase {
-    /// All old members are there, and there is a way back.
+    /// All source members are still present, and the migration can be abandoned.
     Joining,
-    /// They are being removed.
+    /// The source members are being removed.
     Retiring,
-    /// They are gone.
+    /// All source members have been removed.
     Finished,
-    /// They go on alone.
+    /// Quorate's members have left, and the source members continue on their own.
     Abandoned,
 }
 
-/// How a person wants a join to end.
+/// An administrator's request to end a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinRequest {
-    /// All clients have moved.
+    /// Remove the source members, because all clients have moved.
     Finish,
-    /// Quorate's members leave again.
+    /// Remove Quorate's members.
     Abandon,
 }
 
 impl Join {
-    /// Whether old members are to be reckoned with.
+    /// Returns whether the migration is in progress.
     pub fn is_open(&self) -> bool {
         matches!(self.phase, JoinPhase::Joining | JoinPhase::Retiring)
     }
 
-    /// How many members of its own a cluster of this size has now. Fewer than three old ones outlive no failure, so all come.
+    /// Returns how many of Quorate's members the cluster should have, given the spec's `size` and `old`
+    /// source members. Fewer than three source members tolerate no failure anyway, so all new members are
+    /// added then.
     pub(super) fn wanted(&self, size: usize, old: usize, request: Option<JoinRequest>) -> usize {
         match (self.phase, request, old) {
             (JoinPhase::Joining, Some(JoinRequest::Abandon), 1..) | (JoinPhase::Abandoned, ..) => 0,

@@ -1,13 +1,14 @@
-//! The planner: [`decide`] takes a [`World`], which is one observation of a cluster, and returns the next [`Decision`].
+//! The planner: [`decide`] takes a [`World`], which is one observation of a cluster, and returns the next
+//! [`Decision`].
 //!
-//! This crate is pure. It has no I/O, clock or randomness, and the current time is an argument. Every rule in [`RULES`] can
-//! therefore be tested from a table, run in the simulator and explained to a user. The front page of `quorate-engine` shows
-//! how a `World` is built.
+//! This crate is pure. It has no I/O, clock or randomness, and the current time is an argument. Every rule in
+//! [`RULES`] can therefore be tested from a table, run in the simulator and explained to a user. The front
+//! page of `quorate-engine` shows how a `World` is built.
 //!
 //! ```
 //! use quorate_plan::{ClusterSize, quorum};
 //!
-//! // Five members keep their quorum when two fail. An even size tolerates no more failures, and is refused.
+//! // Five members keep their quorum when two fail. An even size is rejected.
 //! let size = ClusterSize::new(5)?;
 //! assert_eq!(size.get() - quorum(size.get()), 2);
 //! assert!(ClusterSize::new(4).is_err());
@@ -66,7 +67,8 @@ pub mod upgrade {
     pub use crate::version::{asks_cluster_version, asks_raft_snapshots};
 }
 
-/// What to do now. At most one step of the answer takes a voter away from a cluster, and only through the gate.
+/// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if
+/// the remaining healthy voters form a quorum.
 pub fn decide(world: &World, now: Timestamp) -> Decision {
     rules::apply_rules(world, now).decision
 }

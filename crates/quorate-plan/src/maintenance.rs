@@ -1,4 +1,4 @@
-//! The care of the database: what the spec allows of it, what was found out for it, and when it pays.
+//! Database maintenance: the tasks that the spec enables, and the measurements that they rely on.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,74 +6,75 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{name::MemberName, options::EtcdOptions};
 
-/// The alarm of a member whose database file has reached the quota.
+/// The alarm that etcd raises when a member's database file reaches the quota.
 pub const NOSPACE: &str = "NOSPACE";
 /// etcd's default of `--quota-backend-bytes` (`etcdserver.DefaultQuotaBytes`).
 pub const DEFAULT_QUOTA: i64 = 2 << 30;
-/// Growth is told of no shorter time: a compaction each hour makes a saw of the size.
-const LEAST_SPAN: SignedDuration = SignedDuration::from_hours(4);
+/// The shortest period over which growth is estimated. Hourly compaction makes the size follow a sawtooth.
+const MIN_GROWTH_SPAN: SignedDuration = SignedDuration::from_hours(4);
 
-/// What is done without a person.
+/// The maintenance tasks that run automatically.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Maintenance {
-    /// Members are defragmented when that pays.
+    /// Whether to defragment members that have enough free space to reclaim.
     pub defragment: bool,
-    /// Under the alarm NOSPACE, space is made and the alarm disarmed.
+    /// Whether to reclaim space and disarm the alarm when NOSPACE is raised.
     pub make_space: bool,
-    /// A member is replaced whose data differs from that of a quorum.
+    /// Whether to replace a member whose data differs from that of a quorum.
     pub replace_corrupt: bool,
 }
 
-/// What the engine has found out beside the members' reports. The next engine begins without it, which costs time and no data.
+/// What the reconciler has measured in addition to the members' reports. It is kept in memory only: losing it
+/// in a restart costs time but no data.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
-    /// The member that defragments now. It answers no call meanwhile.
+    /// The member that is being defragmented. It responds to no requests until it is done.
     pub defragmenting: Option<MemberName>,
-    /// When each member was defragmented since the last compaction, and why that failed.
+    /// For each member that was defragmented since the last compaction: the time, and the error if it failed.
     pub defragmented: BTreeMap<MemberName, (Timestamp, Option<String>)>,
-    /// Up to which revision etcd has compacted; asked only under NOSPACE.
+    /// etcd's compact revision. Queried only while NOSPACE is raised.
     pub compacted: Option<i64>,
-    /// The prefixes with the most bytes; counted only under NOSPACE.
+    /// The key prefixes that use the most bytes. Measured only while NOSPACE is raised.
     pub largest: Vec<(String, i64)>,
-    /// How the database was during the last day, the oldest first.
+    /// The database samples of the last day, oldest first.
     pub samples: Vec<Sample>,
     /// The members whose disks were slow between the last two samples.
     pub slow_disks: Vec<MemberName>,
-    /// When all voters were last found to hold the same data.
+    /// When the hashes of all voters last matched.
     pub agreed: Option<Timestamp>,
 }
 
-/// The database at one moment.
+/// A measurement of the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sample {
-    /// When.
+    /// When the sample was taken.
     pub at: Timestamp,
-    /// Its revision.
+    /// The etcd revision.
     pub revision: i64,
     /// The bytes in use.
     pub in_use: i64,
 }
 
-/// How often a member's process has synced its log.
+/// The fsync counters of a member's write-ahead log, since its process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Syncs {
-    /// In all.
+    /// The total number of syncs.
     pub all: u64,
-    /// For more than half a second, which is half of etcd's election timeout.
+    /// The number of syncs that took over 500 ms, which is half of etcd's default election timeout.
     pub slow: u64,
 }
 
 impl Syncs {
-    /// Whether more than one in a hundred were slow since an earlier count. A single one says little.
+    /// Returns whether more than 1% of the syncs since `before` were slow. A single slow sync is ignored.
     pub fn slow_since(self, before: Self) -> bool {
-        // Another process counts from zero.
+        // The counters restart from zero with a new process.
         let before = if self.all < before.all { Self::default() } else { before };
         let slow = self.slow.saturating_sub(before.slow);
         slow > 1 && slow * 100 > self.all - before.all
     }
 }
 
-/// The size of the file at which etcd stops writes; `None` when there is no limit.
+/// Returns the database size at which etcd rejects writes, or `None` if there is no limit.
 pub fn quota(options: &EtcdOptions) -> Option<i64> {
     match options.quota_backend_bytes {
         None | Some(0) => Some(DEFAULT_QUOTA),
@@ -82,7 +83,8 @@ pub fn quota(options: &EtcdOptions) -> Option<i64> {
 }
 
 impl Findings {
-    /// The newest revision that the retention of the options is known to give up. Without one, all history is kept.
+    /// Returns the newest revision that the auto-compaction retention is known to allow compacting to.
+    /// Returns `None` without a retention, because all history is kept then.
     pub(super) fn expendable(&self, options: &EtcdOptions, revision: i64, now: Timestamp) -> Option<i64> {
         let retention = options.auto_compaction_retention.as_deref()?;
         let number = retention.parse::<i64>().ok();
@@ -91,19 +93,23 @@ impl Findings {
         }
         let hours = number.map(|hours| SignedDuration::from_secs(hours.saturating_mul(3600)));
         let kept = hours.or_else(|| retention.parse().ok()).filter(SignedDuration::is_positive)?;
-        self.samples.iter().rev().find(|one| now.duration_since(one.at) >= kept).map(|one| one.revision)
+        self.samples
+            .iter()
+            .rev()
+            .find(|sample| now.duration_since(sample.at) >= kept)
+            .map(|sample| sample.revision)
     }
 
-    /// By how many bytes a day the data grows, and how long it takes to this size then.
+    /// Returns the growth of the data in bytes per day, and the time until it reaches `limit` bytes.
     pub(super) fn growth(&self, limit: i64) -> Option<(i64, Duration)> {
         const DAY: i64 = 24 * 3600;
         let (early, late) = self.samples.split_at(self.samples.len() / 2);
         let (first, middle, last) = (early.first()?, late.first()?, late.last()?);
-        if last.at.duration_since(first.at) < LEAST_SPAN {
+        if last.at.duration_since(first.at) < MIN_GROWTH_SPAN {
             return None;
         }
-        // The least of each half is what no compaction takes away.
-        let least = |half: &[Sample]| half.iter().map(|one| one.in_use).min();
+        // The minimum of each half approximates the size that remains after compaction.
+        let least = |half: &[Sample]| half.iter().map(|sample| sample.in_use).min();
         let grown = least(late)? - least(early)?;
         let daily = grown.saturating_mul(DAY).checked_div(middle.at.duration_since(first.at).as_secs())?;
         let left = (limit - last.in_use).max(0).saturating_mul(DAY).checked_div(daily.max(0))?;

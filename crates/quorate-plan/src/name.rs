@@ -4,27 +4,30 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The characters of a member's suffix: those Kubernetes uses for generated names, so no vowels spell a word.
+/// The characters of a member name suffix. As in Kubernetes generated names, there are no vowels to form
+/// words.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LENGTH: u32 = 5;
-/// How many suffixes there are: 27⁵.
+/// The number of possible suffixes: 27⁵.
 const SUFFIXES: u64 = 14_348_907;
 /// Not divisible by 3, so multiplying by it modulo 27⁵ visits every suffix before it repeats one.
 const STRIDE: u64 = 5_700_047;
 
-/// The longest name of a cluster, in characters: a member's name, `<cluster>-<5>`, stays a DNS label with room to spare.
+/// The maximum length of a cluster name. It keeps member names (`<cluster>-<5 characters>`) well within the
+/// limit of a DNS label.
 pub const CLUSTER_NAME_LIMIT: usize = 40;
 
-/// The name of a member: one incarnation, never used again after it.
+/// The name of a member. Names are never reused.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MemberName(pub String);
 
 impl MemberName {
-    /// The `serial`-th name of a cluster: `<cluster>-<5 characters>`.
+    /// Returns the `serial`-th member name of a cluster: `<cluster>-<5 characters>`.
     ///
-    /// Different serials give different names (up to 27⁵ of them), so a name never comes back as long as the serial
-    /// only grows. `uid` shifts the sequence, so that a cluster made anew under an old name has other members.
+    /// Different serials give different names (up to 27⁵), so no name is reused as long as the serial only
+    /// increases. `uid` shifts the sequence, so a cluster that is recreated under the same name gets
+    /// different member names.
     pub fn nth(cluster: &str, uid: &str, serial: u64) -> Self {
         let mut rest = (serial % SUFFIXES * STRIDE + fingerprint(uid)) % SUFFIXES;
         let mut suffix = String::new();
@@ -36,13 +39,13 @@ impl MemberName {
         Self(format!("{cluster}-{suffix}"))
     }
 
-    /// Whether a text is a name that some member of a cluster may have been given.
+    /// Returns whether `text` has the form of a member name of `cluster`.
     pub fn is_of(cluster: &str, text: &str) -> bool {
         let suffix = text.strip_prefix(cluster).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
         suffix.len() == SUFFIX_LENGTH as usize && suffix.bytes().all(|letter| ALPHABET.contains(&letter))
     }
 
-    /// The part after the last dash.
+    /// Returns the part after the last dash.
     pub fn suffix(&self) -> &str {
         self.0.rsplit('-').next().unwrap_or(&self.0)
     }
@@ -54,7 +57,7 @@ impl fmt::Display for MemberName {
     }
 }
 
-/// FNV-1a, cut to the number of suffixes: it only has to differ between two UIDs most of the time.
+/// Hashes `text` with FNV-1a, modulo the number of suffixes. Occasional collisions between UIDs are harmless.
 fn fingerprint(text: &str) -> u64 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for byte in text.bytes() {
@@ -108,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_known_for_one_of_its_cluster() {
+    fn member_names_of_a_cluster_are_recognized() {
         for serial in 0..99 {
             assert!(MemberName::is_of("demo", &MemberName::nth("demo", "uid", serial).0));
         }

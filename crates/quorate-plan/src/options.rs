@@ -1,7 +1,8 @@
-//! The options of etcd: one row each.
+//! The table of etcd options, with one row for each option.
 //!
-//! From its row follow the field of `spec.etcd` with its type and description, the rule of the definition and the same rule
-//! without a server, the flag that a member is started with, the comparison with what runs, and the cases of the tests.
+//! Each row defines a field of `spec.etcd` with its type and description. The CRD validation rule, the
+//! equivalent offline validation, the etcd flag, the comparison with running members and the test cases are
+//! all derived from the row.
 
 mod refused;
 mod row;
@@ -22,14 +23,14 @@ pub use row::{DURATION_DIGITS, EtcdOption, Takes, Value};
 use super::version::Minor::{V3_5, V3_6};
 use Takes::{Durations, Numbers, Switch, Text, Words};
 
-/// The lowest quota, in bytes. A fresh database has 20 KiB; one key with values of etcd's largest size, compacted after each
-/// write, ran out of 8 MiB and not of 16 MiB (3.6.16).
+/// The minimum quota, in bytes. A new database takes 20 KiB. Writing maximum-size values to a single key,
+/// with a compaction after each write, exhausted 8 MiB but not 16 MiB (measured on 3.6.16).
 const MIN_QUOTA: i64 = 16 << 20;
-/// The least for `--max-request-bytes`: etcd's own requests have to pass too, and the largest of them, a thousand lease
-/// checkpoints (`lease.maxLeaseCheckpointBatchSize`), takes some 16 kB.
+/// The minimum for `--max-request-bytes`. The limit also applies to etcd's internal requests, and the largest
+/// of those, a batch of 1,000 lease checkpoints (`lease.maxLeaseCheckpointBatchSize`), is about 16 kB.
 pub const MIN_REQUEST_BYTES: i64 = 64 << 10;
-/// The most for it: a request of that size did not commit within etcd's own limit of 7 s on two busy cores (measured).
-/// Above 10 MiB etcd warns (`recommendedMaxRequestBytes`).
+/// The maximum for `--max-request-bytes`. A request of this size did not commit within etcd's 7 s timeout on
+/// two busy cores (measured). etcd logs a warning above 10 MiB (`recommendedMaxRequestBytes`).
 pub const MAX_REQUEST_BYTES: i64 = 100 << 20;
 /// etcd's default of `--heartbeat-interval`, in milliseconds (`embed.NewConfig`).
 pub const DEFAULT_HEARTBEAT: i64 = 100;
@@ -37,18 +38,18 @@ pub const DEFAULT_HEARTBEAT: i64 = 100;
 pub const DEFAULT_ELECTION: i64 = 1000;
 /// etcd refuses an election timeout above this, in milliseconds (`embed.maxElectionMs`).
 pub const ELECTION_TIMEOUT_LIMIT: i64 = 50_000;
-/// etcd takes anything below for this (`v3rpc.minWatchProgressInterval`).
+/// etcd raises any shorter interval to this value (`v3rpc.minWatchProgressInterval`).
 const MIN_PROGRESS_INTERVAL: &str = "100ms";
-/// What etcd takes for `--log-level`; measured on 3.5, 3.6 and 3.7. `dpanic` is taken too, and documented nowhere.
+/// The values of `--log-level`, tested on 3.5, 3.6 and 3.7. etcd also accepts the undocumented `dpanic`.
 pub const LOG_LEVELS: [&str; 6] = ["debug", "info", "warn", "error", "panic", "fatal"];
 
-/// Makes the struct [`EtcdOptions`] and the table [`OPTIONS`]: a field of the one and a row of the other from each option.
+/// Generates a field of [`EtcdOptions`] and a row of [`OPTIONS`] for each option.
 macro_rules! etcd_options {
     ($($(#[doc = $about:literal])+ $name:ident: $type:ty { $($column:ident: $cell:expr,)+ })+) => {
-        /// What `spec.etcd` says. Absent fields leave etcd's own default.
+        /// The etcd options in `spec.etcd`. An unset field leaves etcd's default in effect.
         ///
-        /// serde has it in two forms. That of the derived functions is how a person writes it, and the traits have the one
-        /// that is stored with a member, see `stored.rs`.
+        /// The type has two serialized forms. The derived inherent functions use the manifest form, and the
+        /// serde traits use the form that is stored with a member (see `stored.rs`).
         #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
         #[serde(remote = "Self", rename_all = "camelCase")]
         pub struct EtcdOptions {
@@ -58,8 +59,8 @@ macro_rules! etcd_options {
                 pub $name: Option<$type>,
             )+
 
-            /// Further flags of etcd, without dashes, such as max-txn-ops. The flags that Quorate sets itself, those that
-            /// have a field of their own, and the periodic corruption check are refused.
+            /// Additional etcd flags, without leading dashes, such as max-txn-ops. Flags that Quorate sets,
+            /// flags that have a dedicated field, and the periodic corruption check are not allowed.
             #[serde(
                 default,
                 deserialize_with = "scalars::null_is_default",
@@ -67,8 +68,8 @@ macro_rules! etcd_options {
             )]
             pub extra_args: BTreeMap<String, String>,
 
-            /// Further environment variables of the etcd processes, such as GOGC. Those that begin with ETCD_ are refused:
-            /// they would shadow flags.
+            /// Additional environment variables for etcd, such as GOGC. Names that start with ETCD_ are not
+            /// allowed, because they would conflict with flags.
             #[serde(
                 default,
                 deserialize_with = "scalars::null_is_default",
@@ -77,7 +78,7 @@ macro_rules! etcd_options {
             pub extra_env: BTreeMap<String, String>,
         }
 
-        /// All options with a field of their own, in the order in which etcd gets their flags.
+        /// All options that have a dedicated field, in the order in which their flags are passed to etcd.
         pub const OPTIONS: &[EtcdOption] = &[$(EtcdOption {
             $($column: $cell,)+
             value: |options| options.$name.as_ref().map(Value::from),
@@ -86,56 +87,57 @@ macro_rules! etcd_options {
 }
 
 etcd_options! {
-    /// The size of the database at which etcd stops writes, in bytes. 0 is etcd's default (2 GiB), -1 no limit. etcd
-    /// recommends at most 8 GiB.
+    /// The database size at which etcd rejects writes, in bytes. 0 selects etcd's default (2 GiB), and -1
+    /// disables the limit. etcd recommends at most 8 GiB.
     quota_backend_bytes: i64 {
         field: "quotaBackendBytes",
         flag: &[(V3_5, "quota-backend-bytes")],
         takes: Numbers(MIN_QUOTA, i64::MAX, &[-1, 0]),
-        hint: "a number of bytes from 16777216 (16 MiB) on, 0 for etcd's default or -1 for no limit",
+        hint: "at least 16777216 bytes (16 MiB), 0 for etcd's default or -1 for no limit",
         in_extra_args: false,
     }
 
-    /// How many raft entries are applied before etcd takes a snapshot of its state.
+    /// The number of applied raft entries after which etcd takes a raft snapshot.
     snapshot_count: i64 {
         field: "snapshotCount",
         flag: &[(V3_5, "snapshot-count")],
         takes: Numbers(1, i64::MAX, &[]),
-        hint: "a number of raft entries of at least 1; etcd's default is 10000, before 3.6 100000",
+        hint: "at least 1 raft entry; etcd's default is 10000 (100000 before 3.6)",
         in_extra_args: false,
     }
 
-    /// How often the leader is heard of, in milliseconds: about the round trip between members. 100 when absent.
+    /// The interval between leader heartbeats, in milliseconds. Set it to about the round-trip time between
+    /// members. Defaults to 100.
     heartbeat_interval: i64 {
         field: "heartbeatInterval",
         flag: &[(V3_5, "heartbeat-interval")],
         takes: Numbers(1, i64::MAX, &[]),
-        hint: "a number of milliseconds of at least 1; etcd's default is 100",
+        hint: "at least 1 millisecond; etcd's default is 100",
         in_extra_args: false,
     }
 
-    /// How long a member hears nothing of the leader before it calls an election, in milliseconds: at least five heartbeat
-    /// intervals and at most 50000. 1000 when absent.
+    /// How long a member waits without a heartbeat before it starts an election, in milliseconds. Must be at
+    /// least five times heartbeatInterval and at most 50000. Defaults to 1000.
     election_timeout: i64 {
         field: "electionTimeout",
         flag: &[(V3_5, "election-timeout")],
         takes: Numbers(1, ELECTION_TIMEOUT_LIMIT, &[]),
-        hint: "a number of milliseconds of at most 50000; etcd's default is 1000",
+        hint: "1 to 50000 milliseconds; etcd's default is 1000",
         in_extra_args: false,
     }
 
-    /// The largest request that a member takes, in bytes: from 65536 to 104857600, and etcd recommends at most 10485760
-    /// (10 MiB). 1572864 (1.5 MiB) when absent. A client has limits of its own: that of Go sends 2 MiB at most unless it
-    /// is told otherwise. Large requests hold up all others.
+    /// The maximum request size, in bytes, from 65536 to 104857600. Defaults to 1572864 (1.5 MiB). etcd
+    /// recommends at most 10485760 (10 MiB), because large requests delay all other requests. Clients have
+    /// their own limits: by default, the Go client sends at most 2 MiB.
     max_request_bytes: i64 {
         field: "maxRequestBytes",
         flag: &[(V3_5, "max-request-bytes")],
         takes: Numbers(MIN_REQUEST_BYTES, MAX_REQUEST_BYTES, &[]),
-        hint: "a number of bytes from 65536 to 104857600; etcd's default is 1572864, and it recommends at most 10485760",
+        hint: "65536 to 104857600 bytes; etcd's default is 1572864, and it recommends at most 10485760",
         in_extra_args: false,
     }
 
-    /// How etcd forgets old revisions by itself: periodic or revision. Needs autoCompactionRetention.
+    /// The automatic compaction mode: periodic or revision. Requires autoCompactionRetention.
     auto_compaction_mode: String {
         field: "autoCompactionMode",
         flag: &[(V3_5, "auto-compaction-mode")],
@@ -144,8 +146,9 @@ etcd_options! {
         in_extra_args: false,
     }
 
-    /// What is kept: with mode periodic a duration such as 1h or 5m30s, or a number of hours; with mode revision a number
-    /// of revisions. 0 keeps everything. Needs autoCompactionMode.
+    /// How much history automatic compaction keeps. In periodic mode, a duration such as 1h or 5m30s, or a
+    /// number of hours. In revision mode, a number of revisions. 0 keeps all history. Requires
+    /// autoCompactionMode.
     auto_compaction_retention: String {
         field: "autoCompactionRetention",
         flag: &[(V3_5, "auto-compaction-retention")],
@@ -154,8 +157,8 @@ etcd_options! {
         in_extra_args: false,
     }
 
-    /// How often a watch without events is told how far it is, such as 5s; 10m when absent. Kubernetes' API server wants 5s
-    /// of its etcd, so that watches go on after it was restarted.
+    /// The interval between progress notifications on an idle watch, such as 5s. Defaults to 10m. Use 5s for
+    /// the etcd of a Kubernetes API server, so that watches can resume after the API server restarts.
     watch_progress_notify_interval: String {
         field: "watchProgressNotifyInterval",
         flag: &[
@@ -167,8 +170,8 @@ etcd_options! {
         in_extra_args: true,
     }
 
-    /// How long a request may take before a member writes a warning about it into its log, such as 1s; 300ms when absent.
-    /// Only etcd 3.6 and later have this.
+    /// The request duration above which a member logs a warning, such as 1s. Defaults to 300ms. Requires etcd
+    /// 3.6 or later.
     warning_unary_request_duration: String {
         field: "warningUnaryRequestDuration",
         flag: &[(V3_6, "warning-unary-request-duration")],
@@ -177,8 +180,8 @@ etcd_options! {
         in_extra_args: true,
     }
 
-    /// What the members write into their logs: debug, info, warn, error, panic or fatal. info when absent. Above warn a
-    /// log may not say any more why a member ended.
+    /// The etcd log level: debug, info, warn, error, panic or fatal. Defaults to info. Above warn, the log
+    /// may not show why a member exited.
     log_level: String {
         field: "logLevel",
         flag: &[(V3_5, "log-level")],
@@ -187,9 +190,10 @@ etcd_options! {
         in_extra_args: false,
     }
 
-    /// Whether a member compares its data with its peers' before it serves, and ends if they differ. True when absent.
-    /// It is left out while no quorum answers. etcd's periodic check stays off: a difference that it finds stops all
-    /// writes of the cluster, and 3.5 cannot tell whose data is wrong; the operator compares the data from outside.
+    /// Whether a member compares its data with its peers before it starts serving, and exits on a mismatch.
+    /// Defaults to true. The check is skipped while no quorum responds. etcd's periodic corruption check
+    /// stays disabled, because a mismatch blocks all writes and etcd 3.5 cannot identify the corrupt member.
+    /// The operator compares the members' data itself instead.
     initial_corruption_check: bool {
         field: "initialCorruptionCheck",
         flag: &[(V3_5, "experimental-initial-corrupt-check"), (V3_6, "feature-gates=InitialCorruptCheck")],
@@ -199,7 +203,8 @@ etcd_options! {
     }
 }
 
-/// The first difference between what a member runs with and what is wanted, in words; `None` when there is none.
+/// Describes the first difference between a member's options and the desired options, or returns `None` if
+/// they are equal.
 pub fn difference(running: &EtcdOptions, wanted: &EtcdOptions) -> Option<String> {
     let changed = OPTIONS.iter().find(|option| (option.value)(running) != (option.value)(wanted));
     changed
@@ -208,7 +213,7 @@ pub fn difference(running: &EtcdOptions, wanted: &EtcdOptions) -> Option<String>
         .or_else(|| changed_key("extraEnv", &running.extra_env, &wanted.extra_env))
 }
 
-/// The first key that stands in only one of two maps, or with two values.
+/// Returns the path of the first key that was added, removed or changed between two maps.
 fn changed_key(
     field: &str,
     old: &BTreeMap<String, String>,

@@ -1,47 +1,49 @@
-//! How long to wait for what. Every figure here was measured on real etcd; see docs/architecture.md.
+//! Timeouts, intervals and thresholds. Every value was measured against real etcd; see docs/architecture.md.
 
 use std::time::Duration;
 
-/// The waiting times of a decision.
+/// The timeouts, intervals and thresholds that the planner and the reconciler use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// From telling clients to leave a member until it is taken down.
+    /// How long clients get to leave a drained member before it is taken down.
     pub drain: Duration,
-    /// From a member's return until the next one may be taken down: clients reconnect with a back-off of about a second.
+    /// The delay between a member's return and taking down the next member. Clients reconnect with a backoff
+    /// of about a second.
     pub settle: Duration,
-    /// From the last member's start until a cluster that did not form is thrown away: a split first election alone takes 3 s.
+    /// How long a bootstrap may take after the last member started, before the attempt is discarded. A split
+    /// vote in the first election alone takes 3 s.
     pub bootstrap: Duration,
-    /// From a learner's creation until it is given up, since it holds the only learner slot; large data give it more, see
-    /// `learner::limit`.
+    /// How long a learner may take to catch up before it is removed, because it occupies the only learner
+    /// slot. The limit grows with the database size (see `learner::limit`).
     pub learner: Duration,
-    /// From seeing that data is lost until the member is removed: whoever deletes several volumes does it one after the
-    /// other, and after the first removal one more loss is a loss of the quorum.
+    /// The delay between detecting data loss and removing the member. Several volumes are usually deleted one
+    /// after another, and after the first removal, one more loss would cost the quorum.
     pub certain: Duration,
     /// How many raft entries a learner may be behind when it is promoted.
     pub catch_up: u64,
-    /// The longest pause between two starts of a member that keeps ending.
+    /// The maximum backoff between restarts of a crash-looping member.
     pub back_off: Duration,
-    /// How long to rest at first when everything is as wanted and nothing changes.
+    /// The initial interval between reconcile passes once the cluster matches the spec.
     pub rest: Duration,
-    /// How long to rest at most, once nothing has changed for a while.
+    /// The maximum interval between reconcile passes of an idle cluster.
     pub longest_rest: Duration,
-    /// How often the leader is asked meanwhile whether it still leads.
+    /// The interval at which the leader is checked between the passes of an idle cluster.
     pub glance: Duration,
-    /// The shortest time between two statuses that differ only in what single members do.
+    /// The minimum interval between status updates that change only member details.
     pub members: Duration,
-    /// The shortest time between two statuses that differ only in words.
+    /// The minimum interval between status updates that change only messages.
     pub words: Duration,
-    /// The shortest time between two statuses that differ only in sizes and counters.
+    /// The minimum interval between status updates that change only sizes and counters.
     pub sizes: Duration,
-    /// The shortest time between two comparisons of the members' data.
+    /// The minimum interval between comparisons of the members' data.
     pub compare: Duration,
-    /// The time between two samples of the database and the disks.
+    /// The interval between samples of the database size and disk latency.
     pub sample: Duration,
-    /// How long an authority of the cluster's own is valid; it is replaced after two thirds of that.
+    /// The lifetime of a managed CA. The CA is rotated after two thirds of its lifetime.
     pub authority_life: Duration,
-    /// How long a certificate that it signs is valid; it is renewed after two thirds of that.
+    /// The lifetime of a certificate from a managed CA. It is renewed after two thirds of its lifetime.
     pub leaf_life: Duration,
-    /// From a new authority or certificate until every client has it: they read files, or a Secret that the kubelet brings.
+    /// How long a new CA or certificate takes to reach every client, through files or a mounted Secret.
     pub spread: Duration,
 }
 
@@ -73,8 +75,8 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// For Kubernetes: watches tell what changes there, so that looks are only for what members say of themselves, and
-    /// each status that is shown is a write to the API server.
+    /// Returns the policy for Kubernetes. Watches report changes there, so polling is needed only for the
+    /// status of etcd itself, and every status update is a write to the API server.
     pub fn kubernetes() -> Self {
         Self {
             rest: Duration::from_secs(20),
@@ -85,7 +87,7 @@ impl Policy {
             sizes: Duration::from_secs(60),
             bootstrap: Duration::from_secs(30),
             certain: Duration::from_secs(3),
-            // There may be hundreds of clusters, and each comparison is work for their members, too.
+            // An operator may manage hundreds of clusters, and each comparison also loads their members.
             compare: Duration::from_secs(180),
             // The kubelet refreshes a mounted Secret about once a minute.
             spread: Duration::from_secs(120),
@@ -93,8 +95,8 @@ impl Policy {
         }
     }
 
-    /// How long to wait before the next start of a member that ended `failures` times in a row: at once after the
-    /// first time, then 1 s, 2 s, 4 s and so on.
+    /// Returns the backoff before restarting a member that exited `failures` times in a row: none after the
+    /// first exit, then 1 s, 2 s, 4 s and so on.
     pub fn restart_after(&self, failures: u32) -> Duration {
         match failures {
             0 | 1 => Duration::ZERO,

@@ -1,22 +1,23 @@
-//! Quorum arithmetic: the size a cluster may have, and the votes it needs.
+//! Quorum arithmetic and valid cluster sizes.
 
 use std::fmt;
 
-/// How many of `voters` have to agree.
+/// Returns the number of votes that form a majority of `voters`.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// How many members a person may ask for: odd, 3 to 9.
+/// A valid number of members: an odd number from 3 to 9.
 ///
-/// An even count needs one vote more without tolerating one failure more, fewer than three tolerate none, and beyond
-/// nine each write waits for too many disks (etcd's FAQ, "What is maximum cluster size").
+/// An even size needs a larger quorum without tolerating more failures, and fewer than three members tolerate
+/// none. With more than nine, every write waits for too many disks (see "What is maximum cluster size" in the
+/// etcd FAQ).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterSize(u8);
 
-/// Why a number is not a cluster size.
+/// The error for an invalid cluster size.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{given} is not a cluster size: {why}")]
+#[error("{given} is not a valid cluster size: {why}")]
 pub struct SizeError {
     given: i64,
     why: String,
@@ -25,24 +26,24 @@ pub struct SizeError {
 impl ClusterSize {
     /// The smallest cluster that survives the loss of a member.
     pub const MIN: i64 = 3;
-    /// The largest cluster that is worth its write latency.
+    /// The largest cluster with acceptable write latency.
     pub const MAX: i64 = 9;
 
-    /// Checks a number that somebody wrote.
+    /// Validates a cluster size.
     ///
     /// # Errors
-    /// When it is even or outside 3 to 9; the message names the nearest sizes that are accepted.
+    /// Returns an error that suggests valid sizes if `given` is even or outside 3 to 9.
     pub fn new(given: i64) -> Result<Self, SizeError> {
         let refuse = |why: String| Err(SizeError { given, why });
         if given < Self::MIN {
-            return refuse("fewer than 3 members survive no failure; use 3, 5, 7 or 9".into());
+            return refuse("fewer than 3 members cannot tolerate a failure; use 3, 5, 7 or 9".into());
         }
         if given > Self::MAX {
-            return refuse("beyond 9 members every write waits for too many disks; use 3, 5, 7 or 9".into());
+            return refuse("more than 9 members make writes too slow; use 3, 5, 7 or 9".into());
         }
         if given % 2 == 0 {
             return refuse(format!(
-                "an even count survives no more failures than {} and needs one vote more; use {} or {}",
+                "it needs a larger quorum than {} members and tolerates no more failures; use {} or {}",
                 given - 1,
                 given - 1,
                 given + 1
@@ -51,7 +52,7 @@ impl ClusterSize {
         u8::try_from(given).map(Self).or_else(|_| refuse("use 3, 5, 7 or 9".into()))
     }
 
-    /// The number itself.
+    /// Returns the number of members.
     pub fn get(self) -> usize {
         usize::from(self.0)
     }
@@ -84,10 +85,10 @@ mod tests {
     }
 
     #[test]
-    fn the_message_names_the_way_out() {
+    fn the_error_suggests_valid_sizes() {
         let message = ClusterSize::new(4).unwrap_err().to_string();
         assert!(
-            message.starts_with("4 is not a cluster size") && message.ends_with("use 3 or 5"),
+            message.starts_with("4 is not a valid cluster size") && message.ends_with("use 3 or 5"),
             "{message}"
         );
     }

@@ -1,4 +1,4 @@
-//! Every effect there is.
+//! The steps that a decision can consist of.
 
 use super::{
     auth::AuthChange,
@@ -9,178 +9,126 @@ use super::{
     world::{Admission, Recipe},
 };
 
-/// One effect on the platform or on etcd. There are no others.
+/// A single effect on the platform or on etcd. A decision has no other effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum Step {
-    /// Make a place for a new member: a name, addresses, an empty place for data. It does not start yet.
+    /// Reserve a name, addresses and empty storage for a new member, without starting it.
     Reserve {
-        /// The name it gets.
         name: MemberName,
-        /// The serial of that name, written down first so that the name never comes back.
+        /// The serial of the name. It is recorded first, so that the name is never reused.
         serial: u64,
-        /// What it is made from.
+        /// The member template.
         recipe: Box<Recipe>,
-        /// What it is told at once, where the addresses of members are known before their places are.
+        /// The bootstrap configuration, on platforms where member addresses are known in advance.
         admission: Option<Admission>,
     },
-    /// Make a member of a volume that a former cluster of this name left.
+    /// Create a member on a volume that a previous cluster with this name left behind.
     Adopt {
-        /// Its name, that of the volume.
+        /// The member name, taken from the volume.
         name: MemberName,
-        /// Whether it goes on alone, because no other volume is left: it forgets the other members at its next start.
+        /// Whether this is the only remaining volume. If so, the member drops all other members from its
+        /// member list at its next start.
         alone: bool,
-        /// How it is reached, and whom it trusts.
+        /// The listeners and trusted CAs of the member.
         transport: Transport,
     },
-    /// Tell a reserved member how it enters the cluster; it may start then.
-    Admit {
-        /// Which one.
-        name: MemberName,
-        /// What it is told.
-        admission: Admission,
-    },
-    /// Start a member's process, on the data it has.
+    /// Give a reserved member its initial cluster configuration, which allows it to start.
+    Admit { name: MemberName, admission: Admission },
+    /// Start a member's process with its existing data.
     Start {
-        /// Which one.
         name: MemberName,
-        /// Whether it compares its data with its peers' before it serves.
+        /// Whether to run etcd's initial corruption check.
         check: bool,
     },
-    /// Write down that the cluster formed. Clients are let in after this.
-    RecordFormed {
-        /// The ID it has.
-        cluster_id: ClusterId,
-    },
-    /// Ask etcd to add a learner.
+    /// Record that the cluster has formed. Clients are admitted after this step.
+    RecordFormed { cluster_id: ClusterId },
+    /// Add a learner to etcd's member list.
     AddLearner {
-        /// The member it will be.
         name: MemberName,
-        /// By which it is known until it starts.
+        /// The peer URL, which identifies the learner until it starts.
         peer_url: String,
     },
-    /// Ask etcd to make a learner a voter.
-    Promote {
-        /// The member's name.
-        name: MemberName,
-        /// Its ID.
-        id: MemberId,
-    },
-    /// Tell clients to leave a member.
-    Drain {
-        /// Which one.
-        name: MemberName,
-    },
-    /// Tell clients that a member is there again.
-    Undrain {
-        /// Which one.
-        name: MemberName,
-    },
-    /// Ask the leader to hand over.
+    /// Promote a learner to a voter.
+    Promote { name: MemberName, id: MemberId },
+    /// Stop routing clients to a member.
+    Drain { name: MemberName },
+    /// Resume routing clients to a member.
+    Undrain { name: MemberName },
+    /// Transfer leadership to another voter.
     MoveLeader {
-        /// The leader.
+        /// The current leader.
         from: MemberId,
-        /// The voter that shall lead.
+        /// The new leader.
         to: MemberId,
-        /// Its name.
+        /// The name of the new leader.
         to_name: MemberName,
     },
-    /// Ask etcd to remove a member.
+    /// Remove a member from etcd's member list.
     Remove {
-        /// Its ID.
         id: MemberId,
-        /// Its name; empty when it never had one.
+        /// The member name. May be empty if the member never started.
         name: String,
     },
     /// Stop a member's process and keep its data.
-    Stop {
-        /// Which one.
-        name: MemberName,
-    },
-    /// Make a member anew from another recipe, on the data it has. Its process ends, if it runs.
+    Stop { name: MemberName },
+    /// Recreate a member from a new template and keep its data. A running process is stopped.
     Recreate {
-        /// Which one.
         name: MemberName,
-        /// What it is made from, from now on.
+        /// The new member template.
         recipe: Box<Recipe>,
     },
-    /// Take a snapshot of the data and keep it, before the first member changes its minor version.
+    /// Take and keep a snapshot of the data before the first member changes its minor version.
     Snapshot {
-        /// The member that is asked for it.
+        /// The member to take the snapshot from.
         name: MemberName,
-        /// The minor version that the cluster is about to get.
+        /// The minor version that the cluster is about to move to.
         to: Minor,
     },
-    /// Ask etcd to bring the cluster version, and with it the form of the data, one minor version down.
-    EnableDowngrade {
-        /// To which one.
-        to: Minor,
-    },
-    /// Ask etcd to give up a downgrade that was enabled.
+    /// Enable a downgrade, which lowers the cluster version and the storage version by one minor version.
+    EnableDowngrade { to: Minor },
+    /// Cancel an enabled downgrade.
     CancelDowngrade,
-    /// Append some hundred raft entries that change nothing, so that the next raft snapshot comes sooner.
+    /// Append a few hundred no-op raft entries, to trigger the next raft snapshot sooner.
     AdvanceLog,
-    /// Make a new authority of the cluster's own. The first of a side signs at once, a further one is only trusted yet.
-    AddAuthority {
-        /// Of which side.
-        side: Side,
-    },
-    /// Let an authority that everybody trusts sign from now on: certificates of another one are made anew.
-    UseAuthority {
-        /// Of which side.
-        side: Side,
-        /// Which one.
-        id: AuthorityId,
-    },
-    /// Trust an authority no more, once nothing is left that it signed.
-    DropAuthority {
-        /// Of which side.
-        side: Side,
-        /// Which one.
-        id: AuthorityId,
-    },
-    /// Ask etcd to tell the members another URL of a member, where it listens already.
+    /// Create a managed CA. The first CA of a side issues certificates immediately, and a later CA is only
+    /// trusted at first.
+    AddAuthority { side: Side },
+    /// Make a CA that all members trust the issuing CA. Certificates from other CAs are then reissued.
+    UseAuthority { side: Side, id: AuthorityId },
+    /// Stop trusting a CA whose certificates are no longer in use.
+    DropAuthority { side: Side, id: AuthorityId },
+    /// Change a member's peer URL in etcd's member list.
     UpdatePeerUrl {
-        /// The member's name.
         name: MemberName,
-        /// Its ID.
         id: MemberId,
-        /// Where its peers reach it from now on.
+        /// The new peer URL, on which the member already listens.
         peer_url: String,
     },
-    /// Have a member begin to write its database anew, without the free pages.
-    Defragment {
-        /// Which one; it does not lead.
-        name: MemberName,
-    },
-    /// Ask etcd to forget history.
+    /// Start defragmenting the database of a member that is not the leader.
+    Defragment { name: MemberName },
+    /// Compact the history of the key space.
     Compact {
-        /// The oldest revision that stays.
+        /// The oldest revision to keep.
         revision: i64,
     },
-    /// Ask etcd to disarm the alarm NOSPACE of every member.
+    /// Disarm the NOSPACE alarm of every member.
     DisarmNospace,
-    /// Change etcd's users or roles, or turn its authentication on or off.
+    /// Change etcd's users or roles, or enable or disable authentication.
     Auth(AuthChange),
-    /// Write down how far a join is.
+    /// Record the state of a migration.
     RecordJoin(Box<Join>),
-    /// Ask etcd to remove an old member, which ends by itself then. Its data stays.
-    Retire {
-        /// Its ID.
-        id: MemberId,
-        /// Its name.
-        name: String,
-    },
-    /// Delete the key that keeps a second Quorate from joining.
+    /// Remove a source member from etcd's member list. Its process exits on its own, and its data is kept.
+    Retire { id: MemberId, name: String },
+    /// Delete the key that prevents a second Quorate instance from migrating the cluster.
     ReleaseClaim,
-    /// Delete a member with its data. Only after etcd confirmed that it is not a member, or before the cluster formed.
-    Discard {
-        /// Which one.
-        name: MemberName,
-    },
+    /// Delete a member and its data. This is used only after etcd has confirmed that it is not a member,
+    /// before the cluster has formed, or during a restore, which keeps the data of the previous members.
+    Discard { name: MemberName },
 }
 
 impl Step {
-    /// A short, stable name: a metric's label and a log field.
+    /// Returns a short, stable name for metric labels and log fields.
     pub fn kind(&self) -> &'static str {
         match self {
             Step::Reserve { .. } => "Reserve",
@@ -215,7 +163,7 @@ impl Step {
         }
     }
 
-    /// The member it is about, as people call it.
+    /// Returns the name of the affected member, or an empty string if the step affects the whole cluster.
     pub fn member(&self) -> &str {
         match self {
             Step::Reserve { name, .. }

@@ -1,4 +1,4 @@
-//! How members are reached: in plain text or under TLS, and whom they trust. Part of what an etcd process is made from.
+//! The part of a member template that covers connections: plaintext or TLS listeners, and the trusted CAs.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -7,29 +7,29 @@ use serde::{Deserialize, Serialize};
 
 use super::name::MemberName;
 
-/// One value for the way members talk to each other, and one for the way clients talk to them.
+/// A pair of values, one for peer connections and one for client connections.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sides<T> {
-    /// Among members.
+    /// The value for connections between members.
     pub peer: T,
-    /// Between clients and members.
+    /// The value for connections between clients and members.
     pub client: T,
 }
 
 impl<T: Default + PartialEq> Sides<T> {
-    /// Whether both are as they are when nothing is said.
+    /// Returns whether both values are the default.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
 impl<T> Sides<T> {
-    /// The value that each side has by its name.
+    /// Creates a pair by calling `of` for each side.
     pub fn each(of: impl Fn(Side) -> T) -> Self {
         Self { peer: of(Side::Peer), client: of(Side::Client) }
     }
 
-    /// The value of one side.
+    /// Returns the value for `side`.
     pub fn get(&self, side: Side) -> &T {
         match side {
             Side::Peer => &self.peer,
@@ -37,7 +37,7 @@ impl<T> Sides<T> {
         }
     }
 
-    /// The value of one side, to be changed.
+    /// Returns a mutable reference to the value for `side`.
     pub fn get_mut(&mut self, side: Side) -> &mut T {
         match side {
             Side::Peer => &mut self.peer,
@@ -46,21 +46,21 @@ impl<T> Sides<T> {
     }
 }
 
-/// One of the two.
+/// The kind of connection: peer or client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Side {
-    /// Among members.
+    /// Connections between members.
     Peer,
-    /// Between clients and members.
+    /// Connections between clients and members.
     Client,
 }
 
 impl Side {
-    /// Both.
+    /// Both sides.
     pub const ALL: [Self; 2] = [Self::Peer, Self::Client];
 
-    /// As it is called in `spec.tls` and in names of files and Secrets.
+    /// Returns the name that is used in `spec.tls` and in the names of files and Secrets.
     pub fn name(self) -> &'static str {
         match self {
             Self::Peer => "peer",
@@ -75,35 +75,36 @@ impl fmt::Display for Side {
     }
 }
 
-/// What one side of a member is made from.
+/// A member's settings for peer or client connections.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Channel {
-    /// How it listens.
+    /// The listeners that the member opens.
     pub listen: Listen,
-    /// The authorities whose certificates it takes: etcd reads them only when it starts.
+    /// The trusted CAs. etcd loads them only at startup.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub trust: BTreeSet<AuthorityId>,
 }
 
-/// How a member is reached, on both sides.
+/// A member's settings for both peer and client connections.
 pub type Transport = Sides<Channel>;
 
-/// How one side of a member listens. Never in place on one port: each of the two schemes has a port of its own.
+/// The listeners of a member for peer or client connections. Plaintext and TLS use separate ports, so a port
+/// never changes its scheme.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Listen {
-    /// In plain text only.
+    /// Plaintext only.
     #[default]
     Plain,
-    /// In plain text on one port and under TLS on another.
+    /// Plaintext on one port and TLS on another.
     Both,
-    /// Under TLS only.
+    /// TLS only.
     Tls,
 }
 
 impl Listen {
-    /// Whether it can be reached under a scheme.
+    /// Returns whether there is a listener for `scheme`.
     pub fn has(self, scheme: Scheme) -> bool {
         match scheme {
             Scheme::Http => self != Self::Tls,
@@ -111,8 +112,8 @@ impl Listen {
         }
     }
 
-    /// As people call it.
-    pub(super) fn words(self) -> &'static str {
+    /// Returns the name that is used in messages.
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::Plain => "plain",
             Self::Both => "both",
@@ -124,14 +125,14 @@ impl Listen {
 /// The scheme of a URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
-    /// Plain text.
+    /// Plaintext.
     Http,
     /// TLS.
     Https,
 }
 
 impl Scheme {
-    /// The one that is not this one.
+    /// Returns the opposite scheme.
     pub(super) fn other(self) -> Self {
         match self {
             Self::Http => Self::Https,
@@ -139,7 +140,7 @@ impl Scheme {
         }
     }
 
-    /// As it stands in front of `://`.
+    /// Returns the scheme as it appears before `://`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
@@ -147,13 +148,13 @@ impl Scheme {
         }
     }
 
-    /// That of a URL of etcd.
+    /// Returns the scheme of an etcd URL.
     pub fn of(url: &str) -> Self {
         if url.starts_with("https://") { Self::Https } else { Self::Http }
     }
 }
 
-/// Tells a certificate authority from every other one: the beginning of the SHA-256 of its certificate, in hex.
+/// The fingerprint of a CA: a prefix of the SHA-256 hash of its certificate, in hexadecimal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AuthorityId(pub String);
 
@@ -163,12 +164,12 @@ impl fmt::Display for AuthorityId {
     }
 }
 
-/// The domain in which every member has its name.
+/// The DNS domain in which every member has a host name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerDomain(pub String);
 
 impl PeerDomain {
-    /// The peer URL of a member under a scheme. Each scheme has a port of its own.
+    /// Returns the peer URL of a member for `scheme`. Each scheme has its own port.
     pub fn peer_url(&self, name: &MemberName, scheme: Scheme) -> String {
         let port = match scheme {
             Scheme::Http => 2380,
@@ -177,7 +178,7 @@ impl PeerDomain {
         format!("{}://{name}.{}:{port}", scheme.name(), self.0)
     }
 
-    /// The peer URLs of a member that listens so: the one that etcd lists first, and the other.
+    /// Returns the primary peer URL of a member, and its TLS peer URL if it listens on both schemes.
     pub fn peer_urls(&self, name: &MemberName, listen: Listen) -> (String, Option<String>) {
         let url = |scheme| self.peer_url(name, scheme);
         match listen {

@@ -1,23 +1,23 @@
-//! Versions of etcd: which ones Quorate knows, and which changes of version are possible.
+//! The supported etcd versions, and the upgrades and downgrades between them.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// The version a cluster gets when its spec names none.
+/// The etcd version of a cluster whose spec does not set one.
 pub const DEFAULT_VERSION: &str = "3.6.16";
 
-/// The lowest version that works: the first release with `/readyz`, by which a member says that it serves.
+/// The oldest supported version. It is the first release with `/readyz`, which is the readiness check.
 pub const LOWEST_VERSION: EtcdVersion = EtcdVersion { minor: Minor::V3_5, patch: 11 };
 
-/// A released version of etcd that Quorate knows how to run: 3.5, 3.6 or 3.7, written without a leading `v`.
+/// A release of etcd 3.5, 3.6 or 3.7, written without a leading `v`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EtcdVersion {
     minor: Minor,
     patch: u64,
 }
 
-/// The minor versions of etcd 3, oldest first. The flags of a member follow its minor version.
+/// The supported minor versions, oldest first. A member's flags depend on its minor version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Minor {
     /// 3.5
@@ -32,40 +32,39 @@ pub enum Minor {
 }
 
 impl Minor {
-    /// All of them, oldest first.
+    /// All supported minor versions, oldest first.
     pub const ALL: [Minor; 3] = [Minor::V3_5, Minor::V3_6, Minor::V3_7];
 
-    /// Reads it from a version of any length, such as `3.6`, `3.6.0` or `3.6.16`; `None` when Quorate does not know it.
+    /// Parses the minor version from a string such as `3.6`, `3.6.0` or `3.6.16`. Returns `None` if it is not
+    /// supported.
     pub fn of(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '.');
         let (major, minor) = (parts.next()?, parts.next()?);
-        Self::ALL.into_iter().find(|one| one.to_string() == format!("{major}.{minor}"))
+        Self::ALL.into_iter().find(|known| known.to_string() == format!("{major}.{minor}"))
     }
 }
 
-/// Why a text is not a version that Quorate can run.
+/// The error for an invalid or unsupported etcd version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    /// Not of the form `3.6.16`.
-    #[error("{0:?} is not an etcd version: write it like 3.6.16, without a leading v")]
+    /// The string does not have the form `3.6.16`.
+    #[error("{0:?} is not a valid etcd version: use the form 3.6.16, without a leading v")]
     Malformed(String),
-    /// A version of etcd, but not of a minor that Quorate knows.
-    #[error("etcd {0} is not supported: Quorate runs etcd 3.5, 3.6 and 3.7")]
+    /// The version is well formed, but is not a release of a supported minor version.
+    #[error("etcd {0} is not supported: Quorate supports etcd 3.5, 3.6 and 3.7")]
     Unsupported(String),
 }
 
 impl EtcdVersion {
-    /// The minor version.
+    /// Returns the minor version.
     pub fn minor(self) -> Minor {
         self.minor
     }
 
-    /// Why members of this version never count as ready, and which ones do; `None` where they do.
+    /// Returns an error message if this version is too old for its members to ever become ready.
     pub fn never_ready(self) -> Option<String> {
         (self < LOWEST_VERSION).then(|| {
-            format!(
-                "etcd {self} does not say when it serves (/readyz): use {LOWEST_VERSION} or a later version"
-            )
+            format!("etcd {self} has no readiness endpoint (/readyz): use {LOWEST_VERSION} or later")
         })
     }
 }
@@ -76,7 +75,7 @@ impl FromStr for EtcdVersion {
     fn from_str(text: &str) -> Result<Self, VersionError> {
         let parsed = semver::Version::parse(text).map_err(|_| VersionError::Malformed(text.to_owned()))?;
         if !parsed.pre.is_empty() || !parsed.build.is_empty() {
-            return Err(VersionError::Unsupported(format!("{text} (a pre-release or own build)")));
+            return Err(VersionError::Unsupported(format!("{text} (a pre-release or custom build)")));
         }
         let minor = Minor::of(text).ok_or_else(|| VersionError::Unsupported(text.to_owned()))?;
         Ok(Self { minor, patch: parsed.patch })
@@ -111,30 +110,35 @@ impl<'de> Deserialize<'de> for EtcdVersion {
     }
 }
 
-/// Why a cluster cannot go from one version to another.
+/// The error for an unsupported upgrade or downgrade.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransitionError {
-    /// etcd lets a skipped minor version pass and may crash on it later (measured: 3.5 data under 3.7), so Quorate refuses it.
-    #[error("etcd goes one minor version at a time: {from} cannot become {to}; go through {between} first")]
+    /// The change skips a minor version. etcd does not reject that, but may crash later (measured with 3.5
+    /// data under 3.7).
+    #[error(
+        "cannot change etcd from {from} to {to}: a minor version cannot be skipped; go through {between} \
+         first"
+    )]
     SkipsMinor {
-        /// The version that runs.
+        /// The current version.
         from: EtcdVersion,
-        /// The version asked for.
+        /// The requested version.
         to: EtcdVersion,
-        /// The minor version in between.
+        /// The skipped minor version.
         between: Minor,
     },
-    /// Older patch releases know too little of the next minor version.
+    /// The older of the two versions is a patch release that is incompatible with the next minor version.
     #[error(
-        "{from} cannot become {to}: between etcd {} and {} every member has to run at least {floor} of the older one; {}",
-        floor.minor, newer(*from, *to), way_out(*from, *floor)
+        "cannot change etcd from {from} to {to}: moving between {} and {} requires {floor} or later as the \
+         older version; {}",
+        floor.minor, newer(*from, *to), remedy(*from, *floor)
     )]
     BelowFloor {
-        /// The version that runs.
+        /// The current version.
         from: EtcdVersion,
-        /// The version asked for.
+        /// The requested version.
         to: EtcdVersion,
-        /// The lowest release of the older minor version that will do.
+        /// The oldest compatible release of the older minor version.
         floor: EtcdVersion,
     },
 }
@@ -143,12 +147,16 @@ fn newer(from: EtcdVersion, to: EtcdVersion) -> Minor {
     from.minor.max(to.minor)
 }
 
-fn way_out(from: EtcdVersion, floor: EtcdVersion) -> String {
-    if from < floor { format!("go to {floor} or later first") } else { format!("choose {floor} or later") }
+fn remedy(from: EtcdVersion, floor: EtcdVersion) -> String {
+    if from < floor {
+        format!("upgrade to {floor} or later first")
+    } else {
+        format!("choose {floor} or later")
+    }
 }
 
-/// The lowest release of a minor version from which, and to which, a cluster may go over the border to the next one:
-/// etcd's upgrade guides for 3.6 and 3.7.
+/// Returns the oldest release of `older` that supports an upgrade to, or a downgrade from, the next minor
+/// version. The values come from etcd's upgrade guides for 3.6 and 3.7.
 pub const fn floor(older: Minor) -> EtcdVersion {
     let patch = match older {
         Minor::V3_5 => 32,
@@ -158,10 +166,10 @@ pub const fn floor(older: Minor) -> EtcdVersion {
     EtcdVersion { minor: older, patch }
 }
 
-/// Checks a change of version of a cluster that exists, up or down.
+/// Validates an upgrade or downgrade of an existing cluster.
 ///
 /// # Errors
-/// When the change skips a minor version, or the older of two is below its floor.
+/// Returns an error if the change skips a minor version, or if the older version is below its [`floor`].
 pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionError> {
     if from.minor == to.minor {
         return Ok(());
@@ -174,12 +182,13 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
     if older < floor { Err(TransitionError::BelowFloor { from, to, floor }) } else { Ok(()) }
 }
 
-/// Whether the reports should tell the cluster version: only while a minor version changes, to save the calls.
+/// Returns whether to query a member's cluster version. To save requests, that happens only during a minor
+/// version change.
 pub fn asks_cluster_version(running: EtcdVersion, wanted: EtcdVersion) -> bool {
     running.minor() != wanted.minor()
 }
 
-/// Whether the reports should tell how many raft snapshots were taken.
+/// Returns whether to query how many raft snapshots a member has taken.
 pub fn asks_raft_snapshots(running: EtcdVersion, wanted: EtcdVersion) -> bool {
     (running.minor(), wanted.minor()) == (Minor::V3_6, Minor::V3_7)
 }
@@ -202,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_refused_with_the_way_out() {
+    fn invalid_and_unsupported_versions_are_rejected() {
         for text in ["v3.6.16", "3.6", "", "three", "3.6.x"] {
             assert!(matches!(text.parse::<EtcdVersion>(), Err(VersionError::Malformed(_))), "{text}");
         }
@@ -216,7 +225,7 @@ mod tests {
     fn the_lowest_version_that_works_is_named() {
         assert_eq!(LOWEST_VERSION.never_ready(), None);
         let said = version("3.5.10").never_ready().unwrap();
-        assert_eq!(said, "etcd 3.5.10 does not say when it serves (/readyz): use 3.5.11 or a later version");
+        assert_eq!(said, "etcd 3.5.10 has no readiness endpoint (/readyz): use 3.5.11 or later");
     }
 
     #[test]
@@ -230,9 +239,9 @@ mod tests {
             ("3.7.3", "3.6.16", None),
             ("3.5.35", "3.7.3", Some("go through 3.6 first")),
             ("3.7.3", "3.5.35", Some("go through 3.6 first")),
-            ("3.5.31", "3.6.16", Some("go to 3.5.32 or later first")),
+            ("3.5.31", "3.6.16", Some("upgrade to 3.5.32 or later first")),
             ("3.5.32", "3.6.0", None),
-            ("3.6.10", "3.7.3", Some("go to 3.6.11 or later first")),
+            ("3.6.10", "3.7.3", Some("upgrade to 3.6.11 or later first")),
             ("3.6.11", "3.7.0", None),
             ("3.7.3", "3.6.10", Some("choose 3.6.11 or later")),
             ("3.6.16", "3.5.19", Some("choose 3.5.32 or later")),
@@ -240,7 +249,7 @@ mod tests {
         for (from, to, refusal) in table {
             let said = transition(version(from), version(to)).err().map(|error| error.to_string());
             let fits = match (&said, refusal) {
-                (Some(said), Some(words)) => said.contains(words) && said.contains(from) && said.contains(to),
+                (Some(said), Some(text)) => said.contains(text) && said.contains(from) && said.contains(to),
                 (said, refusal) => said.is_none() && refusal.is_none(),
             };
             assert!(fits, "{from} → {to}: {said:?}");

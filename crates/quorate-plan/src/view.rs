@@ -1,4 +1,4 @@
-//! etcd's member list and the members that exist, joined: what every rule looks at.
+//! Matches the entries of etcd's member list with the members on the platform. Most rules work on this view.
 
 use jiff::Timestamp;
 
@@ -10,7 +10,7 @@ use super::{
     world::{Incarnation, Listed, Membership, OldMember, Report, World},
 };
 
-/// A confirmed member list beside the incarnations that stand behind its entries.
+/// etcd's member list, with each entry matched to its member on the platform.
 pub(super) struct View<'a> {
     pub(super) world: &'a World,
     pub(super) now: Timestamp,
@@ -18,87 +18,88 @@ pub(super) struct View<'a> {
     pub(super) learners: Vec<Seat<'a>>,
 }
 
-/// One entry of the member list, and who sits there.
+/// An entry of etcd's member list, and the member behind it.
 #[derive(Clone, Copy)]
 pub(super) struct Seat<'a> {
     pub(super) listed: &'a Listed,
-    /// `None` when nothing exists any more (or yet) for this entry.
+    /// The member on the platform, or `None` if there is none for this entry.
     pub(super) incarnation: Option<&'a Incarnation>,
-    /// Whether a person added it beside Quorate: nothing exists for it, and neither its name nor a peer URL is of Quorate's making.
-    pub(super) by_hand: bool,
-    /// Who answered for it, of the members of a cluster that is being joined.
+    /// Whether the member was added outside Quorate: it does not exist on the platform, and Quorate assigned
+    /// neither its name nor a peer URL.
+    pub(super) unmanaged: bool,
+    /// The source member that responded for this entry during a migration.
     pub(super) old: Option<&'a OldMember>,
 }
 
 impl<'a> View<'a> {
     pub(super) fn new(world: &'a World, list: &'a [Listed], now: Timestamp) -> Self {
         let seats = list.iter().map(|listed| {
-            let incarnation = sitting(world, listed);
-            let by_hand = is_by_hand(world, listed);
-            let old = world
-                .old
-                .iter()
-                .find(|one| by_hand && one.report.as_ref().is_some_and(|report| report.id == listed.id));
-            Seat { listed, incarnation, by_hand, old }
+            let incarnation = member_for(world, listed);
+            let unmanaged = is_unmanaged(world, listed);
+            let old = world.old.iter().find(|member| {
+                unmanaged && member.report.as_ref().is_some_and(|report| report.id == listed.id)
+            });
+            Seat { listed, incarnation, unmanaged, old }
         });
         let (learners, voters) = seats.partition(|seat| seat.listed.learner);
         Self { world, now, voters, learners }
     }
 
-    /// Incarnations that stand behind no entry of the list.
+    /// Returns the members on the platform that are not in etcd's member list.
     pub(super) fn unlisted(&self) -> impl Iterator<Item = &'a Incarnation> {
-        self.world.incarnations.iter().filter(|one| !self.seats().any(|seat| seat.is(&one.name)))
+        self.world.incarnations.iter().filter(|member| !self.seats().any(|seat| seat.is(&member.name)))
     }
 
     pub(super) fn seats(&self) -> impl Iterator<Item = &Seat<'a>> {
         self.voters.iter().chain(&self.learners)
     }
 
-    /// The voters that Quorate looks after. All count for the quorum.
+    /// Returns the voters that Quorate manages. Unmanaged voters count toward the quorum too.
     pub(super) fn own_voters(&self) -> impl Iterator<Item = &Seat<'a>> {
-        self.voters.iter().filter(|seat| !seat.by_hand)
+        self.voters.iter().filter(|seat| !seat.unmanaged)
     }
 
-    /// The members that a person added beside Quorate.
-    pub(super) fn by_hand(&self) -> impl Iterator<Item = &Seat<'a>> {
-        self.seats().filter(|seat| seat.by_hand)
+    /// Returns the members that were added outside Quorate.
+    pub(super) fn unmanaged(&self) -> impl Iterator<Item = &Seat<'a>> {
+        self.seats().filter(|seat| seat.unmanaged)
     }
 
-    /// The same while the cluster is being joined.
+    /// Returns the source members of a migration in progress.
     pub(super) fn old(&self) -> impl Iterator<Item = &Seat<'a>> {
-        self.by_hand().filter(|_| self.world.record.open_join().is_some())
+        self.unmanaged().filter(|_| self.world.record.open_join().is_some())
     }
 
-    /// The voters that serve now and whose data is there.
+    /// Returns the voters that are serving and have their data.
     pub(super) fn healthy(&self) -> impl Iterator<Item = &Seat<'a>> {
         self.voters.iter().filter(|seat| seat.healthy(self.world))
     }
 
-    /// The one disruption gate: would the voters that are up now still be a quorum, of the old and of the new
-    /// membership, if this member went away? The refusal says who is missing.
+    /// The quorum check that guards every disruption. Succeeds if the other healthy voters form a quorum of
+    /// both the current and the resulting membership. The error names the unhealthy voters.
     pub(super) fn may_lose(&self, leaving: &Seat<'_>) -> Result<(), String> {
         let left = self.healthy().filter(|seat| seat.listed.id != leaving.listed.id).count();
-        // The quorum of the smaller membership is never larger, so the old one decides.
+        // The smaller membership never has a larger quorum, so checking the current membership is enough.
         let needed = quorum(self.voters.len());
-        // The way back to a single old member: both vote for the removal.
+        // Abandoning a migration can leave a single source member. Both voters then vote for the last
+        // removal.
         let last = self.voters.len() == 2 && self.healthy().count() == 2 && self.world.wanted() == 0;
         if left >= needed || last {
             return Ok(());
         }
         Err(format!(
-            "{left} healthy voters would be left of {}, and a quorum is {needed}{}",
+            "only {left} of {} voters would remain healthy, and quorum needs {needed}{}",
             self.voters.len(),
             self.unhealthy_names(leaving.listed.id)
         ))
     }
 
-    /// Whether the voters that have their data are no quorum any more.
+    /// Returns whether too few voters have their data to form a quorum.
     pub(super) fn majority_data_lost(&self) -> bool {
         let intact = self.voters.iter().filter(|seat| seat.data_fault().is_none()).count();
         intact < quorum(self.voters.len())
     }
 
-    /// Whether the members were found to hold different data: then nobody knows whose is right.
+    /// Returns whether the members were found to have different data.
     pub(super) fn data_differs(&self) -> bool {
         matches!(self.world.divergence, Some(Divergence { outcome: Outcome::Differ(_), .. }))
     }
@@ -110,10 +111,11 @@ impl<'a> View<'a> {
             .filter(|seat| seat.listed.id != except && !seat.healthy(self.world))
             .map(|seat| seat.label())
             .collect();
-        if names.is_empty() { String::new() } else { format!("; not healthy: {}", names.join(", ")) }
+        if names.is_empty() { String::new() } else { format!("; unhealthy: {}", names.join(", ")) }
     }
 
-    /// The leader, as the newest answer that knows one has it: a voter that is cut off knows none, in the same term.
+    /// Returns the leader from the report with the highest term. Reports without a leader are skipped,
+    /// because a partitioned voter reports no leader in the same term.
     pub(super) fn leader(&self) -> Option<MemberId> {
         self.voters
             .iter()
@@ -125,31 +127,34 @@ impl<'a> View<'a> {
 }
 
 impl<'a> Seat<'a> {
-    /// What it said of itself in this pass.
+    /// Returns the status that the member reported in this pass.
     pub(super) fn report(&self) -> Option<&'a Report> {
-        self.incarnation.map_or(self.old.and_then(|one| one.report.as_ref()), |one| one.report.as_ref())
+        self.incarnation
+            .map_or(self.old.and_then(|member| member.report.as_ref()), |member| member.report.as_ref())
     }
 
-    /// Whether this is the seat of the incarnation of that name.
+    /// Returns whether this entry belongs to the member `name`.
     pub(super) fn is(&self, name: &MemberName) -> bool {
-        self.incarnation.is_some_and(|one| one.name == *name)
+        self.incarnation.is_some_and(|member| member.name == *name)
     }
 
-    /// How people call it: by its name, or by its ID when it has none yet.
+    /// Returns the member's name for messages, or its ID if it has no name yet.
     pub(super) fn label(&self) -> String {
         match self.incarnation {
-            Some(one) => one.name.0.clone(),
+            Some(member) => member.name.0.clone(),
             None if !self.listed.name.is_empty() => self.listed.name.clone(),
             None => format!("member {}", self.listed.id),
         }
     }
 
-    /// Whether clients were told to leave it: whatever takes one voter down goes on with that one before another is begun.
-    pub(super) fn begun(&self) -> bool {
-        self.incarnation.is_some_and(|one| one.draining.is_some())
+    /// Returns whether the member is drained. Rules finish with a drained member before they start on
+    /// another.
+    pub(super) fn is_drained(&self) -> bool {
+        self.incarnation.is_some_and(|member| member.draining.is_some())
     }
 
-    /// Whether it answers as the member it is, as a voter, with linearizable reads.
+    /// Returns whether the member serves linearizable reads as a voter, with the expected member ID and
+    /// cluster ID.
     pub(super) fn serving(&self, world: &World) -> bool {
         self.incarnation.is_none_or(Incarnation::running)
             && self.report().is_some_and(|report| {
@@ -159,62 +164,66 @@ impl<'a> Seat<'a> {
             })
     }
 
-    /// Whether it serves and its data is where it should be.
+    /// Returns whether the member is serving and has its data.
     pub(super) fn healthy(&self, world: &World) -> bool {
         self.serving(world) && self.data_fault().is_none()
     }
 
-    /// Whether it does not start because its data differs from a peer's, and the spec leaves the verdict to the others.
+    /// Returns whether the member keeps failing etcd's initial corruption check, and may be replaced if the
+    /// other voters agree on their data.
     pub(super) fn awaits_verdict(&self, world: &World) -> bool {
         world.may_outvote()
             && self.incarnation.and_then(Incarnation::keeps_ending).is_some_and(evidence::of_a_difference)
     }
 
-    /// What a member that a person added is, and what to do with it.
-    pub(super) fn words_by_hand(&self) -> String {
+    /// Describes a member that was added outside Quorate, and what to do about it.
+    pub(super) fn unmanaged_message(&self) -> String {
         let Listed { id, peer_urls, .. } = self.listed;
         format!(
-            "{} at {} was added by hand, so it is neither started nor removed here: run it yourself, or take it out with \
-             `etcdctl member remove {id}`; more members come by spec.size",
+            "{} at {} was added manually, so Quorate neither starts nor removes it; run it yourself, or \
+             remove it with `etcdctl member remove {id}` and add members through spec.size",
             self.label(),
             peer_urls.join(", ")
         )
     }
 
-    /// Why its data counts as lost; `None` while there is no evidence.
+    /// Returns the evidence that the member's data is lost, if there is any.
     pub(super) fn data_fault(&self) -> Option<String> {
         match self.incarnation {
-            Some(one) => one.data_fault(),
-            None if self.by_hand => None,
-            None => Some("nothing of it exists any more".into()),
+            Some(member) => member.data_fault(),
+            None if self.unmanaged => None,
+            None => Some("the member no longer exists".into()),
         }
     }
 }
 
-/// Whether an entry is of Quorate's making: by its name, or as long as it never started by its peer URL.
+/// Returns whether Quorate created an entry, judging by its name or, if it never started, by its peer URL.
 fn is_own(world: &World, listed: &Listed) -> bool {
     listed.is_named_for(&world.cluster)
         || (listed.name.is_empty() && listed.peer_urls.iter().any(|url| world.record.newest.contains(url)))
 }
 
-/// The incarnation behind an entry: by ID where it is recorded, by name once it started, by peer URL before.
-pub(super) fn sitting<'a>(world: &'a World, listed: &Listed) -> Option<&'a Incarnation> {
-    let recorded =
-        |one: &&Incarnation| one.admission.as_ref().and_then(|a| a.id).is_some_and(|id| id == listed.id);
-    let named = |one: &&Incarnation| !listed.name.is_empty() && one.name.0 == listed.name;
-    let addressed = |one: &&Incarnation| listed.name.is_empty() && one.is_at(&listed.peer_urls);
+/// Returns the platform member for an entry. It is matched by its recorded ID, else by name once it has
+/// started, else by peer URL.
+pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Incarnation> {
+    let recorded = |member: &&Incarnation| {
+        member.admission.as_ref().and_then(|a| a.id).is_some_and(|id| id == listed.id)
+    };
+    let named = |member: &&Incarnation| !listed.name.is_empty() && member.name.0 == listed.name;
+    let addressed = |member: &&Incarnation| listed.name.is_empty() && member.is_at(&listed.peer_urls);
     let all = &world.incarnations;
     all.iter().find(recorded).or_else(|| all.iter().find(named)).or_else(|| all.iter().find(addressed))
 }
 
 impl World {
-    /// How many members of its own the cluster is to have now.
+    /// Returns the desired number of members that Quorate manages. It differs from `spec.size` only because
+    /// of a migration.
     pub(super) fn wanted(&self) -> usize {
         let size = self.desired.size.get();
         let Some(join) = self.record.join() else { return size };
         let old = match &self.membership {
             Membership::Known(list) => {
-                list.iter().filter(|one| !one.learner && is_by_hand(self, one)).count()
+                list.iter().filter(|member| !member.learner && is_unmanaged(self, member)).count()
             }
             Membership::Unknown { .. } => join.endpoints.len(),
         };
@@ -222,6 +231,6 @@ impl World {
     }
 }
 
-fn is_by_hand(world: &World, listed: &Listed) -> bool {
-    sitting(world, listed).is_none() && !is_own(world, listed)
+fn is_unmanaged(world: &World, listed: &Listed) -> bool {
+    member_for(world, listed).is_none() && !is_own(world, listed)
 }

@@ -1,4 +1,4 @@
-//! Taking a voter down, for a while or for good: tell clients, hand leadership over, then act.
+//! Takes a voter down, temporarily or permanently: drains its clients, transfers leadership, and then acts.
 
 use std::time::Duration;
 
@@ -14,17 +14,18 @@ use crate::{
 /// Why a voter is taken down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Fewer members are wanted.
+    /// The cluster has more voters than desired.
     ScaleIn,
-    /// Another one takes its place.
+    /// A new member replaces the voter.
     Replace,
-    /// It comes back on its own data, from another recipe where the spec changed.
+    /// The voter restarts with its data, and with a new member template if the spec changed.
     Change,
-    /// It runs on, and answers nobody for a while. A leader would let the leases of all clients run out meanwhile.
+    /// The voter keeps running but stops responding for a while. On the leader, this would let all client
+    /// leases expire.
     Defragment,
 }
 
-/// The next act of taking `seat` down. Nothing goes around the gate.
+/// Returns the next step of taking `seat` down. The quorum check ([`View::may_lose`]) always comes first.
 pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
     let operation = || operation(view, seat, purpose);
     let wait_for = |time: Duration, reason: String| Decision::Wait {
@@ -36,40 +37,44 @@ pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> 
     let act = |step: Step, reason: String| Decision::act(operation(), vec![step], reason);
 
     if let Err(refusal) = view.may_lose(seat) {
-        return wait(format!("{why}, but it stays for now: {refusal}"));
+        return wait(format!("{why}; waiting to protect quorum: {refusal}"));
     }
-    if let Some(one) = seat.incarnation.filter(|one| one.running()) {
-        // Who has no clients disturbs none, and may be what the others need to be open again.
-        if let Some((left, reason)) = unsettled(view, one, purpose).filter(|_| one.closed.is_none()) {
+    if let Some(member) = seat.incarnation.filter(|member| member.running()) {
+        // A member that receives no client traffic can go without disturbing clients, and changing it may be
+        // what lets the other members receive traffic again.
+        if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {
             return wait_for(left, reason);
         }
-        let Some(told) = one.draining else {
-            let drain = Step::Drain { name: one.name.clone() };
-            return act(drain, format!("{why}: clients are told to leave it first"));
+        let Some(told) = member.draining else {
+            let drain = Step::Drain { name: member.name.clone() };
+            return act(drain, format!("{why}; draining its clients first"));
         };
         let Some(spread) = told.spread else {
-            return wait(format!("{why}: clients are still sent to it"));
+            return wait(format!("{why}; waiting until clients are no longer routed to it"));
         };
         let left = view.world.policy.drain.saturating_sub(waited(spread, view.now));
         if !left.is_zero() {
-            return wait_for(left, format!("{why}: clients are leaving it"));
+            return wait_for(left, format!("{why}; waiting for its clients to move to other members"));
         }
-        // Where etcd refuses that to the operator, a leader that only restarts hands over by itself as it ends.
+        // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
+        // because etcd transfers leadership on shutdown.
         let asked = purpose != Purpose::Change || view.world.missing_role.is_none();
         match view.leader() {
-            Some(leader) if leader == seat.listed.id && asked => return hand_over(view, seat, purpose, why),
-            // It may be the leader itself, and taking a leader away costs a second of writes.
+            Some(leader) if leader == seat.listed.id && asked => {
+                return transfer_leadership(view, seat, purpose, why);
+            }
+            // The member may be the leader, and losing the leader blocks writes for about a second.
             None if seat.serving(view.world) => {
-                return wait(format!("{why}: no member says who the leader is"));
+                return wait(format!("{why}; waiting for a member to report the leader"));
             }
             Some(_) | None => {}
         }
     }
     let step = match (purpose, seat.incarnation) {
-        (Purpose::Change, Some(one)) => recreate::change(view.world, one),
-        (Purpose::Defragment, Some(one)) => Step::Defragment { name: one.name.clone() },
-        (Purpose::Defragment, None) => return wait(format!("{why}, but nothing of it exists")),
-        // Nothing of it exists that could be changed.
+        (Purpose::Change, Some(member)) => recreate::change(view.world, member),
+        (Purpose::Defragment, Some(member)) => Step::Defragment { name: member.name.clone() },
+        (Purpose::Defragment, None) => return wait(format!("{why}; the member no longer exists")),
+        // A member that no longer exists on the platform cannot be updated, so it is removed.
         (Purpose::Change, None) | (Purpose::ScaleIn | Purpose::Replace, _) => {
             Step::Remove { id: seat.listed.id, name: seat.label() }
         }
@@ -77,59 +82,65 @@ pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> 
     act(step, why.to_owned())
 }
 
-/// The same for what can wait: nobody goes for good before the members' data was compared once. Until then a difference may
-/// have been known to nobody but an operator that ended.
+/// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
+/// compared once. A previous operator process may have found a divergence that this one does not know about.
 pub fn once_compared(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
     let decision = decide(view, seat, purpose, why);
     let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
     if removes && view.world.divergence.is_none() {
-        let reason = format!("{why}: the members' data is compared first");
+        let reason = format!("{why}; comparing the members' data first");
         return Decision::wait(operation(view, seat, purpose), reason);
     }
     decision
 }
 
-/// Clients of a member that came back a moment ago may not have found it again: how long they still have, and in words.
+/// Returns the remaining time and a reason to wait if another voter came back so recently that its clients
+/// may not have reconnected yet.
 fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option<(Duration, String)> {
-    // A member may be closed to clients for ever, for all that is known. Who has none any more and gets none again need not wait
-    // for that to end, and who lost its data must not: only the start of the others counts then.
+    // Another member may stay closed to clients indefinitely. A drained member that is being scaled in need
+    // not wait for that, and a member that lost its data must not. For those, only the start times of closed
+    // members count.
     let told_for_good = purpose == Purpose::ScaleIn && leaving.draining.is_some();
     let only_starts = told_for_good || leaving.data_fault().is_some();
-    let back = |one: &Incarnation| match one.process {
+    let back = |member: &Incarnation| match member.process {
         Process::Running { since } => {
-            let returned = one.returned.filter(|_| !only_starts || one.closed.is_none());
+            let returned = member.returned.filter(|_| !only_starts || member.closed.is_none());
             Some(waited(returned.map_or(since, |back| back.max(since)), view.now))
         }
         Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
     };
     let others =
-        view.voters.iter().filter_map(|seat| seat.incarnation).filter(|one| one.name != leaving.name);
-    let (name, age) = others.filter_map(|one| Some((&one.name, back(one)?))).min_by_key(|(_, age)| *age)?;
+        view.voters.iter().filter_map(|seat| seat.incarnation).filter(|member| member.name != leaving.name);
+    let (name, age) =
+        others.filter_map(|member| Some((&member.name, back(member)?))).min_by_key(|(_, age)| *age)?;
     let left = view.world.policy.settle.saturating_sub(age);
-    (!left.is_zero())
-        .then(|| (left, format!("waiting for clients to come back to {name} before {} goes", leaving.name)))
+    (!left.is_zero()).then(|| {
+        (left, format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name))
+    })
 }
 
-/// Leadership goes to the healthy voter that has served longest, since it is the last to be taken down itself.
-pub fn hand_over(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
+/// Transfers leadership to the oldest healthy voter, which is the last to be taken down itself.
+pub fn transfer_leadership(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
     let candidate = view
         .healthy()
         .filter(|other| other.listed.id != seat.listed.id)
-        .filter_map(|other| other.incarnation.map(|one| (other.listed.id, one)))
-        .filter(|(_, one)| one.draining.is_none())
-        .min_by_key(|(_, one)| one.created)
-        .map(|(id, one)| (id, one.name.clone()));
-    // Old members stay as long as any of Quorate's goes.
-    let old = view.healthy().find(|other| other.by_hand && !seat.by_hand);
+        .filter_map(|other| other.incarnation.map(|member| (other.listed.id, member)))
+        .filter(|(_, member)| member.draining.is_none())
+        .min_by_key(|(_, member)| member.created)
+        .map(|(id, member)| (id, member.name.clone()));
+    // During a migration, prefer a source member: source members stay while any of Quorate's members leaves.
+    let old = view.healthy().find(|other| other.unmanaged && !seat.unmanaged);
     let candidate = old.map(|old| (old.listed.id, MemberName(old.label()))).or(candidate);
     let operation = operation(view, seat, purpose);
     match candidate {
         Some((to, name)) => Decision::act(
             operation,
             vec![Step::MoveLeader { from: seat.listed.id, to, to_name: name.clone() }],
-            format!("{why}: it leads, so leadership goes to {name} first"),
+            format!("{why}; transferring leadership to {name} first"),
         ),
-        None => Decision::wait(operation, format!("{why}: it leads, and no other voter is fit to lead")),
+        None => {
+            Decision::wait(operation, format!("{why}; it is the leader, and no other voter can take over"))
+        }
     }
 }
 

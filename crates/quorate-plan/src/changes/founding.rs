@@ -1,4 +1,4 @@
-//! The first members of a cluster: their names, what they are made from, and what they are told.
+//! The initial members of a cluster: their names, member template and bootstrap configuration.
 
 use super::{timing, tls_migration};
 use crate::{
@@ -8,12 +8,13 @@ use crate::{
     world::{Admission, ClusterState, Peer, Recipe, World},
 };
 
-/// How many members form the cluster.
+/// Returns the number of initial members.
 pub fn founders(world: &World) -> usize {
     if world.desired.restores { 1 } else { world.desired.size.get() }
 }
 
-/// Where addresses are known beforehand, the first members are told everything when their places are made.
+/// Returns the steps that reserve the initial members with their full bootstrap configuration. This is for
+/// platforms where member addresses are known in advance.
 pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
     let founders: Vec<_> = names(world).take(founders(world)).collect();
     let scheme = match recipe(world).transport.peer.listen {
@@ -32,30 +33,31 @@ pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
     founders.into_iter().map(|founder| reserve(world, founder, Some(&admission))).collect()
 }
 
-/// The names that are given out next, each with its serial.
+/// Returns the next member names to allocate, each with its serial.
 pub fn names(world: &World) -> impl Iterator<Item = (u64, MemberName)> {
     let serials = (1..).map(|n| world.record.serial + n);
     serials.map(|serial| (serial, MemberName::nth(&world.cluster, &world.uid, serial)))
 }
 
-/// The step that makes one of them.
+/// Returns the step that reserves an initial member.
 pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Option<&Admission>) -> Step {
     Step::Reserve { name, serial, recipe: recipe(world), admission: admission.cloned() }
 }
 
-/// The first members are made from the spec as it is; those that are made later than others, with times that go with
-/// theirs.
+/// Returns the template of an initial member. It follows the spec, except that its heartbeat interval and
+/// election timeout must be compatible with those of members that already exist.
 fn recipe(world: &World) -> Box<Recipe> {
-    let others = world.incarnations.iter().map(|one| &one.options);
+    let others = world.incarnations.iter().map(|member| &member.options);
     let options = timing::joining(others, &world.desired.options);
-    // Where certificates went away after the first place was made, the rest is made like that one.
+    // If the certificates disappeared after the first member was reserved, copy that member's transport.
     let transport = tls_migration::founding(world)
-        .or_else(|| world.incarnations.first().map(|one| one.transport.clone()))
+        .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
     Box::new(Recipe { version: world.desired.version, options, transport })
 }
 
-/// A token no other attempt has: IDs are made from it, so a straggler of another attempt is never taken for a member.
+/// Returns a cluster token that is unique to this bootstrap attempt. etcd derives IDs from the token, so a
+/// leftover process of another attempt is never mistaken for a member.
 pub fn token(world: &World, first: Option<&MemberName>) -> String {
     let attempt = first.map_or("", MemberName::suffix);
     format!("{}-{}-{attempt}", world.desired.token.as_ref().unwrap_or(&world.cluster), world.uid)

@@ -1,4 +1,4 @@
-//! How one member is started, changed or taken down: what several rules share.
+//! Logic that several rules share to start, update or take down a member.
 
 pub mod admission;
 pub mod departure;

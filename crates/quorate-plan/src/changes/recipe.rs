@@ -1,4 +1,4 @@
-//! What a member is made from, compared with what the spec wants of it now.
+//! Compares a member's template with the current spec.
 
 use std::cmp::Ordering;
 
@@ -10,60 +10,65 @@ use crate::{
     world::{Incarnation, Recipe, World},
 };
 
-/// The version that members are changed to.
+/// Returns the etcd version to update members to.
 ///
 /// # Errors
-/// When some member cannot become that of the spec. Then no version is changed.
+/// Returns an error if any member cannot move to the version in the spec. No member changes its version then.
 pub fn target(world: &World) -> Result<EtcdVersion, TransitionError> {
     let wanted = world.desired.version;
-    let admitted = world.incarnations.iter().filter(|one| one.admission.is_some());
-    for one in admitted {
-        version::transition(one.version, wanted)?;
+    let admitted = world.incarnations.iter().filter(|member| member.admission.is_some());
+    for member in admitted {
+        version::transition(member.version, wanted)?;
     }
     Ok(wanted)
 }
 
-/// How a member differs from what the spec wants of it now: the first difference in words; `None` when there is none.
-pub fn difference(world: &World, one: &Incarnation) -> Option<String> {
-    let version = version_of(world, one);
-    if one.version != version {
-        return Some(format!("version: {} → {version}", one.version));
+/// Describes the first difference between a member and the current spec, or returns `None` if they match.
+pub fn difference(world: &World, member: &Incarnation) -> Option<String> {
+    let version = version_of(world, member);
+    if member.version != version {
+        return Some(format!("version: {} → {version}", member.version));
     }
-    one.behind
+    member
+        .behind
         .clone()
-        .or_else(|| options::difference(&one.options, &world.desired.options))
-        .or_else(|| tls_migration::difference(&one.transport, &tls_migration::next(world, one)))
+        .or_else(|| options::difference(&member.options, &world.desired.options))
+        .or_else(|| tls_migration::difference(&member.transport, &tls_migration::next(world, member)))
 }
 
-/// The version that the spec gives to a member: its own, as long as that of the spec is refused.
-fn version_of(world: &World, one: &Incarnation) -> EtcdVersion {
-    target(world).unwrap_or(one.version)
+/// Returns the desired version of a member. That is its current version while the version in the spec is
+/// rejected.
+fn version_of(world: &World, member: &Incarnation) -> EtcdVersion {
+    target(world).unwrap_or(member.version)
 }
 
-/// What a member is made from next; `None` when it has that, when it has to wait until the others have theirs, or when
-/// etcd is known not to start with it.
-pub fn next(world: &World, one: &Incarnation) -> Option<Recipe> {
-    difference(world, one).filter(|_| world.desired.unfit.is_empty())?;
-    // Also one that has only a place: it will run with the options that it was made with.
-    let others = world.incarnations.iter().filter(|other| other.name != one.name);
-    let options = timing::next(&one.options, others.map(|other| &other.options), &world.desired.options);
+/// Returns the next template for a member. Returns `None` if the member is up to date, if it must wait for
+/// other members to be updated, or if etcd is known not to start with the spec.
+pub fn next(world: &World, member: &Incarnation) -> Option<Recipe> {
+    difference(world, member).filter(|_| world.desired.unfit.is_empty())?;
+    // Include members that are only reserved, because they will start with the options they were created
+    // with.
+    let others = world.incarnations.iter().filter(|other| other.name != member.name);
+    let options = timing::next(&member.options, others.map(|other| &other.options), &world.desired.options);
     let recipe =
-        Recipe { version: version_of(world, one), options, transport: tls_migration::next(world, one) };
-    changes(&recipe, one).then_some(recipe)
+        Recipe { version: version_of(world, member), options, transport: tls_migration::next(world, member) };
+    changes(&recipe, member).then_some(recipe)
 }
 
-/// Whether a member would be made otherwise.
-pub fn changes(recipe: &Recipe, one: &Incarnation) -> bool {
-    recipe.version != one.version
-        || recipe.options != one.options
-        || recipe.transport != one.transport
-        || one.behind.is_some()
+/// Returns whether recreating the member from `recipe` would change it.
+pub fn changes(recipe: &Recipe, member: &Incarnation) -> bool {
+    recipe.version != member.version
+        || recipe.options != member.options
+        || recipe.transport != member.transport
+        || member.behind.is_some()
 }
 
-/// What a person would call the change of a member.
-pub fn kind(world: &World, one: Option<&Incarnation>) -> OperationKind {
-    let Some(one) = one.filter(|one| difference(world, one).is_some()) else { return OperationKind::Restart };
-    match version_of(world, one).cmp(&one.version) {
+/// Returns the kind of operation that the status shows for the update of a member.
+pub fn kind(world: &World, member: Option<&Incarnation>) -> OperationKind {
+    let Some(member) = member.filter(|member| difference(world, member).is_some()) else {
+        return OperationKind::Restart;
+    };
+    match version_of(world, member).cmp(&member.version) {
         Ordering::Greater => OperationKind::Upgrade,
         Ordering::Less => OperationKind::Downgrade,
         Ordering::Equal => OperationKind::Roll,

@@ -1,4 +1,4 @@
-//! Making a member anew from another recipe, on the data it has.
+//! Recreates a member from a new template while keeping its data.
 
 use std::time::Duration;
 
@@ -11,64 +11,67 @@ use crate::{
     world::{Incarnation, Process, Recipe, World, waited},
 };
 
-/// How long a member that its platform starts by itself is left alone before it is made anew: an image may still be on
-/// its way.
+/// How long to wait before recreating a stopped member that the platform restarts on its own. Its image may
+/// still be downloading.
 const SUPERVISED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Members of a cluster that is not there yet hold nothing that others count on, so those that do not start are all made anew
-/// at once. Volumes of a former cluster hold its data and its list of members, so version and transport stay until it is back.
+/// Recreates all outdated members that fail to start, at once. Before the cluster has formed, no quorum
+/// depends on them.
+///
+/// Adopted volumes hold the previous cluster's data and member list, so their members keep their version and
+/// transport until that cluster is back.
 pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
-    let renewed = |one: &Incarnation| {
-        let wanted = recipe::next(world, one)?;
-        let recipe = match one.is_adopted() {
-            true => Recipe { version: one.version, transport: one.transport.clone(), ..wanted },
+    let renewed = |member: &Incarnation| {
+        let wanted = recipe::next(world, member)?;
+        let recipe = match member.is_adopted() {
+            true => Recipe { version: member.version, transport: member.transport.clone(), ..wanted },
             false => wanted,
         };
-        changes(&recipe, one).then(|| step(one, recipe))
+        changes(&recipe, member).then(|| step(member, recipe))
     };
-    let told = world.incarnations.iter().filter(|one| one.admission.is_some());
-    let steps: Vec<_> = told.filter(|one| stays_down(one, now)).filter_map(renewed).collect();
-    let reason = "members that do not start are made anew, since the spec changed";
+    let told = world.incarnations.iter().filter(|member| member.admission.is_some());
+    let steps: Vec<_> = told.filter(|member| stays_down(member, now)).filter_map(renewed).collect();
+    let reason = "the spec changed; recreating the members that fail to start";
     (!steps.is_empty()).then(|| Decision::act(Operation::on_cluster(OperationKind::Bootstrap), steps, reason))
 }
 
-/// The step that makes a member anew.
-pub fn step(one: &Incarnation, recipe: Recipe) -> Step {
-    Step::Recreate { name: one.name.clone(), recipe: Box::new(recipe) }
+/// Returns the step that recreates a member from `recipe`.
+pub fn step(member: &Incarnation, recipe: Recipe) -> Step {
+    Step::Recreate { name: member.name.clone(), recipe: Box::new(recipe) }
 }
 
-/// Whether a member has data that it would not have any more, made anew. Then the others have to be a quorum without it,
-/// whatever it fails with: its data may be one of the last copies.
-pub fn loses_data(one: &Incarnation) -> bool {
-    one.ephemeral && one.data.present
+/// Returns whether recreating the member would destroy its data. If so, the other voters must form a quorum
+/// without it even if it is failing, because it may hold one of the last copies.
+pub fn loses_data(member: &Incarnation) -> bool {
+    member.ephemeral && member.data.present
 }
 
-/// Whether a member was started with what it has, and that did not help.
-pub fn fails(one: &Incarnation) -> bool {
-    one.keeps_ending().is_some() || matches!(one.process, Process::Blocked { .. })
+/// Returns whether the member is crash looping or cannot start with its current template.
+pub fn fails(member: &Incarnation) -> bool {
+    member.keeps_ending().is_some() || matches!(member.process, Process::Blocked { .. })
 }
 
-/// Whether a member was changed. Clients are told to leave it until it is back, so that it is known for one whatever the spec
-/// has become meanwhile.
-pub fn touched(world: &World, one: &Incarnation) -> bool {
-    one.draining.is_some() || difference(world, one).is_none()
+/// Returns whether a rolling update has reached the member. An updated member stays drained until it is
+/// healthy again, which identifies it even if the spec has changed again in the meantime.
+pub fn touched(world: &World, member: &Incarnation) -> bool {
+    member.draining.is_some() || difference(world, member).is_none()
 }
 
-/// Whether a member does not run, and its platform is not about to start it.
-pub fn stays_down(one: &Incarnation, now: Timestamp) -> bool {
-    match one.process {
+/// Returns whether the member is down and the platform is not about to start it.
+pub fn stays_down(member: &Incarnation, now: Timestamp) -> bool {
+    match member.process {
         Process::Running { .. } => false,
-        Process::NotStarted => !one.supervised,
+        Process::NotStarted => !member.supervised,
         Process::Exited { at, .. } | Process::Blocked { at, .. } => {
-            !one.supervised || waited(at, now) >= SUPERVISED_TIMEOUT
+            !member.supervised || waited(at, now) >= SUPERVISED_TIMEOUT
         }
     }
 }
 
-/// The step that changes or restarts a member, once it may go.
-pub fn change(world: &World, one: &Incarnation) -> Step {
-    match recipe::next(world, one) {
-        Some(recipe) => step(one, recipe),
-        None => Step::Stop { name: one.name.clone() },
+/// Returns the step that updates or restarts a member once it is safe to take down.
+pub fn change(world: &World, member: &Incarnation) -> Step {
+    match recipe::next(world, member) {
+        Some(recipe) => step(member, recipe),
+        None => Step::Stop { name: member.name.clone() },
     }
 }

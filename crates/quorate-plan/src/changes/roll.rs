@@ -1,4 +1,4 @@
-//! How far a roll is, and whether it can go on.
+//! The progress of a rolling update, and whether it can continue.
 
 use super::{
     recipe::{self, difference},
@@ -10,48 +10,50 @@ use crate::{
     world::Incarnation,
 };
 
-/// How far the roll is, such as `1 of 3 members changed`.
+/// Describes the progress of the rolling update, such as `1 of 3 members updated`.
 pub fn progress(view: &View<'_>) -> String {
     let members: Vec<_> = view.seats().filter_map(|seat| seat.incarnation).collect();
-    let changed = members.iter().filter(|one| difference(view.world, one).is_none()).count();
-    format!("{changed} of {} members changed", members.len())
+    let changed = members.iter().filter(|member| difference(view.world, member).is_none()).count();
+    format!("{changed} of {} members updated", members.len())
 }
 
-/// Why a member is recreated, in words.
-pub fn words(view: &View<'_>, one: &Incarnation) -> String {
-    let difference = difference(view.world, one).unwrap_or_default();
-    format!("made anew, since the spec changed ({difference}; {})", progress(view))
+/// Returns the decision reason for recreating a member.
+pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
+    let difference = difference(view.world, member).unwrap_or_default();
+    format!("recreating {} to apply the spec ({difference}; {})", member.name, progress(view))
 }
 
-/// The change of a member as the status shows it.
+/// Returns the operation that the status shows for the update of a member.
 pub fn operation(view: &View<'_>, seat: &Seat<'_>) -> Operation {
     Operation::on_draining(recipe::kind(view.world, seat.incarnation), seat.incarnation)
 }
 
-/// Whether a member may fail for what it was made from: no other one serves with the same.
-pub fn on_trial(view: &View<'_>, one: &Incarnation) -> bool {
+/// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
+pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
     let same = |other: &Incarnation| {
         (other.version, &other.options, &other.transport, &other.behind)
-            == (one.version, &one.options, &one.transport, &one.behind)
+            == (member.version, &member.options, &member.transport, &member.behind)
     };
     !view.healthy().any(|seat| seat.incarnation.is_some_and(same))
 }
 
-/// Whether no other voter that was changed is still to come back.
-pub fn unhindered(view: &View<'_>, seat: &Seat<'_>) -> bool {
+/// Returns whether `seat` may be updated next, because no other updated voter is still unhealthy.
+pub fn may_update_next(view: &View<'_>, seat: &Seat<'_>) -> bool {
     let out = |other: &&Seat<'_>| {
-        let touched = other.incarnation.is_some_and(|one| touched(view.world, one));
+        let touched = other.incarnation.is_some_and(|member| touched(view.world, member));
         !other.healthy(view.world) && other.data_fault().is_none() && touched
     };
-    // One that was only told to drain, for another reason, comes after one that has what the spec says or fails.
+    // A voter that was only drained, for some other reason, sorts after voters that are up to date or
+    // failing.
     let order = |other: &&Seat<'_>| {
-        let one = other.incarnation;
-        (one.is_some_and(|one| difference(view.world, one).is_some()), !one.is_some_and(fails))
+        let member = other.incarnation;
+        (member.is_some_and(|member| difference(view.world, member).is_some()), !member.is_some_and(fails))
     };
     view.voters.iter().filter(out).min_by_key(order).is_none_or(|other| other.listed.id == seat.listed.id)
 }
 
-/// A member that came back has the writes of the others before the next one goes.
+/// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next
+/// member is taken down.
 pub fn lagging(view: &View<'_>) -> Option<String> {
     let reports = || view.healthy().filter_map(|seat| Some((seat, seat.incarnation?.report.as_ref()?)));
     let newest = reports().map(|(_, report)| report.raft_index).max()?;

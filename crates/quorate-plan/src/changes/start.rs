@@ -1,4 +1,4 @@
-//! Starting members again on the data they have: cheap, and always right to try.
+//! Restarts members with their existing data, which is cheap and always safe to try.
 
 use std::time::Duration;
 
@@ -12,99 +12,102 @@ use crate::{
     world::{Incarnation, Process, World, waited},
 };
 
-/// How long a member that could not be started is left alone. Longer than the rest after a failed step, so that other
-/// members get their turn in between.
+/// How long to wait before retrying a member that could not be started. This is longer than the delay after a
+/// failed step, so that other members are handled in between.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Starts every one of `members` that may run and does not, once its back-off is over.
+/// Starts each of `members` that is admitted and not running, once its backoff has elapsed.
 pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option<Decision> {
     let mut due: Vec<_> =
-        members.iter().filter(|one| one.admission.is_some() && is_due(world, one, now)).collect();
-    // Steps stop at the first that fails, so one that could not start comes last and holds nobody up.
-    due.sort_by_key(|one| match one.process {
+        members.iter().filter(|member| member.admission.is_some() && is_due(world, member, now)).collect();
+    // Execution stops at the first failed step, so members that could not start before go last.
+    due.sort_by_key(|member| match member.process {
         Process::Blocked { at, .. } => Some(at),
         _ => None,
     });
     let first = due.first()?;
     let reason = match &first.process {
-        _ if due.iter().all(|one| one.process == Process::NotStarted) => {
-            let are = if due.len() == 1 { "is" } else { "are" };
-            format!("{} {are} started for the first time", names(&due))
+        _ if due.iter().all(|member| member.process == Process::NotStarted) => {
+            format!("starting {} for the first time", names(&due))
         }
         _ if due.len() > 1 => {
-            format!("{} members that do not run are started on the data they have", due.len())
+            format!("starting {} stopped members with their existing data", due.len())
         }
         Process::Exited { failures: 0, .. } => {
-            format!("{} was stopped and is started again on its data", first.name)
+            format!("starting stopped member {} with its existing data", first.name)
         }
         Process::Exited { failures, last_words, .. } => {
-            format!(
-                "{} {} and is started again on its data{}",
-                first.name,
-                ended(*failures),
-                quote(last_words)
-            )
+            format!("restarting {} with its existing data: {}", first.name, exited(*failures, last_words))
         }
         Process::Blocked { why, .. } => {
-            format!("{} could not start before ({why}) and is tried again", first.name)
+            format!("retrying the start of {}, which failed: {why}", first.name)
         }
-        _ => format!("{} is started", first.name),
+        _ => format!("starting {}", first.name),
     };
     Some(Decision::Act {
         steps: due
             .iter()
-            .map(|one| Step::Start { name: one.name.clone(), check: can_check(world, one) })
+            .map(|member| Step::Start { name: member.name.clone(), check: can_check(world, member) })
             .collect(),
         operation: Operation { kind: OperationKind::Recover, member: Some(first.name.clone()), since: None },
         reason,
     })
 }
 
-/// Whether the initial corruption check can be answered. It waits 7 s for each peer that does not answer (measured), and
-/// when a whole cluster starts again, every member would wait for every other one. Without data there is no comparing.
-fn can_check(world: &World, one: &Incarnation) -> bool {
+/// Returns whether to run etcd's initial corruption check. The check waits 7 s for each unresponsive peer
+/// (measured), so when a whole cluster restarts, every member would wait for all the others. A member without
+/// data has nothing to compare and does not wait.
+fn can_check(world: &World, member: &Incarnation) -> bool {
     let answering = world.incarnations.iter().filter(|other| other.report.is_some()).count();
-    !one.data.present || answering >= quorum(world.incarnations.len())
+    !member.data.present || answering >= quorum(world.incarnations.len())
 }
 
-fn is_due(world: &World, one: &Incarnation, now: Timestamp) -> bool {
-    // The guard: a member whose data is gone must not vote again under its old ID.
-    if one.data_fault().is_some() {
+fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    // A member that lost its data must never vote again under its old ID.
+    if member.data_fault().is_some() {
         return false;
     }
-    match &one.process {
+    match &member.process {
         Process::NotStarted => true,
         Process::Running { .. } => false,
-        // The platform starts it again by itself.
-        Process::Exited { .. } | Process::Blocked { .. } if one.supervised => false,
+        // The platform restarts the member on its own.
+        Process::Exited { .. } | Process::Blocked { .. } if member.supervised => false,
         Process::Exited { at, failures, .. } => waited(*at, now) >= world.policy.restart_after(*failures),
         Process::Blocked { at, .. } => waited(*at, now) >= RETRY_INTERVAL,
     }
 }
 
-/// Why a member does not run, in words; `None` while it runs.
-pub fn obstacle(one: &Incarnation) -> Option<String> {
-    match &one.process {
-        Process::Running { .. } | Process::NotStarted => None,
-        Process::Exited { failures: 0, .. } => Some(format!("{} was stopped", one.name)),
-        Process::Exited { failures, last_words, .. } => {
-            Some(format!("{} {}{}", one.name, ended(*failures), quote(last_words)))
-        }
-        Process::Blocked { why, .. } => Some(format!("{} cannot start: {why}", one.name)),
+/// Describes why a member is not running, starting with its name. Returns `None` if it is running or was
+/// never started.
+pub fn obstacle(member: &Incarnation) -> Option<String> {
+    match &member.process {
+        Process::Blocked { why, .. } => Some(format!("{} cannot start: {why}", member.name)),
+        _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
 }
 
-fn ended(failures: u32) -> String {
-    if failures == 1 { "ended".into() } else { format!("ended {failures} times in a row") }
+/// Like [`obstacle`], for messages that already name the member.
+pub fn cause(member: &Incarnation) -> Option<String> {
+    match &member.process {
+        Process::Running { .. } | Process::NotStarted => None,
+        Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
+        Process::Exited { failures, last_words, .. } => Some(exited(*failures, last_words)),
+        Process::Blocked { why, .. } => Some(format!("it cannot start: {why}")),
+    }
+}
+
+fn exited(failures: u32, log: &str) -> String {
+    let times = if failures == 1 { String::new() } else { format!(" {failures} times in a row") };
+    format!("etcd exited{times}{}", last_log_line(log))
 }
 
 fn names(members: &[&&Incarnation]) -> String {
-    members.iter().map(|one| one.name.0.as_str()).collect::<Vec<_>>().join(", ")
+    members.iter().map(|member| member.name.0.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn quote(last_words: &str) -> String {
-    match telling_line(last_words) {
-        Some(line) => format!("; its last words: {}", shorten(line)),
+fn last_log_line(log: &str) -> String {
+    match telling_line(log) {
+        Some(line) => format!("; last log line: {}", shorten(line)),
         None => String::new(),
     }
 }

@@ -1,5 +1,5 @@
-//! Members whose place is not the one that the spec asks for, such as one with too small a volume or on a host that leaves: where only another place
-//! mends that and the spec wants it, they are replaced one by one.
+//! Replaces misplaced members one at a time, if the spec allows it. A member is misplaced when only a new
+//! member can fix its placement, for example because its volume is too small or its host is being removed.
 
 use super::{
     departure::{self, Purpose},
@@ -12,38 +12,40 @@ use crate::{
     world::{Incarnation, World},
 };
 
-/// Why a member is replaced for its place; `None` when its place is right, or when the spec leaves it there.
-pub fn due<'a>(world: &World, one: &'a Incarnation) -> Option<&'a str> {
-    one.misplaced.as_deref().filter(|_| world.desired.replaces_misplaced)
+/// Returns why a misplaced member must be replaced, or `None` if it is not misplaced or the spec keeps it.
+pub fn due<'a>(world: &World, member: &'a Incarnation) -> Option<&'a str> {
+    member.misplaced.as_deref().filter(|_| world.desired.replaces_misplaced)
 }
 
-/// Replaces a voter that ends again and again where its place is not right, as on a volume that is full: another place may
-/// be what it needs, and none that serves has to go for it. While the members' data differ, it may hold the right ones; and
-/// where the spec may be what it fails with, its successor would do no better.
+/// Replaces a misplaced voter that is crash looping, for example on a full volume. A new volume may fix the
+/// crash, and no healthy voter has to be taken down.
+///
+/// Does nothing while the members' data diverges, because this voter may hold the correct copy. Also does
+/// nothing if the spec may be the cause of the crash, because the replacement would fail too.
 pub fn next_failing(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() {
         return None;
     }
-    let helps = |one: &Incarnation| {
-        let for_its_place = |words: &str| evidence::of_a_full_disk(words) || !roll::on_trial(view, one);
-        due(view.world, one).is_some() && one.keeps_ending().is_some_and(for_its_place)
+    let helps = |member: &Incarnation| {
+        let for_its_place = |log: &str| evidence::of_a_full_disk(log) || !roll::is_unproven(view, member);
+        due(view.world, member).is_some() && member.keeps_ending().is_some_and(for_its_place)
     };
     let seat = view.voters.iter().find(|seat| seat.incarnation.is_some_and(helps))?;
     replace(view, seat)
 }
 
-/// Replaces the next of the voters whose place is not right: the leader last, and none while another one is not healthy.
+/// Replaces the next misplaced voter, the leader last. Does nothing while any voter is unhealthy.
 pub fn next(view: &View<'_>) -> Option<Decision> {
     if view.healthy().count() < view.own_voters().count() {
         return None;
     }
     let leader = view.leader();
-    let wrong = |seat: &&Seat<'_>| seat.incarnation.is_some_and(|one| due(view.world, one).is_some());
+    let wrong = |seat: &&Seat<'_>| seat.incarnation.is_some_and(|member| due(view.world, member).is_some());
     let seat = view.voters.iter().filter(wrong).min_by_key(|seat| {
-        (!seat.begun(), leader == Some(seat.listed.id), seat.incarnation.map(|one| one.created))
+        (!seat.is_drained(), leader == Some(seat.listed.id), seat.incarnation.map(|member| member.created))
     })?;
     if let Some(reason) = roll::lagging(view) {
-        let member = seat.incarnation.map(|one| one.name.clone());
+        let member = seat.incarnation.map(|member| member.name.clone());
         let operation = Operation { kind: OperationKind::Replace, member, since: None };
         return Some(Decision::wait(operation, reason));
     }
@@ -52,9 +54,10 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 
 fn replace(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
     let why = due(view.world, seat.incarnation?)?;
-    let why = format!("{} is replaced, since {why} ({})", seat.label(), progress(view.world));
-    // Its successor needs this host, or another one.
-    let host = view.world.hosts.iter().find(|host| seat.incarnation.is_some_and(|one| one.node == host.name));
+    let why = format!("replacing {} because {why} ({})", seat.label(), progress(view.world));
+    // If the replacement cannot run on the same host, it needs a spare host.
+    let host =
+        view.world.hosts.iter().find(|host| seat.incarnation.is_some_and(|member| member.node == host.name));
     if host.is_some_and(|host| host.leaving || host.trouble.is_some())
         && let Err(none) = hosts::choose(&view.world.hosts)
     {
@@ -63,13 +66,13 @@ fn replace(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
     Some(departure::once_compared(view, seat, Purpose::Replace, &why))
 }
 
-/// What is said of the places of members in `SpecApplied`; `None` when all are right.
+/// Returns the `SpecApplied` message about misplaced members, or `None` if there are none.
 pub fn pending(world: &World) -> Option<String> {
     world.record.cluster_id?;
     let wrong: Vec<_> = world
         .incarnations
         .iter()
-        .filter_map(|one| Some(format!("{}: {}", one.name, one.misplaced.as_ref()?)))
+        .filter_map(|member| Some(format!("{}: {}", member.name, member.misplaced.as_ref()?)))
         .collect();
     if wrong.is_empty() {
         return None;
@@ -78,14 +81,14 @@ pub fn pending(world: &World) -> Option<String> {
     Some(match world.desired.replaces_misplaced {
         true => format!("{}; still to be replaced: {wrong}", progress(world)),
         false => format!(
-            "spec.storage is not applied to members that exist ({wrong}); they keep their volumes: with \
-             storage.resizePolicy: Replace, members with new volumes take their place one after the other"
+            "spec.storage is not applied to existing members, which keep their volumes ({wrong}); set \
+             spec.storage.resizePolicy to Replace to replace them one at a time"
         ),
     })
 }
 
 fn progress(world: &World) -> String {
-    let right = world.incarnations.iter().filter(|one| one.misplaced.is_none()).count();
-    let what = if world.hosts.is_empty() { "have the storage of the spec" } else { "stay where they are" };
+    let right = world.incarnations.iter().filter(|member| member.misplaced.is_none()).count();
+    let what = if world.hosts.is_empty() { "have the desired storage" } else { "stay on their hosts" };
     format!("{right} of {} members {what}", world.incarnations.len())
 }

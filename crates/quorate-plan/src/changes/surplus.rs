@@ -1,4 +1,4 @@
-//! Who goes when there are too many voters.
+//! Selects the voters to remove when scaling in.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -8,7 +8,7 @@ use crate::{
     world::Incarnation,
 };
 
-/// The voters that are too many, in the order in which they go.
+/// Returns the surplus voters, in the order of their removal.
 pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
     let mut staying: Vec<_> = view.own_voters().collect();
     let mut going = Vec::new();
@@ -20,29 +20,35 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
     going
 }
 
-/// Who goes next: unhealthy first, then one that clients were already told to leave, then one that they are not sent to, then
-/// one that would be replaced anyway, then from the most crowded zone or node, then the youngest.
+/// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, already
+/// drained, closed to clients, due for replacement, in the most crowded zone or node, or the youngest.
 fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v Seat<'a>]) -> Option<&'v Seat<'a>> {
-    // A host has one member, so only its zone can be crowded.
-    let place = |one: &'a Incarnation| {
-        view.world.hosts.iter().find(|host| host.name == one.node).map_or(&*one.node, |host| &*host.zone)
+    // Each host runs one member, so on hosts only a zone can be crowded.
+    let place = |member: &'a Incarnation| {
+        view.world
+            .hosts
+            .iter()
+            .find(|host| host.name == member.node)
+            .map_or(&*member.node, |host| &*host.zone)
     };
     let mut crowd: BTreeMap<&str, usize> = BTreeMap::new();
-    for one in voters.iter().filter_map(|seat| seat.incarnation) {
-        *crowd.entry(place(one)).or_default() += 1;
+    for member in voters.iter().filter_map(|seat| seat.incarnation) {
+        *crowd.entry(place(member)).or_default() += 1;
     }
     let next = voters.iter().min_by_key(|seat| {
-        let one = seat.incarnation;
-        let neighbours = one.and_then(|one| crowd.get(place(one))).copied().unwrap_or_default();
+        let member = seat.incarnation;
+        let neighbours = member.and_then(|member| crowd.get(place(member))).copied().unwrap_or_default();
         (
             seat.healthy(view.world),
-            // Before those that are closed: once it is told, a member is not closed any more, and would stay after all.
-            !seat.begun(),
-            // While it stays, its clients are never back, and nobody else may go.
-            one.is_none_or(|one| one.closed.is_none()),
-            Reverse(one.is_some_and(|one| storage_replacement::due(view.world, one).is_some())),
+            // Drained comes before closed. A drained member no longer counts as closed, and would otherwise
+            // be kept after all.
+            !seat.is_drained(),
+            // While a closed member stays, its clients never reconnect, which blocks the removal of any other
+            // member.
+            member.is_none_or(|member| member.closed.is_none()),
+            Reverse(member.is_some_and(|member| storage_replacement::due(view.world, member).is_some())),
             Reverse(neighbours),
-            Reverse(one.map(|one| one.created)),
+            Reverse(member.map(|member| member.created)),
         )
     })?;
     Some(next)

@@ -1,17 +1,19 @@
-//! Election timeouts and heartbeats in a roll: while members differ, nobody may take a leader that lives for dead.
+//! Keeps heartbeat intervals and election timeouts compatible during a rolling update, so that no member
+//! mistakes a live leader for a dead one.
 //!
-//! etcd wants an election timeout of at least five heartbeats (`embed.Config.Validate`), but looks at one member only. In
-//! a roll the heartbeats of a leader meet the timeouts of members that are made otherwise. So where old and new don't go
-//! together, all members first get the shorter heartbeat and the longer timeout of the two, which goes with both.
+//! etcd requires an election timeout of at least five heartbeat intervals (`embed.Config.Validate`), but
+//! checks each member in isolation. During a rolling update, the leader and its followers have different
+//! settings. If the old and new settings are incompatible, all members first get the shorter heartbeat
+//! interval and the longer election timeout, which are compatible with both.
 
 use std::time::Duration;
 
 use crate::options::{DEFAULT_ELECTION, DEFAULT_HEARTBEAT, EtcdOptions};
 
-/// How many heartbeats an election timeout has at least.
+/// The minimum number of heartbeat intervals in an election timeout.
 const HEARTBEATS: i64 = 5;
 
-/// The two times of a member, in milliseconds.
+/// The heartbeat interval and election timeout of a member, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Timing {
     heartbeat: i64,
@@ -26,27 +28,28 @@ impl Timing {
         }
     }
 
-    /// Whether either may lead the other.
-    fn goes_with(self, other: Self) -> bool {
+    /// Returns whether either member can be the leader of the other.
+    fn is_compatible_with(self, other: Self) -> bool {
         self.election >= HEARTBEATS * other.heartbeat && other.election >= HEARTBEATS * self.heartbeat
     }
 }
 
-/// How long members may take until one leads: an election lasts up to two timeouts, and one that was split is held again.
+/// Returns how long the members may need to elect a leader. An election takes up to two timeouts, and is
+/// repeated after a split vote.
 pub fn elections<'a>(members: impl Iterator<Item = &'a EtcdOptions>) -> Duration {
-    let longest = members.map(|one| Timing::of(one).election).max().unwrap_or_default();
+    let longest = members.map(|member| Timing::of(member).election).max().unwrap_or_default();
     Duration::from_millis(longest.unsigned_abs()) * 6
 }
 
-/// The options that a member gets next: those that are wanted, with times that go with those of all others. `own` are
-/// those it has.
+/// Returns the next options for a member that has the options `own`: the desired options, with timing that is
+/// compatible with all other members.
 pub fn next<'a>(
     own: &EtcdOptions,
     mut others: impl Iterator<Item = &'a EtcdOptions>,
     wanted: &EtcdOptions,
 ) -> EtcdOptions {
     let (old, new) = (Timing::of(own), Timing::of(wanted));
-    if others.all(|other| Timing::of(other).goes_with(new)) {
+    if others.all(|other| Timing::of(other).is_compatible_with(new)) {
         return wanted.clone();
     }
     EtcdOptions {
@@ -56,17 +59,17 @@ pub fn next<'a>(
     }
 }
 
-/// The options that a member joins with: those that are wanted, with times that go with those of all that are there.
-/// A roll brings it to the wanted ones like the others.
+/// Returns the options for a joining member: the desired options, with timing that is compatible with all
+/// existing members. The rolling update later gives it the desired timing, like every other member.
 pub fn joining<'a>(present: impl Iterator<Item = &'a EtcdOptions>, wanted: &EtcdOptions) -> EtcdOptions {
     let new = Timing::of(wanted);
     let there: Vec<_> = present.map(Timing::of).collect();
-    if there.iter().all(|one| one.goes_with(new)) {
+    if there.iter().all(|timing| timing.is_compatible_with(new)) {
         return wanted.clone();
     }
-    let times = there.into_iter().fold(new, |times, one| Timing {
-        heartbeat: times.heartbeat.min(one.heartbeat),
-        election: times.election.max(one.election),
+    let times = there.into_iter().fold(new, |times, timing| Timing {
+        heartbeat: times.heartbeat.min(timing.heartbeat),
+        election: times.election.max(timing.election),
     });
     EtcdOptions {
         heartbeat_interval: Some(times.heartbeat),
@@ -90,16 +93,16 @@ mod tests {
     }
 
     fn others(members: &[EtcdOptions], not: usize) -> impl Iterator<Item = &EtcdOptions> {
-        members.iter().enumerate().filter(move |(at, _)| *at != not).map(|(_, one)| one)
+        members.iter().enumerate().filter(move |(at, _)| *at != not).map(|(_, member)| member)
     }
 
-    /// Every member may lead every other one.
-    fn all_go_together(members: &[EtcdOptions]) -> bool {
+    /// Returns whether every member can be the leader of every other member.
+    fn all_compatible(members: &[EtcdOptions]) -> bool {
         let times: Vec<_> = members.iter().map(Timing::of).collect();
-        times.iter().all(|one| times.iter().all(|other| one.goes_with(*other)))
+        times.iter().all(|timing| times.iter().all(|other| timing.is_compatible_with(*other)))
     }
 
-    /// Restarts the next member that can be brought nearer to what is wanted; whether there was one.
+    /// Updates the next member that can move closer to `wanted`, and returns whether there was such a member.
     fn step(members: &mut [EtcdOptions], wanted: &EtcdOptions) -> bool {
         let due = (0..members.len()).find_map(|at| {
             let next = next(&members[at], others(members, at), wanted);
@@ -108,23 +111,24 @@ mod tests {
         due.map(|(at, next)| members[at] = next).is_some()
     }
 
-    /// Rolls three members one by one, and gives how many restarts that took.
+    /// Updates three members one at a time, and returns the number of restarts.
     fn roll(from: (i64, i64), to: (i64, i64)) -> usize {
         let wanted = options(to.0, to.1);
         let mut members = vec![options(from.0, from.1); 3];
         let mut restarts = 0;
         while step(&mut members, &wanted) {
-            assert!(all_go_together(&members), "{from:?} → {to:?}: {members:?}");
+            assert!(all_compatible(&members), "{from:?} → {to:?}: {members:?}");
             restarts += 1;
             assert!(restarts < 10, "{from:?} → {to:?} never ends: {members:?}");
         }
-        assert!(members.iter().all(|one| *one == wanted), "{members:?}");
+        assert!(members.iter().all(|member| *member == wanted), "{members:?}");
         restarts
     }
 
     #[test]
-    fn times_that_go_together_change_in_one_round_and_others_in_two() {
-        // The last of three finds the others on times that go with the new ones, and gets these at once.
+    fn compatible_timing_changes_in_one_round_and_incompatible_timing_in_two() {
+        // The last of the three members gets the new timing directly, because the others are already
+        // compatible.
         let table = [
             ((100, 1000), (100, 1000), 0),
             ((100, 1000), (200, 2000), 3),
@@ -139,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_goes_with_all_that_are_there() {
+    fn a_joining_member_is_compatible_with_all_existing_members() {
         let table: &[(&[(i64, i64)], _, _)] = &[
             (&[], (500, 5000), (500, 5000)),
             (&[(100, 1000), (100, 1000)], (100, 1000), (100, 1000)),
             (&[(100, 1000), (100, 1000)], (200, 2000), (200, 2000)),
             (&[(100, 1000), (100, 1000)], (500, 5000), (100, 5000)),
             (&[(500, 5000), (500, 5000)], (100, 1000), (100, 5000)),
-            // In the middle of a roll from the first to the last.
+            // In the middle of a rolling update from (100, 1000) to (500, 5000).
             (&[(100, 1000), (100, 5000)], (500, 5000), (100, 5000)),
             (&[(100, 5000), (500, 5000)], (500, 5000), (500, 5000)),
         ];
@@ -163,7 +167,7 @@ mod tests {
     enum Event {
         /// The spec is edited.
         Want(Box<EtcdOptions>),
-        /// The roll goes one member on.
+        /// The rolling update advances by one member.
         Roll,
         /// A member joins.
         Join,
@@ -188,7 +192,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_happens_all_go_together_and_the_roll_ends(first in times(), events in vec(event(), 0..60)) {
+        fn timing_stays_compatible_and_the_update_finishes(first in times(), events in vec(event(), 0..60)) {
             let mut members = vec![first.clone(); 3];
             let mut wanted = first;
             for event in events {
@@ -203,15 +207,15 @@ mod tests {
                     }
                     Event::Join | Event::Leave(_) => {}
                 }
-                prop_assert!(all_go_together(&members), "{members:?}");
+                prop_assert!(all_compatible(&members), "{members:?}");
             }
             let mut restarts = 0;
             while step(&mut members, &wanted) {
                 restarts += 1;
-                prop_assert!(all_go_together(&members), "{members:?}");
+                prop_assert!(all_compatible(&members), "{members:?}");
                 prop_assert!(restarts <= 2 * members.len(), "the roll never ends: {members:?}");
             }
-            prop_assert!(members.iter().all(|one| *one == wanted), "{members:?} {wanted:?}");
+            prop_assert!(members.iter().all(|member| *member == wanted), "{members:?} {wanted:?}");
         }
     }
 }

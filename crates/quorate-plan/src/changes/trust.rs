@@ -1,4 +1,4 @@
-//! Whether everybody takes the certificates in use, and what keeps members from being changed to those of the spec.
+//! Checks that the certificates in use are trusted, and finds problems that block changes to TLS settings.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,20 @@ use crate::{
     world::{Incarnation, World},
 };
 
-/// Why members can't be changed to the certificates of a side.
+/// A problem that prevents members from switching to the desired peer or client certificates.
 pub struct Obstacle {
-    /// The reason of a condition.
+    /// The condition reason.
     pub reason: &'static str,
-    /// What is the matter and what to do.
+    /// The problem and how to fix it.
     pub message: String,
-    /// Whether it passes by itself.
+    /// Whether the problem resolves without intervention.
     pub passes: bool,
 }
 
-/// What stands in the way of a side's certificates; `None` where all is well or none are wanted.
+/// Returns the problem with the peer or client certificates, or `None` if there is none or TLS is disabled.
 ///
-/// As long as there is something, no member is changed on that side: a restart reads the authorities anew, and what is
-/// wrong now would only take the member away from the others.
+/// While there is a problem, the corresponding TLS settings of members are not changed. A restart reloads the
+/// CAs, so the problem would cut the restarted member off from the others.
 pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     let source = *world.desired.tls.get(side);
     let certificates = world.certificates.get(side);
@@ -37,61 +37,61 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
         return match source {
             Source::Managed if known.is_empty() => Some(Obstacle {
                 reason: "Waiting",
-                message: format!("the authority of the {side} certificates is about to be made"),
+                message: format!("waiting for the {side} CA to be created"),
                 passes: true,
             }),
             Source::Managed => stands(
                 "AuthorityLost",
                 format!(
-                    "the authority of the {side} certificates is gone, and members trust {}: put it back from a copy, or \
-                     set spec.tls.{side}.mode to Disabled until no member listens under TLS, and then to Managed for a new one",
+                    "the {side} CA is missing, and members still trust {}; restore the CA from a copy, or \
+                     create a new CA: set spec.tls.{side}.mode to Disabled, wait until no member uses {side} \
+                     TLS, and then set it to Managed",
                     names(&known)
                 ),
             ),
-            _ => stands("NotUsable", format!("{side} certificates: no authority is given to be trusted")),
+            _ => stands("NotUsable", format!("{side} certificates: no trusted CA is configured")),
         };
     }
     untrusted(world, side).and_then(|message| stands("Untrusted", message))
 }
 
-/// Certificates in use that not everybody takes. Peers keep the connections they have, but a member that is restarted then
-/// finds no way back to the others.
+/// Describes a certificate in use that is not trusted everywhere. Established peer connections keep working,
+/// but a restarted member could not reconnect.
 fn untrusted(world: &World, side: Side) -> Option<String> {
     let certificates = world.certificates.get(side);
     let trusted = certificates.trusted();
     let issuers = || certificates.leaves.iter().map(|leaf| (&leaf.issuer, leaf));
     if let Some((issuer, leaf)) = issuers().find(|(issuer, _)| !trusted.contains(issuer)) {
         return Some(format!(
-            "the {side} certificate of {} is signed by {issuer}, which is none of the authorities to be trusted ({}): add \
-             its certificate to those, or have the certificate signed by one of them",
+            "the {side} certificate of {} is issued by CA {issuer}, which is not among the trusted CAs \
+             ({}); add that CA to the trusted CAs, or reissue the certificate from a trusted CA",
             leaf.holder,
             names(&trusted)
         ));
     }
-    // Whether clients take a member's certificate is the clients' matter.
+    // Only peer trust is checked here. Clients decide for themselves whether to trust a member's certificate.
     let members = listeners(world, Side::Peer).filter(|_| side == Side::Peer);
-    // All certificates have one or two issuers, so that those are looked for and not each certificate.
+    // There are only one or two issuers, so check each issuer instead of each certificate.
     let used: Vec<_> = trusted.iter().filter(|id| issuers().any(|(issuer, _)| issuer == *id)).collect();
-    let strangers = |one: &Incarnation| used.iter().find(|id| !one.transport.peer.trust.contains(id));
-    let (one, issuer) = members.filter_map(|one| Some((one, strangers(one)?))).next()?;
+    let strangers = |member: &Incarnation| used.iter().find(|id| !member.transport.peer.trust.contains(id));
+    let (member, issuer) = members.filter_map(|member| Some((member, strangers(member)?))).next()?;
     Some(format!(
-        "peer certificates signed by {issuer} are in use, and {} was started without trust in it: put those back that the \
-         former authority signed until every member trusts both",
-        one.name
+        "peer certificates issued by CA {issuer} are in use, but {} was started without trusting that CA; \
+         restore the certificates of the previous CA until every member trusts both CAs",
+        member.name
     ))
 }
 
-/// The members that were told how to enter the cluster, and listen under TLS.
+/// Returns the admitted members that have a TLS listener on `side`.
 fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Incarnation> {
-    world
-        .incarnations
-        .iter()
-        .filter(move |one| one.admission.is_some() && one.transport.get(side).listen != Listen::Plain)
+    world.incarnations.iter().filter(move |member| {
+        member.admission.is_some() && member.transport.get(side).listen != Listen::Plain
+    })
 }
 
-/// All authorities that some member trusts.
+/// Returns every CA that at least one member trusts.
 pub fn trust(world: &World, side: Side) -> BTreeSet<AuthorityId> {
-    listeners(world, side).flat_map(|one| one.transport.get(side).trust.clone()).collect()
+    listeners(world, side).flat_map(|member| member.transport.get(side).trust.clone()).collect()
 }
 
 fn names(ids: &BTreeSet<AuthorityId>) -> String {

@@ -1,17 +1,17 @@
-//! What `extraArgs` and `extraEnv` may not have, and why.
+//! The flags and environment variables that are not allowed in `extraArgs` and `extraEnv`.
 
 use super::OPTIONS;
 
-/// Flags that `extraArgs` may not have, without dashes, and why.
+/// A group of flags that are not allowed in `extraArgs`.
 #[derive(Debug, Clone, Copy)]
 pub struct Refused {
-    /// Which ones.
+    /// The flag names, without leading dashes.
     pub flags: &'static [&'static str],
-    /// What is said of each of them after its name.
+    /// The explanation, worded to follow a flag name in a sentence.
     pub why: &'static str,
 }
 
-/// All flags that `extraArgs` may not have, beside [`typed_flags`].
+/// All flags that are not allowed in `extraArgs`, in addition to [`typed_flags`].
 pub const REFUSED_FLAGS: [Refused; 7] = [
     Refused {
         flags: &[
@@ -27,7 +27,7 @@ pub const REFUSED_FLAGS: [Refused; 7] = [
             "proxy",
             "strict-reconfig-check",
         ],
-        why: "is Quorate's own: it decides which cluster a member belongs to",
+        why: "is managed by Quorate: it controls which cluster a member belongs to",
     },
     Refused {
         flags: &[
@@ -38,7 +38,7 @@ pub const REFUSED_FLAGS: [Refused; 7] = [
             "listen-metrics-urls",
             "listen-peer-urls",
         ],
-        why: "is Quorate's own: it decides where a member listens and is reached",
+        why: "is managed by Quorate: it controls the URLs that a member listens on and advertises",
     },
     Refused {
         flags: &[
@@ -65,81 +65,83 @@ pub const REFUSED_FLAGS: [Refused; 7] = [
             "self-signed-cert-validity",
             "trusted-ca-file",
         ],
-        why: "is Quorate's own: spec.tls decides which certificates members show and ask for",
+        why: "is managed by Quorate: spec.tls controls which certificates members present and require",
     },
     Refused {
         flags: &["data-dir", "unsafe-no-fsync", "wal-dir"],
-        why: "is Quorate's own: it decides where a member's data lies, and whether it is on the disk when a write is \
-              acknowledged",
+        why: "is managed by Quorate: it controls where data is stored and whether acknowledged writes are \
+              on disk",
     },
     Refused {
         flags: &["config-file"],
-        why: "is refused: etcd ignores all flags beside it, those of Quorate too",
+        why: "is not allowed: it makes etcd ignore all other flags, including those that Quorate sets",
     },
     Refused {
         flags: &["enable-log-rotation", "log-format", "log-outputs", "log-rotation-config-json", "logger"],
-        why: "is Quorate's own: why a member ended is read from its log",
+        why: "is managed by Quorate: a member's log is parsed to find out why etcd exited",
     },
     Refused {
         flags: &["corrupt-check-time", "experimental-corrupt-check-time"],
-        why: "is refused: a difference that this check finds stops all writes of the cluster, and 3.5 cannot tell \
-              whose data is wrong; Quorate compares the members' data from outside and tells a difference in the \
-              condition Degraded",
+        why: "is not allowed: a mismatch found by this check blocks all writes, and etcd 3.5 cannot \
+              identify the corrupt member (Quorate compares the members' data itself and reports a mismatch \
+              in the Degraded condition)",
     },
 ];
 
-/// The flag that switches features on and off, from 3.6 on.
+/// The flag that enables and disables features in etcd 3.6 and later.
 pub const FEATURE_GATES: &str = "feature-gates";
 
-/// The flags that have a field of their own in `spec.etcd` and may not stand in `extraArgs`, each with that field, in
-/// alphabetical order: given twice, a flag would depend on the order.
+/// Returns the flags that have a dedicated field in `spec.etcd`, each with its field, sorted by flag. They
+/// are not allowed in `extraArgs`, because the effect of a repeated flag would depend on the order.
 pub fn typed_flags() -> Vec<(&'static str, &'static str)> {
     let typed = OPTIONS.iter().filter(|option| !option.in_extra_args);
-    let mut flags: Vec<_> = typed.flat_map(|one| one.flags().map(|flag| (flag, one.field))).collect();
+    let mut flags: Vec<_> =
+        typed.flat_map(|option| option.flags().map(|flag| (flag, option.field))).collect();
     flags.sort_unstable();
     flags
 }
 
-/// The features that have a field of their own in `spec.etcd`, each with that field.
+/// Returns the feature gates that have a dedicated field in `spec.etcd`, each with its field.
 pub fn typed_features() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let flags = OPTIONS.iter().flat_map(|one| one.flag.iter().map(|(_, flag)| (*flag, one.field)));
+    let flags = OPTIONS.iter().flat_map(|option| option.flag.iter().map(|(_, flag)| (*flag, option.field)));
     flags.filter_map(|(flag, field)| Some((flag.strip_prefix(FEATURE_GATES)?.strip_prefix('=')?, field)))
 }
 
-/// Why a flag may not stand in `extraArgs`; `None` when it may.
+/// Returns why a flag is not allowed in `extraArgs`, or `None` if it is allowed.
 pub fn refused_flag(flag: &str) -> Option<String> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if flag.is_empty() || flag.starts_with('-') || !flag.chars().all(allowed) {
         return Some(format!(
-            "{flag:?} is not the name of a flag: write it in lower case without dashes in front, like max-txn-ops"
+            "{flag:?} is not a valid flag name: use lower case without leading dashes, such as max-txn-ops"
         ));
     }
     if let Some(refused) = REFUSED_FLAGS.iter().find(|refused| refused.flags.contains(&flag)) {
         return Some(format!("--{flag} {}; remove it", refused.why));
     }
     let (_, field) = typed_flags().into_iter().find(|(typed, _)| *typed == flag)?;
-    Some(format!("--{flag} has a field of its own: use spec.etcd.{field}"))
+    Some(format!("--{flag} has a dedicated field: use spec.etcd.{field}"))
 }
 
-/// Why the value of a flag may not stand in `extraArgs`; `None` when it may.
+/// Returns why a flag's value is not allowed in `extraArgs`, or `None` if it is allowed.
 pub fn refused_value(flag: &str, value: &str) -> Option<String> {
     let (feature, field) =
         typed_features().find(|(feature, _)| flag == FEATURE_GATES && value.contains(feature))?;
-    Some(format!("the feature {feature} has a field of its own: use spec.etcd.{field}"))
+    Some(format!("the feature gate {feature} has a dedicated field: use spec.etcd.{field}"))
 }
 
-/// Why an environment variable may not stand in `extraEnv`; `None` when it may.
+/// Returns why an environment variable is not allowed in `extraEnv`, or `None` if it is allowed.
 ///
-/// etcd ends with an error when a flag and its `ETCD_` variable are both set, so flags are the only way.
+/// etcd exits with an error if a flag and its `ETCD_` variable are both set, so only flags are supported.
 pub fn refused_variable(name: &str) -> Option<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
     if name.is_empty() || name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(allowed) {
         return Some(format!(
-            "{name:?} is not the name of an environment variable: use letters, digits, underscores, dots and dashes"
+            "{name:?} is not a valid environment variable name: use letters, digits, underscores, dots and \
+             dashes"
         ));
     }
     name.starts_with("ETCD_")
-        .then(|| format!("{name} would shadow a flag of etcd; put the flag into extraArgs"))
+        .then(|| format!("{name} would shadow an etcd flag; set the flag in extraArgs instead"))
 }
 
 #[cfg(test)]
@@ -152,21 +154,21 @@ mod tests {
             for flag in flags {
                 assert_eq!(refused_flag(flag), Some(format!("--{flag} {why}; remove it")));
                 let (verdict, reason) = why.split_once(": ").unwrap();
-                assert!(["is Quorate's own", "is refused"].contains(&verdict), "{flag}: {verdict}");
+                assert!(["is managed by Quorate", "is not allowed"].contains(&verdict), "{flag}: {verdict}");
                 assert!(reason.len() > 20, "{flag}: {reason}");
             }
         }
-        let refused = REFUSED_FLAGS.iter().flat_map(|one| one.flags).copied();
-        let mut all: Vec<_> = refused.chain(OPTIONS.iter().flat_map(|one| one.flags())).collect();
+        let refused = REFUSED_FLAGS.iter().flat_map(|group| group.flags).copied();
+        let mut all: Vec<_> = refused.chain(OPTIONS.iter().flat_map(|option| option.flags())).collect();
         all.sort_unstable();
-        assert!(all.windows(2).all(|pair| pair[0] != pair[1]), "one is there twice: {all:?}");
+        assert!(all.windows(2).all(|pair| pair[0] != pair[1]), "a flag is listed twice: {all:?}");
     }
 
     #[test]
-    fn what_has_a_field_is_refused_with_that_field() {
+    fn a_flag_with_a_dedicated_field_is_rejected() {
         assert_eq!(
             refused_flag("snapshot-count").unwrap(),
-            "--snapshot-count has a field of its own: use spec.etcd.snapshotCount"
+            "--snapshot-count has a dedicated field: use spec.etcd.snapshotCount"
         );
         for gates in ["InitialCorruptCheck=false", "CompactHashCheck=true, InitialCorruptCheck =true"] {
             assert!(
@@ -178,14 +180,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_flag_or_variable_is_refused_and_others_pass() {
+    fn invalid_flag_and_variable_names_are_rejected() {
         for flag in ["--max-txn-ops", "", "a=b", "a b", "Name", "a_b", "a\n"] {
-            assert!(refused_flag(flag).unwrap().contains("is not the name of a flag"), "{flag}");
+            assert!(refused_flag(flag).unwrap().contains("is not a valid flag name"), "{flag}");
         }
         assert_eq!(refused_flag("max-txn-ops"), None);
-        assert!(refused_variable("ETCD_NAME").unwrap().contains("would shadow a flag"));
+        assert!(refused_variable("ETCD_NAME").unwrap().contains("would shadow an etcd flag"));
         for name in ["", "A=B", "1A", "A B"] {
-            assert!(refused_variable(name).unwrap().contains("is not the name of"), "{name:?}");
+            assert!(
+                refused_variable(name).unwrap().contains("is not a valid environment variable name"),
+                "{name:?}"
+            );
         }
         assert_eq!(refused_variable("GOGC"), None);
     }

@@ -1,80 +1,82 @@
-//! What a row of the table of options says, and what follows from it without a version of etcd or a platform.
+//! A row of the options table, and the platform-independent logic that is derived from it.
 
 use std::fmt;
 
 use super::EtcdOptions;
 use crate::version::Minor;
 
-/// An option of etcd that has a field of its own in `spec.etcd`.
+/// An etcd option that has a dedicated field in `spec.etcd`.
 ///
-/// etcd reads its flags when it starts, so every change of an option is one that members are restarted for.
+/// etcd reads its flags only at startup, so changing any option causes a rolling restart.
 #[derive(Debug, Clone, Copy)]
 pub struct EtcdOption {
-    /// The field.
+    /// The name of the field in `spec.etcd`.
     pub field: &'static str,
-    /// The flag without dashes, and the minor version from which on etcd has it under that name. One of etcd's features is
-    /// written `feature-gates=Name`.
+    /// The flag names without leading dashes, each with the first minor version that uses it. A feature gate
+    /// is written as `feature-gates=Name`.
     pub flag: &'static [(Minor, &'static str)],
-    /// The values that Quorate gives to etcd.
+    /// The values that Quorate accepts.
     pub takes: Takes,
-    /// The same in words, behind "use", with etcd's default.
+    /// A description of the accepted values and etcd's default, worded to follow "use" in an error message.
     pub hint: &'static str,
-    /// Whether the flag may also stand in `extraArgs`, as long as the field is absent. It has to for every option that
-    /// got its field later, or manifests that were valid are so no more.
+    /// Whether the flag is also allowed in `extraArgs` while the field is unset. This must be true for every
+    /// newly added option, or existing manifests could become invalid.
     pub in_extra_args: bool,
-    /// The value in the options of a cluster or a member.
+    /// Reads this option's value from the options of a cluster or member.
     pub value: fn(&EtcdOptions) -> Option<Value<'_>>,
 }
 
-/// The values that an option may have.
+/// The values that an option accepts.
 #[derive(Debug, Clone, Copy)]
 pub enum Takes {
-    /// Whole numbers from one to another, and a few beside them.
+    /// Integers in an inclusive range, plus a list of special values.
     Numbers(i64, i64, &'static [i64]),
-    /// One of several words.
+    /// One of a list of keywords.
     Words(&'static [&'static str]),
-    /// Durations from one to another: a whole number with ms, s, m or h.
+    /// Durations in an inclusive range, written as an integer with the unit ms, s, m or h.
     Durations(&'static str, &'static str),
-    /// A text that is judged together with another option.
+    /// A string that is validated together with another option.
     Text,
-    /// True or false, and what an absent field means.
+    /// A boolean. Holds the default for an unset field.
     Switch(bool),
 }
 
 /// The value of an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Value<'a> {
-    /// A whole number.
+    /// An integer.
     Number(i64),
-    /// A text.
+    /// A string.
     Text(&'a str),
-    /// True or false.
+    /// A boolean.
     Switch(bool),
 }
 
 impl EtcdOption {
-    /// The flag of a minor version, without dashes; `None` when that does not have the option.
+    /// Returns the flag name in a minor version, without leading dashes, or `None` if that version lacks the
+    /// option.
     pub fn flag_of(&self, minor: Minor) -> Option<&'static str> {
         self.flag.iter().rev().find(|(from, _)| *from <= minor).map(|(_, flag)| *flag)
     }
 
-    /// The oldest minor version that has the option.
+    /// Returns the oldest minor version that has the option.
     pub fn since(&self) -> Option<Minor> {
         self.flag.first().map(|(from, _)| *from)
     }
 
-    /// The names that the flag has or had. A feature is none.
+    /// Returns the flag's names in all versions, excluding feature gates.
     pub fn flags(&self) -> impl Iterator<Item = &'static str> {
         self.flag.iter().map(|(_, flag)| *flag).filter(|flag| !flag.contains('='))
     }
 
-    /// Under which names `extraArgs` may have the flag as well: some versions know it as experimental.
+    /// Returns the names under which the flag is also allowed in `extraArgs`, with and without the
+    /// `experimental-` prefix that some versions use.
     pub fn extra_names(&self) -> Option<[String; 2]> {
         let name = self.flags().last().filter(|_| self.in_extra_args)?;
         Some([name.to_owned(), format!("experimental-{name}")])
     }
 
-    /// The value that options have, in words.
+    /// Formats this option's value in `options` for a message.
     pub fn said(&self, options: &EtcdOptions) -> String {
         match ((self.value)(options), self.takes) {
             (Some(value), _) => value.to_string(),
@@ -85,7 +87,7 @@ impl EtcdOption {
 }
 
 impl Takes {
-    /// Whether a value is one of these.
+    /// Returns whether `value` is accepted.
     pub fn allows(self, value: Value<'_>) -> bool {
         match (self, value) {
             (Self::Numbers(from, to, others), Value::Number(number)) => {
@@ -102,7 +104,7 @@ impl Takes {
     }
 }
 
-/// A duration such as 300ms, 5s, 10m or 1h.
+/// Parses a duration such as 300ms, 5s, 10m or 1h into milliseconds.
 fn milliseconds(text: &str) -> Option<i64> {
     let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
     let factor = match unit {
@@ -117,7 +119,7 @@ fn milliseconds(text: &str) -> Option<i64> {
     Some(count * factor)
 }
 
-/// How many digits a duration has at the most.
+/// The maximum number of digits in a duration.
 pub const DURATION_DIGITS: usize = 6;
 
 impl fmt::Display for Value<'_> {

@@ -1,6 +1,8 @@
-//! Reading scalars as strictly as the API server does: a number in quotes is a text, and a text is not a number.
+//! Deserializes scalars as strictly as the Kubernetes API server does: a quoted number is a string, and is
+//! rejected where a number is expected.
 //!
-//! A YAML reader that is asked for a number would take a quoted one as well, so the readers here ask what is there.
+//! A YAML deserializer that is asked for a number also accepts a quoted number, so these functions use
+//! `deserialize_any` to see the actual type.
 
 use std::fmt;
 
@@ -9,12 +11,12 @@ use serde::{
     de::{self, Visitor},
 };
 
-/// A value that is read strictly.
+/// A scalar type that is deserialized without type coercion.
 pub trait Scalar: Sized {
-    /// Reads it; null is refused.
+    /// Deserializes a value that must not be null.
     ///
     /// # Errors
-    /// When something of another type is there.
+    /// Returns an error if the input has a different type.
     fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error>;
 }
 
@@ -36,10 +38,10 @@ impl Scalar for String {
     }
 }
 
-/// Reads a value that may be absent or null.
+/// Deserializes a value that may be absent or null.
 ///
 /// # Errors
-/// As [`Scalar::read`].
+/// See [`Scalar::read`].
 pub fn optional<'de, D: Deserializer<'de>, T: Scalar>(deserializer: D) -> Result<Option<T>, D::Error> {
     struct Strict<T>(T);
 
@@ -52,18 +54,18 @@ pub fn optional<'de, D: Deserializer<'de>, T: Scalar>(deserializer: D) -> Result
     Ok(Option::<Strict<T>>::deserialize(deserializer)?.map(|Strict(value)| value))
 }
 
-/// Reads true or false; null is false.
+/// Deserializes a boolean, treating null as false.
 ///
 /// # Errors
-/// As [`Scalar::read`].
+/// See [`Scalar::read`].
 pub fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Ok(optional(deserializer)?.unwrap_or_default())
 }
 
-/// Reads null as the default, as the API server treats a field without a value.
+/// Deserializes null as the default value, which is how the API server treats an empty field.
 ///
 /// # Errors
-/// When what is there is of another type.
+/// Returns an error if the input has a different type.
 pub fn null_is_default<'de, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: Default + Deserialize<'de>,
@@ -78,7 +80,7 @@ impl Visitor<'_> for NumberVisitor {
     type Value = i64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a whole number")
+        f.write_str("an integer")
     }
 
     fn visit_i64<E: de::Error>(self, number: i64) -> Result<i64, E> {

@@ -1,7 +1,8 @@
-//! How options are stored with a member: in its EtcdMember, in its `member.yaml` and in what its guard is told.
+//! The format in which options are stored with a member: in its EtcdMember, its `member.yaml` and the
+//! configuration of its guard.
 //!
-//! It differs from how a person writes them in `spec.etcd`, and it has to stay: what is read otherwise than it was written
-//! compares as another recipe, and members are restarted for that.
+//! This format differs from `spec.etcd` and must stay stable. Options that do not survive a round trip look
+//! like a changed member template, which restarts the members.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -10,13 +11,13 @@ use super::EtcdOptions;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Stored {
-    /// All fields that are stored as they are written.
+    /// The fields that are stored in the same form as in the manifest.
     #[serde(flatten, with = "EtcdOptions")]
     options: EtcdOptions,
     /// `autoCompactionMode` and `autoCompactionRetention`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     auto_compaction: Option<AutoCompaction>,
-    /// `initialCorruptionCheck: false`; true is stored as if it were absent, since it means the same.
+    /// `initialCorruptionCheck: false`. True is the default, and is stored as unset.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     no_initial_check: bool,
 }

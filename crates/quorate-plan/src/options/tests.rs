@@ -16,9 +16,9 @@ fn the_first_difference_is_named() {
     assert_eq!(difference(&plain, &unchecked).unwrap(), "initialCorruptionCheck: true → false");
 }
 
-/// What was stored by the first release, whole: read otherwise, or written otherwise, it restarts every member.
+/// The full stored format of the first release. Reading or writing it differently would restart every member.
 #[test]
-fn what_is_stored_with_a_member_stays_as_it_is() {
+fn the_stored_format_is_stable() {
     let stored = json!({
         "quotaBackendBytes": 8_589_934_592_i64, "autoCompaction": {"mode": "periodic", "retention": "1h"},
         "snapshotCount": 5000, "heartbeatInterval": 200, "electionTimeout": 2000, "maxRequestBytes": 10_485_760,
@@ -50,7 +50,7 @@ fn every_hint_names_the_bounds() {
         let bounds = match takes {
             Numbers(from, to, others) => {
                 let ends = [from, to].into_iter().chain(*others);
-                // At least 1 goes without saying beside an upper bound.
+                // A hint need not mention a lower bound of 1.
                 ends.filter(|end| ![1, i64::MAX].contains(end)).map(i64::to_string).collect()
             }
             Words(words) => words.iter().map(ToString::to_string).collect(),

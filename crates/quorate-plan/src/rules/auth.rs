@@ -1,7 +1,8 @@
-//! Users, roles and the switch of etcd's authentication, brought to what is wanted.
+//! Reconciles etcd users and roles, and enables or disables authentication.
 //!
-//! etcd checks a watch only when it is made, so members are restarted once somebody may read less. That this is owed stands in etcd
-//! itself, as an empty role: [`REVOKING`] from before the first such change, and [`REVOKED`] with a time from after the last.
+//! etcd authorizes a watch only when it is created, so members are restarted after a user loses read access.
+//! The pending restart is recorded in etcd as an empty role: [`REVOKING`] is created before the first such
+//! change, and [`REVOKED`], with a timestamp, after the last.
 
 use std::borrow::Cow;
 
@@ -23,53 +24,56 @@ use crate::{
     world::{Process, World},
 };
 
-/// No user's name begins with a colon.
+/// The role that marks a revocation in progress. It cannot collide with a user's role, because no user name
+/// starts with a colon.
 const REVOKING: &str = "quorate::revoking";
-/// How many changes one pass makes, and for how many a password counts: etcd hashes it for a tenth of a second.
+/// The maximum number of changes in one reconcile pass.
 const BATCH: usize = 200;
+/// How many changes setting a password counts as. etcd takes about 100 ms to hash it.
 const PASSWORD: usize = 10;
 
-/// Writes what differs.
+/// Applies the next batch of changes to the auth store.
 pub fn decide(view: &View<'_>) -> Option<Decision> {
     let changes = changes(view.world, view.now);
     let reason = match changes.last()? {
-        AuthChange::Switch(true) => "etcd's authentication is turned on, once all users are there",
-        AuthChange::Switch(false) => "etcd's authentication is turned off",
-        _ => "etcd's users and roles are not yet as they are wanted",
+        AuthChange::Switch(true) => "enabling etcd authentication once all users exist",
+        AuthChange::Switch(false) => "disabling etcd authentication",
+        _ => "updating etcd users and roles",
     };
     Some(act(changes, reason))
 }
 
-/// Deletes the users that are gone, and takes from the others what they may not do any more.
+/// Applies the pending changes early if a user has permissions that are no longer desired.
 pub fn revoke(view: &View<'_>) -> Option<Decision> {
     let (store, users) = view.world.auth.as_deref().zip(view.world.desired.users.as_ref())?;
     let has_more = |(user, held): (&str, &Vec<Permission>)| {
-        held.iter().any(|one| users.get(user).is_none_or(|wanted| !wanted.contains(one)))
+        held.iter().any(|permission| users.get(user).is_none_or(|wanted| !wanted.contains(permission)))
     };
     (store.enabled && owned(store).any(has_more)).then(|| decide(view))?
 }
 
-/// Restarts the members that may serve a watch which would be refused now, the leader last.
+/// Restarts the members that may still serve a watch that is no longer authorized, the leader last.
 pub fn end_watches(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
-    // One of the future would never be done.
+    // Ignore timestamps in the future, which no restart could satisfy.
     let (at, role) = store.revocations().filter(|(at, _)| *at <= view.now).max()?;
     let older = view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?)));
-    let older = older
-        .filter(|(_, one)| store.enabled && matches!(one.process, Process::Running { since } if since <= at));
+    let older = older.filter(|(_, member)| {
+        store.enabled && matches!(member.process, Process::Running { since } if since <= at)
+    });
     let leader = view.leader();
-    let Some((seat, one)) =
-        older.min_by_key(|(seat, one)| (!seat.begun(), leader == Some(seat.listed.id), one.created))
+    let Some((seat, member)) = older
+        .min_by_key(|(seat, member)| (!seat.is_drained(), leader == Some(seat.listed.id), member.created))
     else {
         return Some(act(
             vec![AuthChange::RoleDelete(role.clone())],
-            "no watch is left of those who lost access",
+            "all watches of users who lost access are closed",
         ));
     };
     if let Some(reason) = lagging(view) {
-        return Some(Decision::wait(Operation::on_draining(OperationKind::Restart, Some(one)), reason));
+        return Some(Decision::wait(Operation::on_draining(OperationKind::Restart, Some(member)), reason));
     }
-    let why = format!("{} is restarted, to end the watches of a user who lost access", one.name);
+    let why = format!("restarting {} to close the watches of a user who lost access", member.name);
     Some(departure::decide(view, seat, Purpose::Change, &why))
 }
 
@@ -83,7 +87,7 @@ fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
     Decision::act(Operation::on_cluster(OperationKind::Auth), steps, reason)
 }
 
-/// All that differs, in an order that may end anywhere.
+/// Returns all pending changes to the auth store, in an order that is safe to interrupt at any point.
 pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     let Some(store) = world.auth.as_deref() else { return Vec::new() };
     if store.enabled && world.desired.auth == Some(false) {
@@ -92,7 +96,7 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     let missing = store.password_role.clone().filter(|role| !store.roles.contains_key(role));
     let mut changes = Vec::from_iter(missing.map(AuthChange::RoleAdd));
     changes.extend(administrators(store, world));
-    // Nobody is deleted or locked out for a list that is not there yet.
+    // Until the list of users has been loaded, no user is deleted and authentication is not enabled.
     let Some(users) = &world.desired.users else { return changes };
     let guards = guards(world, store);
     let mut users = Cow::Borrowed(users);
@@ -104,7 +108,8 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     }
     let pending: Vec<_> =
         users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending).collect();
-    // Each kind of change for all, then the next: at every change etcd reads each user anew, and each role that one has.
+    // Group the changes by kind, because after every change etcd reloads each user and each role that a user
+    // has.
     changes.extend(pending.iter().flat_map(|(user, wanted)| role(store, &role_of(user), wanted)));
     if store.password_role.is_some() {
         changes.extend(pending.iter().flat_map(|(user, _)| with_password(store, user, role_of(user))));
@@ -117,7 +122,8 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     changes
 }
 
-/// What records that restarts are owed. A time is deleted before more is taken away, so one that is there is late enough.
+/// Returns the changes that record pending restarts. An existing timestamp is deleted before more access is
+/// revoked, so a timestamp is always later than the last revocation.
 fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
     let (begun, mut times) = (store.roles.contains_key(REVOKING), store.revocations());
     let mut changes = Vec::new();
@@ -131,18 +137,21 @@ fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
     changes
 }
 
-/// Those who have the role root, so that nothing fails when authentication comes on. While it is on, nobody gets more than people gave.
+/// Returns the changes that create the users with the `root` role, so that nothing breaks when authentication
+/// is enabled. While it is enabled, a user whose roles an administrator has set keeps those roles, except for
+/// `root` and the operator if the spec enables authentication.
 fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let desired = &world.desired;
-    // Those of certificates in plain text too: TLS may come while authentication is on.
+    // Create the certificate user even without TLS, which may be enabled while authentication is on.
     let operator = if store.operator == ADMIN { OPERATOR } else { &store.operator };
     let mut names = vec![ROOT, operator];
-    // Another authority may sign that name for anybody.
-    let taken_over = world.certificates.client.authorities.iter().any(|one| world.record.took_over(&one.id));
+    // An external or imported CA may issue the name `client` to anyone.
+    let imported_ca =
+        world.certificates.client.authorities.iter().any(|ca| world.record.is_imported_ca(&ca.id));
     let marked = store.roles.contains_key(&role_of(CLIENT));
-    // One that people made may have a password, or be meant to have no rights.
+    // An unmanaged user of that name may have a password, or intentionally have no permissions.
     let own = marked || !store.users.contains_key(CLIENT);
-    names.extend((desired.tls.client != Source::Given && !taken_over && own).then_some(CLIENT));
+    names.extend((desired.tls.client != Source::Given && !imported_ca && own).then_some(CLIENT));
     names.dedup();
     let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
     let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
@@ -151,19 +160,20 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let by_certificate =
         names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);
     let mut changes: Vec<_> = mark.into_iter().chain(by_certificate.flatten()).collect();
-    // The operator may be logged in as that one, and must not delete it then.
+    // The operator may be logged in as the admin user, and must not delete that user.
     let in_use = store.enabled && grant(store, ADMIN, ROOT.into()).is_none();
     if store.password_role.is_some() && !in_use {
         changes.extend(with_password(store, ADMIN, ROOT.into()));
-    } else if taken_over && desired.auth == Some(true) {
-        // For backups, in place of the shared certificate.
+    } else if imported_ca && desired.auth == Some(true) {
+        // Backups use this user instead of the shared client certificate.
         changes.extend(add(store, ADMIN).map(|_| AuthChange::UserAddWithPassword(ADMIN.into())));
         changes.extend(grant(store, ADMIN, ROOT.into()));
     }
     changes
 }
 
-/// Gives a user the password of today, and a role. One without any role was made with it a moment ago.
+/// Returns the changes that give a user the current password and `role`. A user without any role was just
+/// created with that password.
 fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange> {
     if !store.lacks_password(user) {
         return Vec::from_iter(grant(store, user, role));
@@ -185,19 +195,23 @@ fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange>
     changes
 }
 
-/// In a Pod, the snapshot before another minor version is taken with the member's own certificate, which has the role root until the
-/// first member is changed. etcd's JSON gateway lends that certificate to clients without a name, and only others sign for such.
+/// Returns the members whose guards temporarily need an etcd user.
+///
+/// In a Pod, the guard takes the snapshot before a minor version change with the member's own certificate,
+/// which gets the `root` role until the first member is updated. This requires a managed CA: etcd's JSON
+/// gateway uses the member's certificate for clients whose certificates have no name, and only external CAs
+/// issue those.
 fn guards(world: &World, store: &AuthStore) -> Vec<String> {
     let due = store.enabled
         && world.domain.is_some()
         && world.desired.tls.client == Source::Managed
         && world.desired.knows_clients()
-        && world.incarnations.iter().all(|one| one.version.minor() != world.desired.version.minor());
-    let members = world.incarnations.iter().filter(|_| due).map(|one| one.name.0.clone());
+        && world.incarnations.iter().all(|member| member.version.minor() != world.desired.version.minor());
+    let members = world.incarnations.iter().filter(|_| due).map(|member| member.name.0.clone());
     members.filter(|member| store.state(member, &[]) != UserState::Taken).collect()
 }
 
-/// Quorate's users, with the permissions that they have.
+/// Returns the users that Quorate manages, with their current permissions.
 fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
     let all = store.roles.iter().filter_map(|(role, held)| Some((role.strip_prefix(OWN)?, held)));
     all.filter(|(user, _)| {
@@ -207,21 +221,24 @@ fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
 
 fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {
     owned(store).any(|(user, held)| {
-        let stays = |one| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(one)));
-        held.iter().any(|one| one.may != May::Write && !stays(one))
+        let stays =
+            |permission| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(permission)));
+        held.iter().any(|permission| permission.may != May::Write && !stays(permission))
     })
 }
 
-/// What is granted comes before what is revoked: a user who gets more never has less in between.
+/// Returns the changes that give a role the desired permissions. Grants come before revocations, so a user
+/// whose access grows never loses it in between.
 fn role(store: &AuthStore, role: &str, wanted: &[Permission]) -> Vec<AuthChange> {
     let made = store.roles.get(role);
     let held = made.map(Vec::as_slice).unwrap_or_default();
-    let missing: Vec<_> = wanted.iter().filter(|one| !held.contains(one)).collect();
-    let surplus =
-        held.iter().filter(|one| !wanted.contains(one) && !missing.iter().any(|new| new.has_range_of(one)));
+    let missing: Vec<_> = wanted.iter().filter(|permission| !held.contains(permission)).collect();
+    let surplus = held.iter().filter(|permission| {
+        !wanted.contains(permission) && !missing.iter().any(|new| new.has_range_of(permission))
+    });
     let mut changes = Vec::from_iter(made.is_none().then(|| AuthChange::RoleAdd(role.into())));
-    changes.extend(missing.iter().map(|&one| AuthChange::RoleGrant(role.into(), one.clone())));
-    changes.extend(surplus.map(|one| AuthChange::RoleRevoke(role.into(), one.clone())));
+    changes.extend(missing.iter().map(|&permission| AuthChange::RoleGrant(role.into(), permission.clone())));
+    changes.extend(surplus.map(|permission| AuthChange::RoleRevoke(role.into(), permission.clone())));
     changes
 }
 

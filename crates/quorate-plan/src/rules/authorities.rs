@@ -1,8 +1,12 @@
-//! Authorities of a cluster's own: when one is made, how it takes over from another one, and what stands in the way.
+//! Creates and rotates the managed CAs of a cluster.
 //!
-//! A rotation has three steps, and which one it is in follows from the authorities that there are: two, and the older one
-//! signs (`Trust`: members come to trust both); two, and the newer one signs (`Reissue`: certificates are made anew); one,
-//! and some members still trust another (`Drop`). Members are changed by the roll, as for any other change.
+//! A rotation has three steps. The current step is derived from the CAs that exist:
+//!
+//! 1. `Trust`: there are two CAs and the older one issues. Members are updated to trust both.
+//! 2. `Reissue`: there are two CAs and the newer one issues. Certificates are reissued.
+//! 3. `Drop`: there is one CA. Members are updated to stop trusting the old CA.
+//!
+//! Members are updated by the ordinary rolling update.
 
 use std::time::Duration;
 
@@ -18,9 +22,9 @@ use crate::{
     world::{Incarnation, World, waited},
 };
 
-/// The authorities that are needed before the first member is made; and the word that certificates are waited for.
+/// Creates the CAs that the initial members need, or waits until their certificates are available.
 pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
-    // Without a person's word nothing is made beside the volumes of a former cluster.
+    // Create nothing while a previous cluster's volumes exist, unless they are to be adopted.
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt {
         return None;
     }
@@ -29,21 +33,21 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
     if !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|side| side.name()).collect();
         let steps = missing.into_iter().map(|side| Step::AddAuthority { side }).collect();
-        let reason = format!("{} certificates need an authority first", names.join(" and "));
+        let reason = format!("creating a CA for {} certificates", names.join(" and "));
         return Some(Decision::act(operation, steps, reason));
     }
     let obstacle = Side::ALL.into_iter().find_map(|side| obstacle(world, side));
     obstacle
         .filter(|_| world.incarnations.is_empty())
-        .map(|obstacle| Decision::wait(operation, format!("no member is made yet: {}", obstacle.message)))
+        .map(|obstacle| Decision::wait(operation, format!("cannot create members yet: {}", obstacle.message)))
 }
 
-/// The next act on the authorities. It disrupts nobody.
+/// Returns the next step that changes a CA. Such steps are never disruptive.
 pub fn act(view: &View<'_>) -> Option<Decision> {
     decide(view).find(|decision| matches!(decision, Decision::Act { .. }))
 }
 
-/// What a rotation waits for, when nothing else is left to do.
+/// Returns what a CA rotation is waiting for.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
     decide(view).find(|decision| matches!(decision, Decision::Wait { .. }))
 }
@@ -56,65 +60,72 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
     let World { certificates, desired, policy, .. } = view.world;
     let certificates = certificates.get(side);
     if makes_first(view.world, side) {
-        let reason = format!("{side} certificates need an authority first");
+        let reason = format!("creating a CA for {side} certificates");
         return Some(step(Step::AddAuthority { side }, reason));
     }
     if *desired.tls.get(side) != Source::Managed || obstacle(view.world, side).is_some() {
         return None;
     }
     let newest = certificates.authorities.last()?;
-    if view.world.record.took_over(&newest.id) {
-        // Clients have certificates of it that Quorate knows nothing of, so there a person has to ask.
+    if view.world.record.is_imported_ca(&newest.id) {
+        // Clients hold certificates from an imported CA that Quorate does not know about, so the client CA is
+        // rotated only on request.
         let due = view.world.record.open_join().is_none() && (side == Side::Peer || desired.rotate.is_some());
         return due.then(|| {
-            step(Step::AddAuthority { side }, format!("the {side} authority of the old members is replaced"))
+            step(
+                Step::AddAuthority { side },
+                format!("rotating the {side} CA that was imported from the source cluster"),
+            )
         });
     }
     if certificates.issuer.as_ref() != Some(&newest.id) {
-        if let Some(one) = listening(view, side).find(|one| !trusts(one, side, &newest.id)) {
-            let words = format!("waiting for {} to trust the new {side} authority {}", one.name, newest.id);
-            return Some(waiting(words, RECHECK_INTERVAL));
+        if let Some(member) = listening(view, side).find(|member| !trusts(member, side, &newest.id)) {
+            let message = format!("waiting for {} to trust the new {side} CA {}", member.name, newest.id);
+            return Some(waiting(message, RECHECK_INTERVAL));
         }
-        let words = format!("clients fetch the new {side} authority {}", newest.id);
-        return Some(after(newest.since, policy.spread, view.now, words).unwrap_or_else(|| {
-            let reason =
-                format!("every member trusts the new {side} authority {}: it signs from now on", newest.id);
+        let message = format!("waiting for clients to load the new {side} CA {}", newest.id);
+        return Some(after(newest.since, policy.spread, view.now, message).unwrap_or_else(|| {
+            let reason = format!("switching to the new {side} CA {}, which every member trusts", newest.id);
             step(Step::UseAuthority { side, id: newest.id.clone() }, reason)
         }));
     }
-    if let Some(old) = certificates.authorities.iter().find(|one| one.id != newest.id) {
+    if let Some(old) = certificates.authorities.iter().find(|ca| ca.id != newest.id) {
         if let Some(holder) = left(view, certificates, side) {
-            let words = format!("waiting for a {side} certificate of {holder} that {} signed", newest.id);
-            return Some(waiting(words, RECHECK_INTERVAL));
+            let message = format!("waiting for CA {} to issue the {side} certificate of {holder}", newest.id);
+            return Some(waiting(message, RECHECK_INTERVAL));
         }
         let last = certificates.leaves.iter().map(|leaf| leaf.since).max().unwrap_or(newest.since);
-        let words = format!("members and clients fetch their new {side} certificates");
-        return Some(after(last, policy.spread, view.now, words).unwrap_or_else(|| {
-            let reason = format!("no {side} certificate is left that the former authority {} signed", old.id);
+        let message = format!("waiting for members and clients to load their new {side} certificates");
+        return Some(after(last, policy.spread, view.now, message).unwrap_or_else(|| {
+            let reason =
+                format!("removing the old {side} CA {}, whose certificates are no longer in use", old.id);
             step(Step::DropAuthority { side, id: old.id.clone() }, reason)
         }));
     }
     let why = due(view.world, newest, view.now)?;
-    Some(step(Step::AddAuthority { side }, format!("the {side} authority is replaced: {why}")))
+    Some(step(Step::AddAuthority { side }, format!("rotating the {side} CA: {why}")))
 }
 
-/// Why an authority that signs is to be replaced.
+/// Returns why the issuing CA must be rotated, or `None` if it need not be.
 fn due(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
     if let Some(valid) = awaited(newest.since, now) {
-        return Some(format!("it is not valid before {valid:.0}, as one that a clock made which was ahead"));
+        return Some(format!(
+            "it is not valid before {valid:.0}, because it was created while a clock was ahead"
+        ));
     }
-    // Certificates tell whole seconds: one that was made in the second of the wish fulfils it. A wish of the future would
-    // never be fulfilled, and an authority from there proves nothing about a wish.
+    // Certificates have a resolution of one second, so a CA created in the same second satisfies the request.
+    // A request dated in the future could never be satisfied, and a CA dated in the future satisfies no
+    // request.
     let since_then = |asked: Timestamp| newest.since.as_second() < asked.as_second() || newest.since > now;
     if world.desired.rotate.is_some_and(|asked| since_then(asked) && asked <= now) {
-        return Some("a new one was asked for".into());
+        return Some("a rotation was requested".into());
     }
     (now >= renewal(newest.since, newest.until))
-        .then(|| format!("two thirds of its life are over, it is valid until {:.0}", newest.until))
+        .then(|| format!("it is past two thirds of its lifetime and expires at {:.0}", newest.until))
 }
 
-/// Whether the first authority of a side can be made. Where members trust one that is gone, another one would be trusted by
-/// nobody that runs.
+/// Returns whether the first CA of `side` can be created. If members trust a CA that was lost, no running
+/// member would trust a new CA.
 fn makes_first(world: &World, side: Side) -> bool {
     let certificates = world.certificates.get(side);
     *world.desired.tls.get(side) == Source::Managed
@@ -123,67 +134,67 @@ fn makes_first(world: &World, side: Side) -> bool {
         && trust(world, side).is_empty()
 }
 
-/// Whose certificate is not signed by the newest authority, or is not there.
+/// Returns a holder whose certificate is missing or was not issued by the newest CA.
 fn left(view: &View<'_>, certificates: &Certificates, side: Side) -> Option<String> {
     let newest = &certificates.authorities.last()?.id;
     if let Some(leaf) = certificates.leaves.iter().find(|leaf| leaf.issuer != *newest) {
         return Some(leaf.holder.clone());
     }
-    let has = |one: &Incarnation| certificates.leaves.iter().any(|leaf| leaf.holder == one.name.0);
-    listening(view, side).find(|one| !has(one)).map(|one| one.name.0.clone())
+    let has = |member: &Incarnation| certificates.leaves.iter().any(|leaf| leaf.holder == member.name.0);
+    listening(view, side).find(|member| !has(member)).map(|member| member.name.0.clone())
 }
 
-/// The members of the list that listen under TLS.
+/// Returns the listed members that have a TLS listener on `side`.
 fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Incarnation> {
     view.seats()
         .filter_map(|seat| seat.incarnation)
-        .filter(move |one| one.transport.get(side).listen != Listen::Plain)
+        .filter(move |member| member.transport.get(side).listen != Listen::Plain)
 }
 
-/// Whether a member was started with trust in an authority.
-fn trusts(one: &Incarnation, side: Side, id: &AuthorityId) -> bool {
-    one.behind.is_none() && one.transport.get(side).trust.contains(id)
+/// Returns whether the member was started with the CA `id` among its trusted CAs.
+fn trusts(member: &Incarnation, side: Side, id: &AuthorityId) -> bool {
+    member.behind.is_none() && member.transport.get(side).trust.contains(id)
 }
 
-/// How far the rotation of a side is.
+/// The progress of a CA rotation.
 pub struct Rotation {
     /// `Trust`, `Reissue` or `Drop`.
     pub step: &'static str,
-    /// How far that is, in words.
-    pub words: String,
+    /// A description of the progress within the step.
+    pub message: String,
 }
 
-/// The step that the rotation of a side is in; `None` while there is none.
+/// Returns the progress of the CA rotation on `side`, or `None` if none is in progress.
 pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     let certificates = view.world.certificates.get(side);
     if *view.world.desired.tls.get(side) != Source::Managed {
         return None;
     }
     let newest =
-        &certificates.authorities.last().filter(|newest| !view.world.record.took_over(&newest.id))?.id;
+        &certificates.authorities.last().filter(|newest| !view.world.record.is_imported_ca(&newest.id))?.id;
     let members = listening(view, side).count();
-    let only = |one: &&Incarnation| one.transport.get(side).trust.len() <= 1;
+    let only = |member: &&Incarnation| member.transport.get(side).trust.len() <= 1;
     if certificates.issuer.as_ref() != Some(newest) {
-        let ready = listening(view, side).filter(|one| trusts(one, side, newest)).count();
-        let words = format!("{ready} of {members} members trust the new {side} authority {newest}");
-        return Some(Rotation { step: "Trust", words });
+        let ready = listening(view, side).filter(|member| trusts(member, side, newest)).count();
+        let message = format!("{ready} of {members} members trust the new {side} CA {newest}");
+        return Some(Rotation { step: "Trust", message });
     }
     if certificates.authorities.len() > 1 {
         let all = certificates.leaves.len();
         let made = certificates.leaves.iter().filter(|leaf| leaf.issuer == *newest).count();
-        let words = format!("{made} of {all} {side} certificates are signed by the new authority {newest}");
-        return Some(Rotation { step: "Reissue", words });
+        let message = format!("{made} of {all} {side} certificates are issued by the new CA {newest}");
+        return Some(Rotation { step: "Reissue", message });
     }
     let done = listening(view, side).filter(only).count();
     (done < members).then(|| Rotation {
         step: "Drop",
-        words: format!("{done} of {members} members trust the {side} authority {newest} alone"),
+        message: format!("{done} of {members} members trust only the new {side} CA {newest}"),
     })
 }
 
-fn after(since: Timestamp, time: Duration, now: Timestamp, words: String) -> Option<Decision> {
+fn after(since: Timestamp, time: Duration, now: Timestamp, message: String) -> Option<Decision> {
     let left = time.saturating_sub(waited(since, now));
-    (!left.is_zero()).then(|| waiting(words, left.min(RECHECK_INTERVAL)))
+    (!left.is_zero()).then(|| waiting(message, left.min(RECHECK_INTERVAL)))
 }
 
 fn operation() -> Operation {

@@ -1,4 +1,4 @@
-//! The two ends of a join. Members come in by the rules that any cluster grows by.
+//! Finishes or abandons a migration. New members are added by the ordinary scale-out rules.
 
 use jiff::Timestamp;
 
@@ -15,9 +15,9 @@ use crate::{
     world::{World, waited},
 };
 
-/// Forms no cluster in place of one that is to be joined.
+/// Prevents bootstrapping a new cluster when the spec asks for a migration.
 pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
-    let reason = || format!("the join has not begun: {}", world.desired.not_applied.join("; "));
+    let reason = || format!("the migration has not started: {}", world.desired.not_applied.join("; "));
     world.desired.joins.then(|| Decision::Wait {
         operation: None,
         reason: reason(),
@@ -25,43 +25,52 @@ pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
     })
 }
 
-/// Leaves the old members alone for good.
-pub fn rest(world: &World, _: Timestamp) -> Option<Decision> {
+/// Takes no further action once a migration has been abandoned.
+pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
     let join = world.record.join().filter(|_| world.is_abandoned())?;
     let mut reason =
-        "the join is abandoned: the old members go on alone, and what is left here can be deleted".to_owned();
+        "the migration was abandoned: the source members continue on their own, and the remaining Quorate \
+         resources can be deleted"
+            .to_owned();
     if join.made_admin {
-        // The operator may have ended between the record and its last step.
-        reason += &format!("; so can their user {ADMIN}, if `etcdctl user list` still has it");
+        // The operator may have exited after recording the phase and before deleting the user.
+        reason += &format!("; also delete the etcd user {ADMIN} if `etcdctl user list` still shows it");
     }
     Some(Decision::Wait { operation: None, reason, again: world.policy.longest_rest })
 }
 
-/// Takes Quorate's members out, and then what it wrote into the cluster.
+/// Removes Quorate's members, and then the key and the user that it created in the source cluster.
 pub fn abandon(view: &View<'_>) -> Option<Decision> {
     let join = view.world.record.open_join().filter(|_| view.world.wanted() == 0)?;
     if let Some(seat) = surplus(view).first() {
-        let why = format!("{} goes, since the join is abandoned", seat.label());
+        let why = format!("removing {} to abandon the migration", seat.label());
         return Some(departure::decide(view, seat, Purpose::ScaleIn, &why));
     }
     let mut steps = vec![Step::ReleaseClaim, record(view, join, JoinPhase::Abandoned)];
-    // Last, since the operator can ask nothing without it.
+    // Delete the user last, because the operator needs it for every request.
     steps.extend(join.made_admin.then(|| Step::Auth(AuthChange::UserDelete(ADMIN.into()))));
-    Some(Decision::act(operation(), steps, "the old members go on alone"))
-}
-
-/// Adds nobody while an old member is away.
-pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
-    view.world.record.open_join().filter(|_| view.own_voters().count() < view.world.wanted())?;
-    let seat = view.by_hand().find(|seat| !seat.healthy(view.world))?;
-    let (name, id) = (seat.label(), seat.listed.id);
-    Some(Decision::wait(
+    Some(Decision::act(
         operation(),
-        format!("waiting for the old member {name}: start it, or `etcdctl member remove {id}`"),
+        steps,
+        "abandoning the migration: the source members continue on their own",
     ))
 }
 
-/// Removes the old members: those that do not serve first, the leader last.
+/// Waits instead of adding a member while a source member is unhealthy.
+pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
+    view.world.record.open_join().filter(|_| view.own_voters().count() < view.world.wanted())?;
+    let seat = view.unmanaged().find(|seat| !seat.healthy(view.world))?;
+    let (name, id) = (seat.label(), seat.listed.id);
+    Some(Decision::wait(
+        operation(),
+        format!(
+            "waiting for source member {name} to become healthy; start it, or remove it with `etcdctl \
+             member remove {id}`"
+        ),
+    ))
+}
+
+/// Removes the source members, unhealthy members first and the leader last.
 pub fn retire(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     let join = world.record.open_join()?;
@@ -70,26 +79,27 @@ pub fn retire(view: &View<'_>) -> Option<Decision> {
         let begin = || {
             act(
                 vec![record(view, join, JoinPhase::Retiring)],
-                "all new members serve, so the old ones are retired",
+                "all new members are healthy; starting to remove the source members",
             )
         };
         return (world.desired.join_request == Some(JoinRequest::Finish)).then(begin);
     }
     let leader = view.leader();
-    let Some(seat) = view.by_hand().min_by_key(|seat| (seat.healthy(world), leader == Some(seat.listed.id)))
+    let Some(seat) =
+        view.unmanaged().min_by_key(|seat| (seat.healthy(world), leader == Some(seat.listed.id)))
     else {
         return Some(act(
             vec![Step::ReleaseClaim, record(view, join, JoinPhase::Finished)],
-            "no old member is left",
+            "finishing the migration: all source members are removed",
         ));
     };
-    let why = format!("the old member {} is retired", seat.label());
+    let why = format!("removing source member {}", seat.label());
     Some(if waited(join.since, view.now) < world.policy.settle {
-        Decision::wait(operation(), "clients are leaving the old members")
+        Decision::wait(operation(), "waiting for clients to leave the source members")
     } else if let Err(refusal) = view.may_lose(seat) {
-        Decision::wait(operation(), format!("{why}, but it stays for now: {refusal}"))
+        Decision::wait(operation(), format!("{why}; waiting to protect quorum: {refusal}"))
     } else if leader == Some(seat.listed.id) {
-        departure::hand_over(view, seat, Purpose::ScaleIn, &why)
+        departure::transfer_leadership(view, seat, Purpose::ScaleIn, &why)
     } else {
         act(vec![Step::Retire { id: seat.listed.id, name: seat.label() }], &why)
     })

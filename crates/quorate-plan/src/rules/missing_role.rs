@@ -1,4 +1,4 @@
-//! What etcd's authentication refuses to the operator is not begun.
+//! Holds back operations that etcd would reject because the operator lacks the `root` role.
 
 use crate::{
     decision::{Decision, OperationKind},
@@ -6,12 +6,12 @@ use crate::{
     view::View,
 };
 
-/// Waits instead of steps that etcd refuses, and of those that lead to them: a place for a member that can't be added, or
-/// clients that are told to leave one that can't be removed.
+/// Replaces a decision with a wait if etcd would reject its steps. This includes preparatory steps, such as
+/// reserving a member that cannot be added or draining a member that cannot be removed.
 pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let missing = view.world.missing_role.as_ref()?;
     let kind = decision.operation().map(|operation| operation.kind);
-    let in_vain =
+    let would_be_rejected =
         matches!(kind, Some(OperationKind::ScaleIn | OperationKind::Replace | OperationKind::Defragment));
     let refused = |step: &Step| match step {
         Step::Reserve { .. }
@@ -31,7 +31,7 @@ pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::ReleaseClaim
         | Step::AdvanceLog
         | Step::CancelDowngrade => true,
-        Step::Drain { .. } => in_vain,
+        Step::Drain { .. } => would_be_rejected,
         Step::Adopt { .. }
         | Step::Admit { .. }
         | Step::Start { .. }
@@ -44,6 +44,6 @@ pub fn hold(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::DropAuthority { .. }
         | Step::Discard { .. } => false,
     };
-    let reason = || format!("{}, but {missing}", decision.reason());
+    let reason = || format!("{}; blocked because {missing}", decision.reason());
     decision.steps().iter().any(refused).then(|| Decision::wait(None, reason()))
 }

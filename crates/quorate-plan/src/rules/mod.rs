@@ -1,7 +1,7 @@
-//! The rules of a decision, in the order in which they are asked: that of their urgency.
+//! The planner's rules, in order of urgency.
 //!
-//! The first rule that has something to say wins. `quorate explain`, the simulator's log and the page about the architecture
-//! take names and reasons from here. No rule asks another one: what several of them need is in `changes`.
+//! The first rule that returns a decision wins. `quorate explain`, the simulator's trace and the architecture
+//! page take the names and reasons from here. No rule calls another rule, and shared logic is in `changes`.
 
 pub mod adopt;
 pub mod auth;
@@ -32,17 +32,17 @@ use super::{
     world::{Membership, World},
 };
 
-/// One rule: it says what to do, or nothing.
+/// A planner rule, which returns a decision if it applies.
 #[derive(Debug)]
 pub struct Rule {
-    /// How it is called.
+    /// The stable name of the rule.
     pub name: &'static str,
-    /// Why it is there, or why in its place, in the terms of etcd and Kubernetes.
+    /// The rationale for the rule or for its position, in etcd and Kubernetes terms.
     pub why: &'static str,
     decide: Decide,
 }
 
-/// When a rule is asked, and what it is shown. Only with a quorum is there a member list to go by.
+/// When a rule is evaluated, and its input. A confirmed member list is available only with quorum.
 #[derive(Debug)]
 enum Decide {
     Always(fn(&World) -> Option<Decision>),
@@ -50,274 +50,293 @@ enum Decide {
     AfterFormed(fn(&World, Timestamp) -> Option<Decision>),
     WithoutQuorum(fn(&World, Timestamp) -> Option<Decision>),
     WithQuorum(fn(&View<'_>) -> Option<Decision>),
-    /// With a quorum, whatever the others decided: it may have to come first.
+    /// Evaluated with quorum after all other rules, and may override their decision.
     Last(fn(&View<'_>, &Decision) -> Option<Decision>),
 }
 
 impl Rule {
-    /// When it is asked.
+    /// Describes when the rule is evaluated.
     pub fn when(&self) -> &'static str {
         match self.decide {
             Always(_) => "always",
-            BeforeFormed(_) => "before the cluster formed",
-            AfterFormed(_) => "once the cluster formed",
-            WithoutQuorum(_) => "without a quorum",
-            WithQuorum(_) => "with a quorum",
-            Last(_) => "last, with a quorum",
+            BeforeFormed(_) => "before the cluster has formed",
+            AfterFormed(_) => "after the cluster has formed",
+            WithoutQuorum(_) => "without quorum",
+            WithQuorum(_) => "with quorum",
+            Last(_) => "last, with quorum",
         }
     }
 }
 
-/// What runs, what is broken, what is missing, what is wanted.
+/// All rules in evaluation order: start stopped members, repair failures, add missing members, and then apply
+/// spec changes.
 pub const RULES: &[Rule] = &[
     Rule {
         name: "paused",
-        why: "`spec.paused` is true, so a person looks after the cluster",
+        why: "`spec.paused` is true, so an administrator manages the cluster manually",
         decide: Always(paused),
     },
     Rule {
         name: "wait-for-record",
-        why: "members are there and no name was given out, so what is known of the cluster was lost",
+        why: "members exist but none is recorded, so the cluster record was lost and any change could \
+              destroy data",
         decide: BeforeFormed(bootstrap::wait_for_record),
     },
     Rule {
         name: "wait-for-join",
-        why: "the data is in a cluster that others run, and clients would take an empty one for it",
+        why: "the data is in the cluster to be migrated, and clients could mistake a new, empty cluster for \
+              it",
         decide: BeforeFormed(join::wait_to_begin),
     },
     Rule {
         name: "first-authority",
-        why: "under TLS, the first members need certificates when they start",
+        why: "with TLS enabled, the initial members need certificates before they can start",
         decide: BeforeFormed(authorities::first),
     },
     Rule {
         name: "adopt",
-        why: "volumes of a former cluster of this name hold data that a new cluster would not have",
+        why: "volumes left by a previous cluster with this name hold data that a new cluster would not have",
         decide: BeforeFormed(adopt::decide),
     },
     Rule {
         name: "bootstrap",
-        why: "etcd forms a cluster when all its first members start with the same `--initial-cluster`",
+        why: "etcd forms a cluster when all initial members start with the same `--initial-cluster`",
         decide: BeforeFormed(bootstrap::decide),
     },
     Rule {
         name: "join-abandoned",
-        why: "the cluster is its old members' again",
-        decide: AfterFormed(join::rest),
+        why: "the migration was abandoned, so Quorate no longer manages the source cluster",
+        decide: AfterFormed(join::abandoned),
     },
     Rule {
         name: "sleep",
-        why: "`spec.asleep` is true, so a member that does not run is no fault",
+        why: "`spec.asleep` is true, so stopped members are expected and are not restarted",
         decide: AfterFormed(sleep::decide),
     },
     Rule {
         name: "replace-data",
-        why: "a person asked for other data, and until a member serves those the others go on",
+        why: "a restore or recovery was requested, and the current members keep serving until a new member \
+              serves the restored data",
         decide: AfterFormed(replace_data::decide),
     },
     Rule {
         name: "recreate-without-quorum",
-        why: "what a member was made from may be what keeps it, and with it the quorum, away",
+        why: "an outdated configuration may be what keeps a member from starting and restoring quorum",
         decide: WithoutQuorum(recreate::without_quorum),
     },
     Rule {
         name: "start-without-quorum",
-        why: "members that run on their data are what brings the quorum back",
+        why: "restarting members with their existing data is the way to restore quorum",
         decide: WithoutQuorum(start::without_quorum),
     },
     Rule {
         name: "wait-for-quorum",
-        why: "etcd confirms no member list then, and no membership is changed on hearsay",
+        why: "without quorum, etcd cannot confirm the member list, so membership changes are unsafe",
         decide: WithoutQuorum(outage::wait_for_quorum),
     },
     Rule {
         name: "recreate-stopped",
-        why: "a member that does not run gets what the spec says now, and no voter has to be taken down for it",
+        why: "a stopped member can be updated to the current spec without taking another voter down",
         decide: WithQuorum(recreate::stopped),
     },
     Rule {
         name: "start",
-        why: "a member that runs on its data is one more vote for all that follows",
+        why: "restarting a member with its existing data adds a healthy voter for all later operations",
         decide: WithQuorum(start::listed),
     },
     Rule {
         name: "wait-after-data-loss",
-        why: "the data of a majority of the voters is gone, so any removal could take its last copy",
+        why: "a majority of the voters lost their data, so removing any member could destroy the last copy",
         decide: WithQuorum(outage::wait_after_data_loss),
     },
     Rule {
         name: "revoke",
-        why: "a user who lost access must not keep it while a learner catches up or a member defragments",
+        why: "revoking a user's access must not wait for a learner to catch up or for a defragmentation",
         decide: WithQuorum(auth::revoke),
     },
     Rule {
         name: "wait-for-defragment",
-        why: "the member answers nobody until it is done, and is not ill",
+        why: "a member does not respond during defragmentation, and must not be treated as unhealthy",
         decide: WithQuorum(maintenance::wait),
     },
     Rule {
         name: "delete-removed",
-        why: "etcd does not list the member, so only its process and its volume are left",
-        decide: WithQuorum(resize::clear_away),
+        why: "the member is not in etcd's member list, so its process and volume can be deleted",
+        decide: WithQuorum(resize::delete_removed),
     },
     Rule {
         name: "follow-address",
-        why: "peers dial what etcd lists, so a member whose host has another address can't be waited for",
+        why: "peers dial the URL in the member list, so a member whose host address changed stays \
+              unreachable until the URL is updated",
         decide: WithQuorum(peer_urls::follow_address),
     },
     Rule {
         name: "promote-learner",
-        why: "etcd allows one learner at a time, so whoever joins next waits for it to be promoted or removed",
+        why: "etcd allows one learner at a time, so the learner must be promoted or removed before another \
+              member is added",
         decide: WithQuorum(learner::decide),
     },
     Rule {
         name: "abandon-join",
-        why: "a person wants the old members to go on alone, so no new one is worth mending",
+        why: "the migration is being abandoned, so new members are removed instead of repaired",
         decide: WithQuorum(join::abandon),
     },
     Rule {
         name: "replace-lost",
-        why: "a voter without its data counts for the quorum and is no copy",
+        why: "a member that lost its data still counts toward the quorum size, so it is replaced first",
         decide: WithQuorum(repair::replace_lost),
     },
     Rule {
         name: "replace-outvoted",
-        why: "etcd does not start on data that differs from a peer's, and all other voters have one HashKV",
+        why: "the member fails etcd's initial corruption check, and the HashKV results of all other voters \
+              match",
         decide: WithQuorum(repair::replace_outvoted),
     },
     Rule {
         name: "replace-unhealthy",
-        why: "a person asked for it, and a voter that does not serve is no loss to the quorum",
+        why: "a replacement was requested, and removing an unhealthy voter does not reduce fault tolerance",
         decide: WithQuorum(repair::replace_requested_unhealthy),
     },
     Rule {
         name: "replace-failing-storage",
-        why: "etcd keeps ending on a volume that the spec wants replaced, and another one may be what it needs",
+        why: "etcd is crash looping on a volume that is due for replacement, and a new volume may fix the \
+              crash",
         decide: WithQuorum(storage_replacement::next_failing),
     },
     Rule {
         name: "scale-in-unhealthy",
-        why: "of too many voters, one that does not serve is removed rather than waited for",
+        why: "when there are too many voters, an unhealthy voter is removed instead of waited for",
         decide: WithQuorum(resize::shrink_by_unhealthy),
     },
     Rule {
         name: "users",
-        why: "it takes no member down, and passwords have to be there before a roll takes TLS away",
+        why: "user changes take no member down, and passwords must exist before a rolling update disables \
+              TLS",
         decide: WithQuorum(auth::decide),
     },
     Rule {
         name: "roll-unhealthy",
-        why: "a voter that runs and does not serve is recreated first: the change may be what it needs",
-        decide: WithQuorum(rollout::mend),
+        why: "a running but unhealthy voter is updated first, because the update may fix it",
+        decide: WithQuorum(rollout::update_unhealthy),
     },
     Rule {
         name: "wait-for-rolled",
-        why: "a roll takes the next member only when the last one serves, as that of a StatefulSet does",
+        why: "as in a StatefulSet, a rolling update continues only when the last updated member is healthy",
         decide: WithQuorum(rollout::wait),
     },
     Rule {
         name: "wait-for-unhealthy",
-        why: "a voter that does not serve uses up what the quorum can spare",
+        why: "an unhealthy voter already reduces fault tolerance, so planned changes wait for it to recover",
         decide: WithQuorum(repair::wait_for_unhealthy),
     },
     Rule {
         name: "wait-for-old",
-        why: "etcd adds no member while a voter is away, and only a person can start an old one",
+        why: "etcd rejects new members while a voter is down, and Quorate cannot start a source member",
         decide: WithQuorum(join::wait_for_old),
     },
     Rule {
         name: "before-scale-out",
-        why: "a further member may never get a node or a host, and `make-space` and `end-watches` can't wait for that",
+        why: "a new member may never get a node or host, and `make-space` and `end-watches` are too urgent \
+              to wait for it",
         decide: WithQuorum(before_scale_out),
     },
     Rule {
         name: "scale-out",
-        why: "with two of three voters left, the quorum can spare none, and whatever takes one down would wait for ever",
-        decide: WithQuorum(resize::fill_up),
+        why: "missing voters are added first, because with two of three voters no operation could take a \
+              member down",
+        decide: WithQuorum(resize::scale_out),
     },
     Rule {
         name: "replace-healthy",
-        why: "a person asked for it, and all voters are there to make up for the one that goes",
+        why: "a replacement was requested, and the cluster has all its voters, so it tolerates the removal",
         decide: WithQuorum(repair::replace_requested_healthy),
     },
     Rule {
         name: "replace-corrupt",
-        why: "a quorum of the voters has one HashKV, and this one has another",
+        why: "this voter's HashKV result differs from the result that a quorum of voters agrees on",
         decide: WithQuorum(repair::replace_corrupt),
     },
     Rule {
         name: "wait-while-data-differs",
-        why: "etcd's HashKV differs among the voters, and it is left to a person whose data is right",
+        why: "the voters' HashKV results differ, and an administrator must decide which data is correct",
         decide: WithQuorum(repair::wait_while_data_differs),
     },
     Rule {
         name: "retire-old",
-        why: "all clients have moved, and the new members outlive as many failures as the old ones did",
+        why: "all clients have moved, and the new members tolerate as many failures as the source members \
+              did",
         decide: WithQuorum(join::retire),
     },
     Rule {
         name: "rotate-authority",
-        why: "etcd reads its authorities when it starts, so the roll has to find the new one there",
+        why: "etcd loads its trusted CAs only at startup, so a new CA must exist before the rolling restart",
         decide: WithQuorum(authorities::act),
     },
     Rule {
         name: "scale-in",
-        why: "a voter that is removed need not be changed before",
+        why: "surplus voters are removed before a rolling update, so that they are not updated needlessly",
         decide: WithQuorum(resize::shrink),
     },
     Rule {
         name: "update-peer-urls",
-        why: "every member listens where its new peer URL leads, and the roll goes on when etcd lists it",
+        why: "every member listens on its new peer URL, and the rolling update continues once etcd lists \
+              those URLs",
         decide: WithQuorum(peer_urls::update),
     },
     Rule {
         name: "roll",
-        why: "all voters serve, so one at a time can be recreated or restarted, the leader last",
+        why: "all voters are healthy, so they can be updated or restarted one at a time, the leader last",
         decide: WithQuorum(rollout::next),
     },
     Rule {
         name: "make-space",
-        why: "etcd refuses writes under NOSPACE, and the members have the quota of the spec by now",
+        why: "etcd rejects writes while the NOSPACE alarm is raised, and any quota change has already been \
+              rolled out",
         decide: WithQuorum(maintenance::make_space),
     },
     Rule {
         name: "end-watches",
-        why: "etcd checks a watch only when it is made, so it ends only with its connection",
+        why: "etcd authorizes a watch only when it is created, so revoking access requires closing its \
+              connection",
         decide: WithQuorum(auth::end_watches),
     },
     Rule {
         name: "finish-upgrade",
-        why: "all members run the new minor version, and etcd brings cluster version and data after it",
+        why: "all members run the new minor version, and etcd still has to update the cluster version and \
+              storage version",
         decide: WithQuorum(upgrade::finish),
     },
     Rule {
         name: "wait-for-authority",
-        why: "members and clients still have to get the new authority before the old one goes",
+        why: "members and clients must load the new CA before the old CA is removed",
         decide: WithQuorum(authorities::wait),
     },
     Rule {
         name: "replace-storage",
-        why: "a volume that can't be changed in place, or a host that leaves, costs a whole member, so nothing else may be left to do",
+        why: "changing an immutable volume or removing a host requires replacing a member, so other changes \
+              come first",
         decide: WithQuorum(storage_replacement::next),
     },
     Rule {
         name: "defragment",
-        why: "the file never shrinks by itself, and that can wait for all else",
+        why: "the database file never shrinks on its own, and reclaiming the space has the lowest priority",
         decide: WithQuorum(maintenance::defragment),
     },
     Rule {
         name: "wait-for-data",
-        why: "the member with the data that a person asked for does not serve yet, and all else is done",
+        why: "the member with the restored data is not serving yet, and there is nothing else to do",
         decide: Last(replace_data::wait),
     },
     Rule {
         name: "wait-for-role",
-        why: "etcd's authentication is on and refuses the operator what takes the role root, so none of it is begun",
+        why: "etcd authentication is enabled and the operator lacks the `root` role, so operations that \
+              need it are not started",
         decide: Last(missing_role::hold),
     },
     Rule {
         name: "undrain",
-        why: "a healthy member that clients were told to leave stays after all, so they come back before anything else happens",
+        why: "a drained member is healthy and no longer has to go down, so it gets client traffic again \
+              before any other change",
         decide: Last(undrain::decide),
     },
 ];
@@ -325,13 +344,13 @@ pub const RULES: &[Rule] = &[
 /// A decision, and the rule that made it.
 #[derive(Debug)]
 pub struct Ruling {
-    /// `None` when no rule had anything to say: everything is as wanted.
+    /// The rule that applied, or `None` if the cluster matches the spec.
     pub rule: Option<&'static Rule>,
-    /// What to do now.
+    /// The next action.
     pub decision: Decision,
 }
 
-/// Asks the rules.
+/// Evaluates [`RULES`] and returns the decision with the rule that made it.
 pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
     let formed = world.record.cluster_id.is_some();
     let view = match &world.membership {
@@ -358,7 +377,7 @@ pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
 }
 
 fn paused(world: &World) -> Option<Decision> {
-    let reason = "the cluster is paused: spec.paused is true, so nothing is touched";
+    let reason = "the cluster is paused: no changes are made while spec.paused is true";
     world.desired.paused.then(|| Decision::wait(None, reason))
 }
 

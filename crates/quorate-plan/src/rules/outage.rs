@@ -1,4 +1,4 @@
-//! Why there is no quorum, and what a person can do.
+//! Diagnoses quorum loss and explains how to recover.
 
 use jiff::Timestamp;
 
@@ -10,55 +10,60 @@ use crate::{
     world::{Incarnation, Listed, Membership, Process, World},
 };
 
-/// Says why no quorum confirms the member list.
+/// Waits for quorum, with a reason that explains the outage.
 pub fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
     let Membership::Unknown { why, hearsay } = &world.membership else { return None };
     Some(Decision::wait(None, explain(world, why, hearsay)))
 }
 
-/// Nothing is removed while the data of a majority is gone, even if their processes still serve.
+/// Blocks all removals while a majority of the voters has lost its data, even if their processes are still
+/// serving.
 pub fn wait_after_data_loss(view: &View<'_>) -> Option<Decision> {
     majority_data_lost(view).map(|reason| Decision::wait(None, reason))
 }
 
-/// How bad it is.
+/// The kind of quorum loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outage {
-    /// The data of so many voters is gone that the rest is no quorum. Only a person can say what to do.
+    /// Too few voters have their data to form a quorum. An administrator must intervene.
     DataLost,
-    /// Too few voters run. They are started again by themselves.
+    /// Too few voters are running. They are restarted automatically.
     Down,
-    /// Enough voters run; they elect a leader or cannot reach each other.
+    /// Enough voters are running, but they are electing a leader or cannot reach each other.
     NoLeader,
 }
 
-/// What is known about the voters without a quorum's word.
+/// What is known about the voters without a confirmed member list.
 pub struct Voters<'a> {
-    /// How many there are, by what a member says, or by the members that exist.
+    /// The number of voters in the unconfirmed member list or, without a list, on the platform.
     pub count: usize,
-    /// Those whose data is gone, with the reason.
+    /// The voters that lost their data, each with the evidence.
     pub lost: Vec<(&'a Incarnation, String)>,
-    /// How many run on intact data.
+    /// The number of voters that are running with intact data.
     pub running: usize,
     intact: Vec<&'a Incarnation>,
 }
 
 pub fn voters<'a>(world: &'a World, hearsay: &[Listed]) -> Voters<'a> {
-    // A member that was removed and still exists is no voter: counting it would hide that the rest is no quorum.
-    let voting = |one: &&Incarnation| {
-        let heard = hearsay.iter().find(|listed| listed.name == one.name.0 || one.is_at(&listed.peer_urls));
-        // A place that is only reserved is none either; one with data is a member, even if its admission can't be read.
-        (one.admission.is_some() || one.data.present)
+    // A removed member that still exists is not a voter. Counting it could hide that the others are not a
+    // quorum.
+    let voting = |member: &&Incarnation| {
+        let heard =
+            hearsay.iter().find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
+        // A member that is only reserved is not a voter either. A member with data counts even if its
+        // admission cannot be read.
+        (member.admission.is_some() || member.data.present)
             && heard.map_or(hearsay.is_empty(), |listed| !listed.learner)
     };
     let here: Vec<_> = world.incarnations.iter().filter(voting).collect();
     let heard = hearsay.iter().filter(|listed| !listed.learner).count();
-    let lost: Vec<_> = here.iter().filter_map(|one| one.data_fault().map(|fault| (*one, fault))).collect();
-    let intact: Vec<_> = here.iter().filter(|one| one.data_fault().is_none()).copied().collect();
+    let lost: Vec<_> =
+        here.iter().filter_map(|member| member.data_fault().map(|fault| (*member, fault))).collect();
+    let intact: Vec<_> = here.iter().filter(|member| member.data_fault().is_none()).copied().collect();
     Voters {
         count: if heard > 0 { heard } else { here.len() },
         lost,
-        running: intact.iter().filter(|one| one.running()).count(),
+        running: intact.iter().filter(|member| member.running()).count(),
         intact,
     }
 }
@@ -74,12 +79,13 @@ pub fn kind(voters: &Voters<'_>) -> Outage {
     }
 }
 
-/// What happened and what to do, for a status or a terminal.
+/// Describes the outage and what to do about it, for the status and the CLI.
 pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
     if let Some(join) = world.record.open_join() {
         let old = join.endpoints.join(", ");
         return format!(
-            "no quorum answers here, and the old members ({old}) may serve their clients all the same: {why}"
+            "cannot reach a quorum, although the source members ({old}) may still be serving their clients: \
+             {why}"
         );
     }
     let voters = voters(world, hearsay);
@@ -90,63 +96,70 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             let down: Vec<_> = voters
                 .intact
                 .iter()
-                .filter(|one| !matches!(one.process, Process::Running { .. }))
-                .filter_map(|one| start::obstacle(one))
+                .filter(|member| !matches!(member.process, Process::Running { .. }))
+                .filter_map(|member| start::obstacle(member))
                 .collect();
-            let held = voters.intact.iter().filter(|one| {
-                !one.running() && recreate::loses_data(one) && recipe::difference(world, one).is_some()
+            let held = voters.intact.iter().filter(|member| {
+                !member.running()
+                    && recreate::loses_data(member)
+                    && recipe::difference(world, member).is_some()
             });
-            let held: Vec<_> = held.map(|one| one.name.0.as_str()).collect();
+            let held: Vec<_> = held.map(|member| member.name.0.as_str()).collect();
             let held = match held.is_empty() {
                 true => String::new(),
                 false => format!(
-                    "; {} would lose the data with the Pod, so the change of the spec does not reach it before a quorum \
-                     serves: mend what keeps the Pod that is there from running",
+                    "; the spec change is not applied to {} until quorum is restored, because recreating \
+                     the Pod would lose its data: fix what keeps the existing Pod from running",
                     held.join(", ")
                 ),
             };
             format!(
-                "{} of {} voters run, and a quorum is {needed}; the others are started again on their data: {}{held}",
+                "quorum lost: {} of {} voters are running and {needed} are needed; restarting the others \
+                 with their existing data: {}{held}",
                 voters.running,
                 voters.count,
                 down.join("; ")
             )
         }
         Outage::NoLeader => format!(
-            "{} of {} voters run, but none confirms the member list yet: {why}",
+            "{} of {} voters are running, but none can confirm the member list yet: {why}",
             voters.running, voters.count
         ),
     }
 }
 
-/// The message for the one case that Quorate leaves to a person.
+/// Returns the message for the loss of a majority's data, which Quorate never recovers from automatically.
 fn data_lost(voters: &Voters<'_>) -> String {
-    let lost: Vec<_> = voters.lost.iter().map(|(one, fault)| format!("{} ({fault})", one.name)).collect();
-    let kept: Vec<_> = voters.intact.iter().map(|one| one.name.0.as_str()).collect();
+    let lost: Vec<_> =
+        voters.lost.iter().map(|(member, fault)| format!("{} ({fault})", member.name)).collect();
+    let kept: Vec<_> = voters.intact.iter().map(|member| member.name.0.as_str()).collect();
     let rest = match kept.is_empty() {
         true => String::new(),
         false => format!(
-            "; or let the cluster go on with what {} still has: `quorate recover`, on Kubernetes with -n NAMESPACE",
+            ". Otherwise, run `quorate recover` (on Kubernetes, with -n NAMESPACE) to continue with the \
+             data of {}",
             kept.join(", ")
         ),
     };
     format!(
-        "{}. If the very folders that were lost turn up, put them back and the members start by themselves (an older copy \
-         would lose acknowledged writes){rest}",
+        "{}. If you can get the original data directories back, put them in place and the members restart \
+         automatically (do not use an older copy, which would lose acknowledged writes){rest}",
         gone(&lost, voters.count)
     )
 }
 
 fn gone(lost: &[String], voters: usize) -> String {
     format!(
-        "the data of {} of {voters} voters is gone: {}; a quorum is {}, so nothing is removed or wiped",
+        "the data of {} of {voters} voters is lost: {}; quorum needs {} voters, so no member is removed or \
+         wiped",
         lost.len(),
         lost.join(", "),
         quorum(voters)
     )
 }
 
-/// The same message while the processes of the lost members still run and the cluster serves: it would end with them.
+/// Returns the message for the loss of a majority's data while the affected processes are still running. The
+/// cluster fails as soon as they exit.
 pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
     if !view.majority_data_lost() {
         return None;
@@ -154,8 +167,8 @@ pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
     let fault = |seat: &Seat<'_>| Some(format!("{} ({})", seat.label(), seat.data_fault()?));
     let lost: Vec<_> = view.voters.iter().filter_map(fault).collect();
     Some(format!(
-        "{}. The cluster serves only as long as their processes run: take a copy now with `etcdctl snapshot save`, and do \
-         not stop them before",
+        "{}. The cluster is available only while their processes keep running: do not stop them, and take a \
+         snapshot immediately with `etcdctl snapshot save`",
         gone(&lost, view.voters.len())
     ))
 }

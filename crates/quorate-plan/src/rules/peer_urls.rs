@@ -1,4 +1,5 @@
-//! The peer URLs in etcd's member list, while members move between plain text and TLS, and when a host gets another address.
+//! Updates the peer URLs in etcd's member list when peer TLS is enabled or disabled, or a host's address
+//! changes.
 
 use crate::{
     changes::tls_migration::peer_scheme,
@@ -9,49 +10,57 @@ use crate::{
     world::{Incarnation, Membership, World},
 };
 
-/// Tells etcd where a member is reached whose host has another address now. It listens on all of them.
+/// Updates the peer URL of a member whose host has a new address. The member listens on all addresses of its
+/// host.
 pub fn follow_address(view: &View<'_>) -> Option<Decision> {
     view.seats().find_map(|seat| {
-        let one = seat.incarnation.filter(|one| !one.is_at(&seat.listed.peer_urls))?;
-        view.world.hosts.iter().find(|host| host.name == one.node && host.trouble.is_none())?;
-        let peer_url = one.peer_url_under(Scheme::of(seat.listed.peer_urls.first()?))?.to_owned();
-        let reason =
-            format!("{} has another address: peers shall reach {} at {peer_url}", one.node, one.name);
-        let step = Step::UpdatePeerUrl { name: one.name.clone(), id: seat.listed.id, peer_url };
+        let member = seat.incarnation.filter(|member| !member.is_at(&seat.listed.peer_urls))?;
+        view.world.hosts.iter().find(|host| host.name == member.node && host.trouble.is_none())?;
+        let peer_url = member.peer_url_under(Scheme::of(seat.listed.peer_urls.first()?))?.to_owned();
+        let reason = format!(
+            "the address of host {} changed; updating the peer URL of {} to {peer_url}",
+            member.node, member.name
+        );
+        let step = Step::UpdatePeerUrl { name: member.name.clone(), id: seat.listed.id, peer_url };
         Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))
     })
 }
 
-/// Tells etcd the next URL, once every member listens there; one at a time, and each is read back.
+/// Switches the next peer URL to the desired scheme, once every member listens on it. Each update is read
+/// back before the next.
 pub fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
-    let listens = |one: &Incarnation| one.transport.peer.listen.has(scheme) && one.behind.is_none();
+    let listens = |member: &Incarnation| member.transport.peer.listen.has(scheme) && member.behind.is_none();
     let all = view.seats().all(|seat| seat.incarnation.is_some_and(listens));
     if !all || view.healthy().count() < view.voters.len() {
         return None;
     }
     let left: Vec<_> = view.seats().filter(|seat| !under(&seat.listed.peer_urls, scheme)).collect();
     let seat = left.first()?;
-    let one = seat.incarnation?;
-    let peer_url = one.peer_url_under(scheme)?.to_owned();
+    let member = seat.incarnation?;
+    let peer_url = member.peer_url_under(scheme)?.to_owned();
     let reason = format!(
-        "every member listens under {}: its peers shall reach {} there ({} of {} are still to be moved)",
+        "switching the peer URL of {} to {} ({} of {} remaining)",
+        member.name,
         scheme.name(),
-        one.name,
         left.len(),
         view.seats().count()
     );
-    let step = Step::UpdatePeerUrl { name: one.name.clone(), id: seat.listed.id, peer_url };
+    let step = Step::UpdatePeerUrl { name: member.name.clone(), id: seat.listed.id, peer_url };
     Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))
 }
 
-/// What is left of a move between two rounds, in words; `None` when etcd's list is as the spec says.
+/// Describes the peer URLs that still have the old scheme, or returns `None` if there are none.
 pub fn unfinished(world: &World) -> Option<String> {
     let scheme = peer_scheme(world)?;
     let Membership::Known(list) = &world.membership else { return None };
-    let left = list.iter().filter(|one| !under(&one.peer_urls, scheme)).count();
+    let left = list.iter().filter(|member| !under(&member.peer_urls, scheme)).count();
     (left > 0).then(|| {
-        format!("{left} of {} peer URLs in etcd's list are still to become {}", list.len(), scheme.name())
+        format!(
+            "{left} of {} peer URLs in the member list still have to be switched to {}",
+            list.len(),
+            scheme.name()
+        )
     })
 }
 

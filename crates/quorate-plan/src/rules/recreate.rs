@@ -1,4 +1,4 @@
-//! Members that do not run, recreated from what the spec says now: nobody has to be taken down for it.
+//! Recreates stopped members from the current spec, which takes no running member down.
 
 use std::time::Duration;
 
@@ -15,58 +15,62 @@ use crate::{
     world::{Incarnation, Process, Recipe, World, elapsed},
 };
 
-/// How long a process has to run until it is none that ends at once.
+/// How long a process must run before it no longer counts as crash looping.
 const STEADY: Duration = Duration::from_secs(10);
 
-/// Makes a member that does not run anew, from what the spec says now: where the others can do without it, or where it
-/// fails with what it has, so that nobody can count on it anyway.
+/// Recreates a stopped member from the current spec, if the other voters form a quorum without it or if it is
+/// failing with its current template anyway.
 pub fn stopped(view: &View<'_>) -> Option<Decision> {
-    let (seat, one, recipe) = view.seats().find_map(|seat| {
-        let one = seat.incarnation.filter(|one| stays_down(one, view.now))?;
-        let fit = one.admission.is_some() && one.data_fault().is_none() && roll::unhindered(view, seat);
-        let free = seat.listed.learner || fails(one) && !loses_data(one) || view.may_lose(seat).is_ok();
-        let recipe = recipe::next(view.world, one).filter(|_| fit && free)?;
-        let held = upgrade::needs_preparation(view.world, one, recipe.version);
-        let recipe = if held { within_minor(recipe, one)? } else { recipe };
-        Some((seat, one, recipe))
+    let (seat, member, recipe) = view.seats().find_map(|seat| {
+        let member = seat.incarnation.filter(|member| stays_down(member, view.now))?;
+        let fit =
+            member.admission.is_some() && member.data_fault().is_none() && roll::may_update_next(view, seat);
+        let free = seat.listed.learner || fails(member) && !loses_data(member) || view.may_lose(seat).is_ok();
+        let recipe = recipe::next(view.world, member).filter(|_| fit && free)?;
+        let held = upgrade::needs_preparation(view.world, member, recipe.version);
+        let recipe = if held { within_minor(recipe, member)? } else { recipe };
+        Some((seat, member, recipe))
     })?;
-    let why = start::obstacle(one).unwrap_or_else(|| format!("{} did not start yet", one.name));
-    let reason = format!("{why}; it is {}", roll::words(view, one));
-    Some(Decision::act(roll::operation(view, seat), vec![step(one, recipe)], reason))
+    let why = start::cause(member).unwrap_or_else(|| "it has not started yet".into());
+    let reason = format!("{}: {why}", roll::recreate_reason(view, member));
+    Some(Decision::act(roll::operation(view, seat), vec![step(member, recipe)], reason))
 }
 
-/// The same while nobody confirms the member list: one member, in case its old recipe is what keeps the quorum away, and
-/// no other before that one runs. No minor version is changed then.
+/// Recreates one failing member while there is no quorum, in case its old template is the cause. No other
+/// member is recreated until that member runs, and the minor version is never changed.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
-    let out = |one: &&Incarnation| {
-        let down = match one.process {
-            // Without a quorum nobody answers, so that only time tells that it did not end at once again.
+    let out = |member: &&Incarnation| {
+        let down = match member.process {
+            // Without quorum no member reports its status, so only its uptime shows that it has stopped
+            // crashing.
             Process::Running { since } => elapsed(since, now) < STEADY,
             Process::NotStarted => false,
             Process::Exited { .. } | Process::Blocked { .. } => true,
         };
-        down && one.admission.is_some() && one.data_fault().is_none() && !loses_data(one)
+        down && member.admission.is_some() && member.data_fault().is_none() && !loses_data(member)
     };
-    let first = world.incarnations.iter().filter(out).find(|one| touched(world, one));
-    let one = first.or_else(|| world.incarnations.iter().filter(out).find(|one| fails(one)))?;
-    let recipe = recipe::next(world, one)?;
-    let stays = recipe.version.minor() == one.version.minor();
-    let recipe = if stays { recipe } else { within_minor(recipe, one)? };
-    if !fails(one) || !stays_down(one, now) {
+    let first = world.incarnations.iter().filter(out).find(|member| touched(world, member));
+    let member = first.or_else(|| world.incarnations.iter().filter(out).find(|member| fails(member)))?;
+    let recipe = recipe::next(world, member)?;
+    let stays = recipe.version.minor() == member.version.minor();
+    let recipe = if stays { recipe } else { within_minor(recipe, member)? };
+    if !fails(member) || !stays_down(member, now) {
         return None;
     }
     let reason = format!(
-        "{}; it is made anew, since the spec changed: {}",
-        start::obstacle(one).unwrap_or_default(),
-        difference(world, one).unwrap_or_default()
+        "recreating {} to apply the spec ({}): {}",
+        member.name,
+        difference(world, member).unwrap_or_default(),
+        start::cause(member).unwrap_or_default()
     );
-    let kind = recipe::kind(world, Some(one));
-    let operation = Operation { kind, member: Some(one.name.clone()), since: None };
-    Some(Decision::act(operation, vec![step(one, recipe)], reason))
+    let kind = recipe::kind(world, Some(member));
+    let operation = Operation { kind, member: Some(member.name.clone()), since: None };
+    Some(Decision::act(operation, vec![step(member, recipe)], reason))
 }
 
-/// What mends a member that fails, while its minor version has to stay as it is; `None` when that is all that would change.
-fn within_minor(recipe: Recipe, one: &Incarnation) -> Option<Recipe> {
-    let recipe = Recipe { version: one.version, ..recipe };
-    (fails(one) && changes(&recipe, one)).then_some(recipe)
+/// Returns `recipe` with the member's current version, to fix a failing member whose minor version must not
+/// change yet. Returns `None` if the member is not failing or nothing else would change.
+fn within_minor(recipe: Recipe, member: &Incarnation) -> Option<Recipe> {
+    let recipe = Recipe { version: member.version, ..recipe };
+    (fails(member) && changes(&recipe, member)).then_some(recipe)
 }

@@ -1,4 +1,5 @@
-//! Voters that are not what they should be: replaced on evidence or on request, waited for otherwise.
+//! Replaces voters on evidence of data loss or on request, and otherwise waits for unhealthy voters to
+//! recover.
 
 use crate::{
     changes::{
@@ -12,54 +13,57 @@ use crate::{
     world::{ClusterState, Incarnation, waited},
 };
 
-/// Replaces a voter whose data is lost or bad: removed first and added after, under a new name. Dead ones go first.
+/// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
+/// afterward under a new name. Voters that are not serving go first.
 pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
     let (seat, fault) = view
         .voters
         .iter()
         .filter_map(|seat| seat.data_fault().map(|fault| (seat, fault)))
-        .min_by_key(|(seat, _)| (seat.serving(view.world), !seat.begun()))?;
-    let why = format!("{} is replaced: {fault}", seat.label());
-    let since = seat.incarnation.and_then(|one| one.lost_since);
+        .min_by_key(|(seat, _)| (seat.serving(view.world), !seat.is_drained()))?;
+    let why = format!("replacing {}: {fault}", seat.label());
+    let since = seat.incarnation.and_then(|member| member.lost_since);
     if since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
-        let member = seat.incarnation.map(|one| one.name.clone());
+        let member = seat.incarnation.map(|member| member.name.clone());
         return Some(Decision::wait(
             Operation { kind: OperationKind::Replace, member, since },
-            format!("{why}, in a moment: the data of others may turn out to be lost too"),
+            format!("{why}; waiting briefly in case other members have lost their data too"),
         ));
     }
     Some(departure::decide(view, seat, Purpose::Replace, &why))
 }
 
-/// Replaces an unhealthy voter because a person asked for it.
+/// Replaces an unhealthy voter on request.
 pub fn replace_requested_unhealthy(view: &View<'_>) -> Option<Decision> {
     replace_requested(view, |seat| !seat.healthy(view.world))
 }
 
-/// Replaces a healthy voter because a person asked for it.
+/// Replaces a healthy voter on request.
 pub fn replace_requested_healthy(view: &View<'_>) -> Option<Decision> {
     replace_requested(view, |seat| seat.healthy(view.world))
 }
 
 fn replace_requested(view: &View<'_>, which: impl Fn(&Seat<'_>) -> bool) -> Option<Decision> {
-    let asked = |seat: &&Seat<'_>| seat.incarnation.is_some_and(|one| one.replace_requested) && which(seat);
-    let seat = view.voters.iter().filter(asked).min_by_key(|seat| !seat.begun())?;
-    let why = format!("{} is replaced on request", seat.label());
+    let asked =
+        |seat: &&Seat<'_>| seat.incarnation.is_some_and(|member| member.replace_requested) && which(seat);
+    let seat = view.voters.iter().filter(asked).min_by_key(|seat| !seat.is_drained())?;
+    let why = format!("replacing {} on request", seat.label());
     Some(departure::decide(view, seat, Purpose::Replace, &why))
 }
 
-/// Waits while a voter is not healthy for a reason that passes, or that only a person can mend. Shrinking does not
-/// wait, if the unhealthy one is the one that goes.
+/// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
+/// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let one = view.own_voters().find(|seat| !seat.healthy(view.world))?.incarnation?;
-    let detail = start::obstacle(one).unwrap_or_else(|| format!("{} runs and is not ready yet", one.name));
+    let member = view.own_voters().find(|seat| !seat.healthy(view.world))?.incarnation?;
+    let detail = start::cause(member).unwrap_or_else(|| "it is running but not ready yet".into());
     Some(Decision::wait(
-        Operation { kind: OperationKind::Recover, member: Some(one.name.clone()), since: None },
-        format!("waiting for {} to be healthy: {detail}", one.name),
+        Operation { kind: OperationKind::Recover, member: Some(member.name.clone()), since: None },
+        format!("waiting for {} to become healthy: {detail}", member.name),
     ))
 }
 
-/// Replaces a voter whose data differs from that of a quorum: the leader first, since it would give its data to whoever joins.
+/// Replaces a voter whose data differs from that of a quorum. The leader goes first, because it would copy
+/// its data to new members.
 pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else { return None };
     if !view.world.may_outvote() {
@@ -72,12 +76,12 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
         others.any(|(_, hash)| outvote(view, holders(*hash), odd))
     };
     let odd = view.voters.iter().filter(outvoted);
-    let seat = odd.min_by_key(|seat| (!seat.begun(), view.leader() != Some(seat.listed.id)))?;
-    let why = format!("{} is replaced: {}", seat.label(), divergence::describe(hashes));
+    let seat = odd.min_by_key(|seat| (!seat.is_drained(), view.leader() != Some(seat.listed.id)))?;
+    let why = format!("replacing {}: {}", seat.label(), divergence::describe(hashes));
     Some(departure::decide(view, seat, Purpose::Replace, &why))
 }
 
-/// Replaces a voter that its own check keeps from starting, once all others are found to hold the same data.
+/// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
 pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
     let (odd, others): (Vec<&Seat<'_>>, Vec<_>) =
         view.voters.iter().partition(|seat| seat.awaits_verdict(view.world));
@@ -86,24 +90,26 @@ pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
         && compared.voters == others.iter().map(|seat| seat.listed.id).collect()
         && outvote(view, others.into_iter(), seat);
     let why =
-        format!("{} is replaced: its data differs from that of all other voters, which agree", seat.label());
+        format!("replacing {}: its data differs from that of all other voters, which agree", seat.label());
     agree.then(|| departure::decide(view, seat, Purpose::Replace, &why))
 }
 
-/// Whether voters that agree are a quorum against another one. A member that joins gets the leader's data, right or wrong: it
-/// counts against an older member only if all voters were seen to agree since.
+/// Returns whether the `agreeing` voters form a quorum of independent copies against `odd`. A joining member
+/// copies the leader's data, correct or not, so it counts against an older member only if the hashes of all
+/// voters have matched since it joined.
 fn outvote<'s>(view: &View<'_>, agreeing: impl Iterator<Item = &'s Seat<'s>>, odd: &Seat<'_>) -> bool {
-    let until = view.world.findings.agreed.max(odd.incarnation.map(|one| one.created));
+    let until = view.world.findings.agreed.max(odd.incarnation.map(|member| member.created));
     let founded =
-        |one: &Incarnation| one.admission.as_ref().is_some_and(|told| told.state == ClusterState::New);
-    let witnesses =
-        agreeing.filter_map(|seat| seat.incarnation).filter(|one| founded(one) || Some(one.created) <= until);
+        |member: &Incarnation| member.admission.as_ref().is_some_and(|told| told.state == ClusterState::New);
+    let witnesses = agreeing
+        .filter_map(|seat| seat.incarnation)
+        .filter(|member| founded(member) || Some(member.created) <= until);
     witnesses.count() >= quorum(view.voters.len())
 }
 
-/// While nobody knows whose data is right, only a person's request removes a member.
+/// Blocks planned changes while it is unknown which data is correct. A member is removed only on request.
 pub fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
-    let reason = "the members hold different data, so the membership is left alone; compare them, then `quorate replace` the \
-                  one whose data is wrong";
+    let reason = "the members have different data, so planned changes are on hold; compare their data, and \
+                  then run `quorate replace` on the member whose data is wrong";
     view.data_differs().then(|| Decision::wait(None, reason))
 }

@@ -1,4 +1,5 @@
-//! A cluster that sleeps: no member runs, and each keeps its name, data and certificates. It wakes as after a loss of power.
+//! Hibernation (`spec.asleep`). All members are stopped and keep their names, data and certificates. The
+//! cluster wakes up the same way that it recovers from a power failure.
 
 use jiff::Timestamp;
 
@@ -9,26 +10,27 @@ use crate::{
     world::{Membership, World},
 };
 
-/// Stops all members, once none is on its way in or out.
+/// Stops all members, once no member is being added or removed.
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if !world.desired.asleep {
         return None;
     }
     if let Membership::Known(list) = &world.membership {
         let view = View::new(world, list, now);
-        let joins = view.learners.iter().any(|seat| !seat.by_hand);
-        if joins || view.unlisted().any(|one| one.admission.is_some()) {
+        let joins = view.learners.iter().any(|seat| !seat.unmanaged);
+        if joins || view.unlisted().any(|member| member.admission.is_some()) {
             return None;
         }
     }
     if world.sleeps() {
-        let reason = "the cluster sleeps: spec.asleep is true, so no member runs".into();
+        let reason = "the cluster is asleep: all members stay stopped while spec.asleep is true".into();
         return Some(Decision::Wait { operation: None, reason, again: world.policy.longest_rest });
     }
-    let mut running: Vec<_> = world.incarnations.iter().filter(|one| one.running()).collect();
-    // The leader last: as it ends it would wait for a successor.
-    running.sort_by_key(|one| one.report.as_ref().is_some_and(|report| report.leader == Some(report.id)));
-    let steps = running.iter().map(|one| Step::Stop { name: one.name.clone() }).collect();
-    let reason = "spec.asleep is true, so all members are stopped and keep their data";
+    let mut running: Vec<_> = world.incarnations.iter().filter(|member| member.running()).collect();
+    // Stop the leader last. Otherwise it would wait for a leadership transfer during shutdown.
+    running
+        .sort_by_key(|member| member.report.as_ref().is_some_and(|report| report.leader == Some(report.id)));
+    let steps = running.iter().map(|member| Step::Stop { name: member.name.clone() }).collect();
+    let reason = "stopping all members because spec.asleep is true; their data is kept";
     Some(Decision::act(Operation::on_cluster(OperationKind::Sleep), steps, reason))
 }

@@ -1,4 +1,4 @@
-//! Members that do not run are started on the data they have.
+//! Starts stopped members with their existing data.
 
 use jiff::Timestamp;
 
@@ -9,15 +9,15 @@ use crate::{
     world::World,
 };
 
-/// Every member that etcd knows may run, on the data it has.
+/// Starts the stopped members that are in etcd's member list.
 pub fn listed(view: &View<'_>) -> Option<Decision> {
-    let untold = |seat: &&Seat<'_>| admission::untold(view, seat);
+    let needs_admission = |seat: &&Seat<'_>| admission::needs_admission(view, seat);
     let listed: Vec<_> =
-        view.seats().filter(|seat| !untold(seat)).filter_map(|seat| seat.incarnation).collect();
+        view.seats().filter(|seat| !needs_admission(seat)).filter_map(|seat| seat.incarnation).collect();
     start::decide(view.world, &listed, view.now)
 }
 
-/// While nobody confirms the member list, every member that was told how to enter the cluster.
+/// Starts all stopped members that were admitted, because no confirmed member list is available.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     start::decide(world, &world.incarnations.iter().collect::<Vec<_>>(), now)
 }

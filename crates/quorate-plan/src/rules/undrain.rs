@@ -1,4 +1,4 @@
-//! Clients come back to a member that stays.
+//! Routes clients back to a drained member that no longer has to go down.
 
 use crate::{
     changes::surplus::surplus,
@@ -8,8 +8,8 @@ use crate::{
     view::View,
 };
 
-/// Clients come back to a member that was told to drain and is not going anywhere, or is back: told once it serves, so
-/// that the pause before the next one goes counts from then.
+/// Undrains a member that has restarted or is no longer due to go down. This happens once the member is
+/// healthy, so that the delay before taking down the next member counts from then.
 pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let operation = decision.operation();
     let mut leaving: Vec<&MemberName> = match operation {
@@ -45,14 +45,14 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let back = view
         .healthy()
         .filter_map(|seat| seat.incarnation)
-        .find(|one| one.draining.is_some() && !leaving.contains(&&one.name))?;
-    // Then members are started at the most, and nothing else is touched.
+        .find(|member| member.draining.is_some() && !leaving.contains(&&member.name))?;
+    // In these states, no change is made other than starting members.
     if view.world.desired.paused || view.majority_data_lost() {
         return None;
     }
     Some(Decision::act(
         Operation::on_draining(OperationKind::Recover, Some(back)),
         vec![Step::Undrain { name: back.name.clone() }],
-        format!("{} stays: clients may use it again", back.name),
+        format!("routing clients to {} again", back.name),
     ))
 }

@@ -1,4 +1,5 @@
-//! The condition about authentication and users. A cluster has it only if it asks for either.
+//! The `AuthReady` condition. It is present only if the spec configures authentication or the cluster has
+//! users.
 
 use jiff::Timestamp;
 
@@ -18,7 +19,7 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
             None if desired.knows_clients() || desired.needs_password() => Some(Fact::unknown(
                 AUTH_READY,
                 "NotRead",
-                "etcd's users or the EtcdUsers could not be read yet",
+                "the etcd users or the EtcdUsers have not been read yet",
             )),
 
             None => None,
@@ -27,22 +28,25 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let taken = users().filter(|(user, wanted)| store.state(user, wanted) == UserState::Taken);
     let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
     if !auth::changes(world, now).is_empty() {
-        fact(false, "Changing", "etcd's users and roles are not yet as they are wanted")
+        fact(false, "Changing", "updating etcd users and roles")
     } else if store.revocations().next().is_some() {
         fact(
             false,
             "EndingWatches",
-            "a user lost access, and may have watches until every member was restarted",
+            "a user lost access and may keep open watches until every member has restarted",
         )
     } else if !taken.is_empty() {
         fact(
             false,
             "NameTaken",
-            &format!("people made these users, which are left alone: {}", taken.join(", ")),
+            &format!(
+                "these users already exist in etcd and are not managed by Quorate: {}",
+                taken.join(", ")
+            ),
         )
     } else if store.enabled {
-        fact(true, "Enabled", "authentication is on, and all users are there")
+        fact(true, "Enabled", "authentication is enabled, and all users exist")
     } else {
-        fact(true, "Disabled", "authentication is off, so every client may do everything")
+        fact(true, "Disabled", "authentication is disabled, so every client has full access")
     }
 }

@@ -1,4 +1,4 @@
-//! The conditions about backups. A cluster has each of them only where there is something to say, and `Ready` depends on none.
+//! The backup conditions. Each is present only when it applies, and none affects `Ready`.
 
 use jiff::Timestamp;
 
@@ -8,14 +8,14 @@ use crate::{
     backups::{Backups, Recording},
 };
 
-/// Whether the last backup went well.
+/// The condition for whether the last backup succeeded.
 pub const BACKED_UP: &str = "BackedUp";
-/// Whether changes between backups get into the store.
+/// The condition for whether the change log is being written to the backup store.
 pub const RECORDING: &str = "Recording";
-/// What the cluster's data is from, and what came back with it.
+/// The condition that describes the source and the contents of restored data.
 pub const RESTORED: &str = "Restored";
 
-/// Adds them to a status. What the world does not know stays as it was shown.
+/// Adds the backup conditions to `status`. Values that were not observed are copied from `previous`.
 pub(super) fn add(
     status: &mut ClusterStatus,
     world: &World,
@@ -46,14 +46,21 @@ fn backed_up(backups: &Backups) -> Option<Fact> {
         return Some(Fact::new(BACKED_UP, false, "BackupFailed", why));
     }
     let newest = backups.newest.as_ref()?;
-    let message = format!("{} has revision {} ({})", newest.place, newest.revision, amount(newest.bytes));
+    let message = format!(
+        "backup {} is verified at revision {} ({})",
+        newest.place,
+        newest.revision,
+        amount(newest.bytes)
+    );
     Some(Fact::new(BACKED_UP, true, "Verified", message))
 }
 
 fn recording(recording: &Recording) -> Fact {
     match recording {
-        Recording::Starts => Fact::unknown(RECORDING, "Starting", "the recorder has only just started"),
-        Recording::Works => Fact::new(RECORDING, true, "Recorded", "changes get into the store"),
+        Recording::Starts => Fact::unknown(RECORDING, "Starting", "the change log recorder is starting"),
+        Recording::Works => {
+            Fact::new(RECORDING, true, "Recorded", "changes are being written to the backup store")
+        }
         Recording::Fails(why) => Fact::new(RECORDING, false, "NotRecorded", why),
     }
 }

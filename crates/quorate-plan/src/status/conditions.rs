@@ -1,10 +1,10 @@
-//! The conditions of a cluster: what tools wait for and what alerts are made of.
+//! The main conditions of a cluster, which tools wait for and alerts are based on.
 
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{ASLEEP, ClusterStatus, auth, fact::Fact, join, maintenance, moment, trouble};
+use super::{ASLEEP, ClusterStatus, auth, fact::Fact, format_time, join, maintenance, trouble};
 use crate::{
     Decision, Incarnation, Membership, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
@@ -26,11 +26,11 @@ use crate::{
     world::CLOCKS_DIFFER,
 };
 
-/// For how long a member of a cluster that has not formed yet is no trouble while it does not run.
+/// How long an initial member may take to start before it counts as unhealthy.
 const NEW: Duration = Duration::from_secs(10);
-/// The alarm of a member that found its data to differ from that of others.
+/// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
-/// The members hold different data.
+/// The condition reason for members that have different data.
 pub(super) const DIVERGED: &str = "DataDiverged";
 
 pub(super) fn all(
@@ -46,14 +46,21 @@ pub(super) fn all(
                 kind,
                 kind == ASLEEP,
                 ASLEEP,
-                "spec.asleep is true: no member runs, and all keep their data",
+                "spec.asleep is true: all members are stopped and keep their data",
             )
         };
         let asleep = ["Ready", "Available", "Progressing", "Degraded", "QuorumLost", ASLEEP].map(fact);
         return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
     }
     if view.world.is_abandoned() {
-        let fact = |kind| Fact::new(kind, false, "Abandoned", "the old members go on alone");
+        let fact = |kind| {
+            Fact::new(
+                kind,
+                false,
+                "Abandoned",
+                "the migration was abandoned, and the source members continue on their own",
+            )
+        };
         return ["Ready", "Available", "Progressing", "Degraded", "QuorumLost"]
             .map(fact)
             .into_iter()
@@ -82,13 +89,14 @@ pub(super) fn all(
         .collect()
 }
 
-/// What can be said when the cluster could not be looked at. Whether it serves is unknown: its members run on.
+/// Returns the conditions for a cluster that could not be observed. Availability is unknown, because its
+/// members keep running.
 pub(super) fn blind(why: &str) -> Vec<Fact> {
     let fact = |kind, status| Fact {
         kind,
         status,
         reason: "NotObserved",
-        message: format!("nothing is touched: {why}"),
+        message: format!("cannot reconcile the cluster: {why}"),
     };
     vec![
         fact("Ready", "False"),
@@ -107,7 +115,7 @@ fn ready(
 ) -> Fact {
     let wanted = view.world.wanted() + view.old().count();
     let members = format!("{} of {wanted} members are ready", status.ready_members);
-    let counted = status.members.len() - view.by_hand().count() + view.old().count();
+    let counted = status.members.len() - view.unmanaged().count() + view.old().count();
     let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
     if available.status == "False" {
         return Fact::new("Ready", false, available.reason, available.message.clone());
@@ -124,7 +132,7 @@ fn ready(
             && view.world.desired.auth == Some(true)
             && !view.world.auth.as_ref().is_some_and(|store| store.enabled) =>
         {
-            Fact::new("Ready", false, "Auth", "etcd's authentication is not known to be on")
+            Fact::new("Ready", false, "Auth", "etcd authentication is not confirmed to be enabled")
         }
         None if complete => Fact::new("Ready", true, "AllMembersReady", members),
         None => Fact::new("Ready", false, "MembersNotReady", members),
@@ -141,11 +149,11 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
             "Available",
             false,
             "AlarmActive",
-            "the alarm CORRUPT is raised, and etcd refuses all writes",
+            "the CORRUPT alarm is raised, so etcd rejects all writes",
         );
     }
     if confirmed && healthy >= quorum(view.voters.len()) {
-        let message = format!("{healthy} of {} voters serve linearizable reads", view.voters.len());
+        let message = format!("{healthy} of {} voters are serving linearizable reads", view.voters.len());
         return Fact::new("Available", true, "QuorumServes", message);
     }
     match lost.status {
@@ -175,23 +183,25 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     if lost.status == "True" {
         return Fact::new("Degraded", true, lost.reason, lost.message.clone());
     }
-    let raised: Vec<_> = alarms(view).map(|(alarm, one)| format!("{alarm} at {}", one.name)).collect();
+    let raised: Vec<_> = alarms(view).map(|(alarm, member)| format!("{alarm} on {}", member.name)).collect();
     if !raised.is_empty() {
-        let mut message = format!("alarms are raised: {}", raised.join(", "));
+        let mut message = format!("active etcd alarms: {}", raised.join(", "));
         if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
-            message += "; writes are let in again once the member whose data is wrong is replaced (`quorate replace`), or after \
+            message += "; to resume writes, replace the corrupt member with `quorate replace`, or run \
                         `etcdctl alarm disarm`";
         }
-        message.extend(maintenance::way_out(view.world, decision).map(|words| format!("; {words}")));
+        message.extend(maintenance::remedy(view.world, decision).map(|advice| format!("; {advice}")));
         return Fact::new("Degraded", true, "AlarmActive", message);
     }
     let formed = view.world.record.cluster_id.is_some();
-    // Beside a member list, whoever is not on it is about to come or to go, and no member in trouble.
+    // If a member list is available, unlisted members are being added or removed and do not count as
+    // unhealthy.
     let nobody_listed = view.seats().next().is_none();
     let listed = view.seats().filter(|_| formed).filter_map(|seat| trouble_in(view, seat));
-    let others = view.unlisted().filter(|one| if formed { nobody_listed } else { !is_new(one, now) });
+    let others = view.unlisted().filter(|member| if formed { nobody_listed } else { !is_new(member, now) });
     let troubles: Vec<_> = listed.chain(others.filter_map(trouble)).collect();
-    let by_hand: Vec<_> = view.by_hand().filter(|seat| seat.old.is_none()).map(Seat::words_by_hand).collect();
+    let unmanaged: Vec<_> =
+        view.unmanaged().filter(|seat| seat.old.is_none()).map(Seat::unmanaged_message).collect();
     let hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
@@ -199,40 +209,43 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
         }
         _ if !troubles.is_empty() => Fact::new("Degraded", true, "MembersUnhealthy", troubles.join("; ")),
         Some(missing) => Fact::new("Degraded", true, "RoleMissing", missing.to_string()),
-        None if !by_hand.is_empty() => Fact::new("Degraded", true, "AddedByHand", by_hand.join("; ")),
-        None => Fact::new("Degraded", false, "AsExpected", "no member is in trouble"),
+        None if !unmanaged.is_empty() => Fact::new("Degraded", true, "AddedByHand", unmanaged.join("; ")),
+        None => Fact::new("Degraded", false, "AsExpected", "no member is unhealthy"),
     }
 }
 
-/// What is the matter with a member of etcd's list.
+/// Describes the problem of a listed member, if it has one.
 fn trouble_in(view: &View<'_>, seat: &Seat<'_>) -> Option<String> {
     match seat.incarnation {
-        None if seat.by_hand && view.world.record.open_join().is_some() => {
-            (!seat.serving(view.world)).then(|| format!("the old member {} does not serve", seat.label()))
+        None if seat.unmanaged && view.world.record.open_join().is_some() => {
+            (!seat.serving(view.world)).then(|| format!("source member {} is not serving", seat.label()))
         }
-        None if seat.by_hand || seat.listed.learner => None,
-        None => Some(format!("{}: nothing of it exists any more", seat.label())),
-        Some(one) if view.world.findings.defragmenting.as_ref() == Some(&one.name) => None,
-        // One that joins takes its time, and one that keeps ending is in trouble.
-        Some(one) if seat.listed.learner => one.keeps_ending().and_then(|_| trouble(one)),
-        Some(one) if seat.healthy(view.world) => {
-            one.closed.as_ref().map(|why| format!("clients are not sent to {}: {why}", one.name))
+        None if seat.unmanaged || seat.listed.learner => None,
+        None => Some(format!("{}: the member no longer exists", seat.label())),
+        Some(member) if view.world.findings.defragmenting.as_ref() == Some(&member.name) => None,
+        // A learner may be slow to start, and counts as unhealthy only if it is crash looping.
+        Some(member) if seat.listed.learner => member.keeps_ending().and_then(|_| trouble(member)),
+        Some(member) if seat.healthy(view.world) => {
+            member.closed.as_ref().map(|why| format!("clients are not routed to {}: {why}", member.name))
         }
-        Some(one) => Some(trouble(one).unwrap_or_else(|| format!("{} does not serve", one.name))),
+        Some(member) => Some(trouble(member).unwrap_or_else(|| format!("{} is not serving", member.name))),
     }
 }
 
-/// The alarms that are raised, each with the member that tells it.
+/// Returns the active alarms, each with the member that reports it.
 fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation)> {
     let members = view.seats().filter_map(|seat| seat.incarnation);
-    members.flat_map(|one| {
-        one.report.iter().flat_map(move |report| report.alarms.iter().map(move |alarm| (alarm.as_str(), one)))
+    members.flat_map(|member| {
+        member
+            .report
+            .iter()
+            .flat_map(move |report| report.alarms.iter().map(move |alarm| (alarm.as_str(), member)))
     })
 }
 
-/// Whether a member that forms a cluster is only taking its time: its Pod is being made, or it looks for its peers.
-fn is_new(one: &Incarnation, now: Timestamp) -> bool {
-    !matches!(one.process, Process::Exited { .. }) && elapsed(one.created, now) < NEW
+/// Returns whether an initial member is still starting up, for example waiting for its Pod or its peers.
+fn is_new(member: &Incarnation, now: Timestamp) -> bool {
+    !matches!(member.process, Process::Exited { .. }) && elapsed(member.created, now) < NEW
 }
 
 fn spec_applied(view: &View<'_>) -> Fact {
@@ -244,7 +257,7 @@ fn spec_applied(view: &View<'_>) -> Fact {
     let left = places.clone().filter(|_| !world.desired.replaces_misplaced);
     let not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
-        .chain(world.incarnations.iter().filter_map(other_program))
+        .chain(world.incarnations.iter().filter_map(version_mismatch))
         .chain(left)
         .chain(world.desired.not_applied.iter().cloned())
         .collect();
@@ -258,10 +271,11 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(why) = rollout::stopped(view) {
         return Fact::new("SpecApplied", false, "RolloutStopped", why);
     }
-    let differing = |one: &Incarnation| Some(format!("{} ({})", one.name, recipe::difference(world, one)?));
+    let differing =
+        |member: &Incarnation| Some(format!("{} ({})", member.name, recipe::difference(world, member)?));
     let differing: Vec<_> = world.incarnations.iter().filter_map(differing).collect();
     if !differing.is_empty() {
-        let message = format!("{}; still to be changed: {}", roll::progress(view), differing.join(", "));
+        let message = format!("{}; still to be updated: {}", roll::progress(view), differing.join(", "));
         return Fact::new("SpecApplied", false, "RollingOut", message);
     }
     if let Some(message) = peer_urls::unfinished(world) {
@@ -270,23 +284,25 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(message) = places {
         return Fact::new("SpecApplied", false, "Replacing", message);
     }
+    // The CLI detects warnings by the semicolon, so the message must not contain one otherwise.
     let warnings = world.desired.warnings.iter().map(|warning| format!("; {warning}"));
     Fact::new(
         "SpecApplied",
         true,
         "Applied",
-        format!("the whole spec is applied{}", warnings.collect::<String>()),
+        format!("the spec is fully applied{}", warnings.collect::<String>()),
     )
 }
 
-/// A member whose image has another etcd than it is made for: flags, and what an upgrade has to do before, follow the
-/// version of the spec.
-fn other_program(one: &Incarnation) -> Option<String> {
-    let runs: EtcdVersion = one.report.as_ref()?.version.parse().ok()?;
-    (runs.minor() != one.version.minor()).then(|| {
+/// Describes a member whose image contains a different etcd minor version than its template. That is a
+/// problem because flags and upgrade preparation follow `spec.version`.
+fn version_mismatch(member: &Incarnation) -> Option<String> {
+    let runs: EtcdVersion = member.report.as_ref()?.version.parse().ok()?;
+    (runs.minor() != member.version.minor()).then(|| {
         format!(
-            "{} runs etcd {runs} and was made for {}: let spec.version and spec.image name one version",
-            one.name, one.version
+            "{} runs etcd {runs} but is configured for {}: set spec.version and spec.image to the same \
+             version",
+            member.name, member.version
         )
     })
 }
@@ -295,16 +311,17 @@ fn obstacles(world: &World) -> impl Iterator<Item = Obstacle> {
     Side::ALL.into_iter().filter_map(|side| trust::obstacle(world, side))
 }
 
-/// Whether everybody has certificates that everybody takes. What a rotation is at is told as its reason; it is no fault.
+/// Returns the `CertificatesReady` condition: whether all certificates are valid and trusted. A CA rotation
+/// is not a failure, and shows only in the reason and the message.
 fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
     let fact = |status, reason, message| Fact { kind: "CertificatesReady", status, reason, message };
     let wanted = || Side::ALL.into_iter().filter(|side| *world.desired.tls.get(*side) != Source::None);
     if wanted().next().is_none() {
-        return fact("True", "Disabled", "neither peers nor clients are wanted under TLS".into());
+        return fact("True", "Disabled", "peer TLS and client TLS are disabled".into());
     }
     let (passing, standing): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
-    // The first gives the reason; what is wrong is told of both sides.
+    // The first problem determines the reason, and the message covers both peer and client TLS.
     for (status, obstacles) in [("False", standing), ("Unknown", passing)] {
         if let Some(first) = obstacles.first() {
             let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
@@ -314,31 +331,32 @@ fn certificates(view: &View<'_>) -> Fact {
     let leaves =
         || wanted().flat_map(|side| world.certificates.get(side).leaves.iter().map(move |leaf| (side, leaf)));
     if let Some((side, leaf)) = leaves().find(|(_, leaf)| leaf.until <= view.now) {
-        let message = format!("the {side} certificate of {} expired at {}", leaf.holder, moment(leaf.until));
+        let message =
+            format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
         return fact("False", "Expired", message);
     }
     let authorities = || {
-        wanted().flat_map(|side| world.certificates.get(side).authorities.iter().map(move |one| (side, one)))
+        wanted().flat_map(|side| world.certificates.get(side).authorities.iter().map(move |ca| (side, ca)))
     };
     let early = leaves().find_map(|(side, leaf)| {
         Some((format!("the {side} certificate of {}", leaf.holder), awaited(leaf.since, view.now)?))
     });
     let early = early.or_else(|| {
-        authorities().find_map(|(side, one)| {
-            Some((format!("the {side} authority {}", one.id), awaited(one.since, view.now)?))
-        })
+        authorities()
+            .find_map(|(side, ca)| Some((format!("the {side} CA {}", ca.id), awaited(ca.since, view.now)?)))
     });
     if let Some((what, valid)) = early {
-        let message = format!("{what} is not valid before {}; check the clocks", moment(valid));
+        let message = format!("{what} is not valid before {}; check the clocks", format_time(valid));
         return fact("False", "NotYetValid", message);
     }
-    if let Some((one, ahead)) = view.world.incarnations.iter().find_map(|one| Some((one, wrong_clock(one)?)))
+    if let Some((member, ahead)) =
+        view.world.incarnations.iter().find_map(|member| Some((member, wrong_clock(member)?)))
     {
         let message = format!(
-            "the clock of {}{} is {} min {} that of the operator: certificates begin {} h before they are made, and a clock \
-             that is further off takes none of them; set it right",
-            one.name,
-            if one.node.is_empty() { String::new() } else { format!(" (node {})", one.node) },
+            "the clock of {}{} is {} min {} the operator's clock; synchronize the clocks, because new \
+             certificates are backdated by only {} h and are rejected beyond that skew",
+            member.name,
+            if member.node.is_empty() { String::new() } else { format!(" (node {})", member.node) },
             ahead.abs().as_mins(),
             if ahead.is_positive() { "ahead of" } else { "behind" },
             BACKDATED.as_secs() / 3600,
@@ -350,20 +368,26 @@ fn certificates(view: &View<'_>) -> Fact {
     }
     let rotations: Vec<_> = wanted().filter_map(|side| authorities::rotation(view, side)).collect();
     if !rotations.is_empty() {
-        let words: Vec<_> =
-            rotations.into_iter().map(|rotation| format!("{}: {}", rotation.step, rotation.words)).collect();
-        return fact("True", "Rotating", words.join("; "));
+        let parts: Vec<_> = rotations
+            .into_iter()
+            .map(|rotation| format!("{}: {}", rotation.step, rotation.message))
+            .collect();
+        return fact("True", "Rotating", parts.join("; "));
     }
-    let until =
-        |side: Side| Some(format!("{side} until {}", moment(world.certificates.get(side).expires()?)));
-    let words: Vec<_> = wanted().filter_map(until).collect();
-    let message = if words.is_empty() { "no certificate is in use yet".into() } else { words.join(", ") };
+    let until = |side: Side| {
+        Some(format!(
+            "{side} certificates are valid until {}",
+            format_time(world.certificates.get(side).expires()?)
+        ))
+    };
+    let parts: Vec<_> = wanted().filter_map(until).collect();
+    let message = if parts.is_empty() { "no certificate is in use yet".into() } else { parts.join(", ") };
     fact("True", "AsExpected", message)
 }
 
-/// How far a member's clock is ahead, if that is more than clocks differ by.
-fn wrong_clock(one: &Incarnation) -> Option<SignedDuration> {
-    one.ahead.filter(|ahead| ahead.abs() > CLOCKS_DIFFER)
+/// Returns how far a member's clock is ahead (negative if behind), if the skew exceeds [`CLOCKS_DIFFER`].
+fn wrong_clock(member: &Incarnation) -> Option<SignedDuration> {
+    member.ahead.filter(|ahead| ahead.abs() > CLOCKS_DIFFER)
 }
 
 fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
@@ -391,7 +415,7 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
 
 fn paused(view: &View<'_>) -> Fact {
     match view.world.desired.paused {
-        true => Fact::new("Paused", true, "SpecPaused", "spec.paused is true: nothing is touched"),
-        false => Fact::new("Paused", false, "NotPaused", "the cluster is looked after"),
+        true => Fact::new("Paused", true, "SpecPaused", "no changes are made while spec.paused is true"),
+        false => Fact::new("Paused", false, "NotPaused", "the cluster is being reconciled"),
     }
 }

@@ -1,10 +1,10 @@
-//! What a condition says, and since when.
+//! Builds conditions and tracks their transition times.
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, Condition, moment};
+use super::{ClusterStatus, Condition, format_time};
 
-/// A condition before it has a time.
+/// A condition without its transition time and generation.
 pub(super) struct Fact {
     pub kind: &'static str,
     pub status: &'static str,
@@ -27,7 +27,7 @@ impl Fact {
         Self { kind, status: "Unknown", reason, message: message.into() }
     }
 
-    /// The time changes only with the status, so that one can read since when.
+    /// Converts this into a condition. The transition time is kept from `previous` unless the status changed.
     pub(super) fn into_condition(
         self,
         generation: Option<i64>,
@@ -41,7 +41,8 @@ impl Fact {
             status: self.status.to_owned(),
             reason: self.reason.to_owned(),
             message: self.message,
-            last_transition_time: before.map_or_else(|| moment(now), |old| old.last_transition_time.clone()),
+            last_transition_time: before
+                .map_or_else(|| format_time(now), |old| old.last_transition_time.clone()),
             observed_generation: generation,
         }
     }

@@ -1,4 +1,4 @@
-//! The condition of a cluster that others formed.
+//! The `Joined` condition, which reports the progress of a migration.
 
 use super::{JOINED, fact::Fact};
 use crate::{
@@ -8,25 +8,32 @@ use crate::{
 
 pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
     let world = view.world;
-    let serving = view.healthy().filter(|seat| !seat.by_hand).count();
+    let serving = view.healthy().filter(|seat| !seat.unmanaged).count();
     let (reason, message) = match (world.record.join()?.phase, world.desired.join_request) {
         (JoinPhase::Joining, None) if serving >= world.wanted() => (
             "BothServe",
-            "old and new members serve: move the clients and run `quorate join finish`, or go back by `quorate join abandon`",
+            "source members and new members are serving; move the clients and run `quorate join finish`, or \
+             roll back with `quorate join abandon`",
         ),
-        (JoinPhase::Joining, None) => ("Joining", "new members come in one by one"),
-        (JoinPhase::Joining, Some(JoinRequest::Finish)) => ("Finishing", "the last new members come in"),
-        (JoinPhase::Joining, Some(JoinRequest::Abandon)) if world.wanted() > 0 => {
-            ("NoWayBack", "no old member is left that could go on alone: run `quorate join finish`")
-        }
+        (JoinPhase::Joining, None) => ("Joining", "adding the new members one at a time"),
+        (JoinPhase::Joining, Some(JoinRequest::Finish)) => ("Finishing", "adding the remaining new members"),
+        (JoinPhase::Joining, Some(JoinRequest::Abandon)) if world.wanted() > 0 => (
+            "NoWayBack",
+            "cannot abandon the migration because no source member is left; run `quorate join finish`",
+        ),
         (JoinPhase::Joining, Some(JoinRequest::Abandon)) => {
-            ("Abandoning", "the new members leave one by one")
+            ("Abandoning", "removing the new members one at a time")
         }
-        (JoinPhase::Retiring, _) => {
-            ("Retiring", "the old members are removed one by one, and there is no way back")
+        (JoinPhase::Retiring, _) => (
+            "Retiring",
+            "removing the source members one at a time; the migration can no longer be abandoned",
+        ),
+        (JoinPhase::Finished, _) => {
+            ("Finished", "the migration is finished, and all source members are removed")
         }
-        (JoinPhase::Finished, _) => ("Finished", "no old member is left"),
-        (JoinPhase::Abandoned, _) => ("Abandoned", "the old members go on alone"),
+        (JoinPhase::Abandoned, _) => {
+            ("Abandoned", "the migration was abandoned, and the source members continue on their own")
+        }
     };
     Some(Fact::new(JOINED, reason == "Finished", reason, message))
 }

@@ -1,4 +1,4 @@
-//! What people are told of a database that is full, or is heading for trouble.
+//! The `AtRisk` condition, and the advice for a full database.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use jiff::{SignedDuration, Timestamp};
 use super::{AT_RISK, amount, fact::Fact};
 use crate::{Decision, World, elapsed, maintenance::quota};
 
-/// How long before it happens trouble is told.
+/// How far in advance a predicted problem is reported.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
-/// By how much a member's clock may be off. Asking for it takes time too.
+/// The tolerated clock skew of a member. It allows for the latency of reading the clock.
 const DRIFT: SignedDuration = SignedDuration::from_secs(10);
 
-/// The condition that warns in time. A cluster has it only while there is something to say.
+/// Returns the `AtRisk` condition, or `None` if there is no risk to report.
 pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
     let findings = &world.findings;
     let mut risks = Vec::new();
@@ -20,51 +20,56 @@ pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
         && let Some((daily, left)) = findings.growth(quota).filter(|(_, left)| *left < NOTICE)
     {
         let days = left.as_secs_f64() / 86_400.0;
-        let words = format!(
-            "the data grows by {} a day, and fills the quota of {} in {days:.1} days",
+        let message = format!(
+            "the database is growing by {} per day and will reach its quota of {} in {days:.1} days",
             amount(daily),
             amount(quota)
         );
-        risks.push(("FillingUp", words));
+        risks.push(("FillingUp", message));
     }
-    // Quorate replaces every other authority by itself.
-    let taken_over =
-        world.certificates.client.authorities.last().filter(|one| world.record.took_over(&one.id));
-    if let Some(until) = taken_over.map(|one| one.until).filter(|until| elapsed(now, *until) < NOTICE) {
-        let words = format!(
-            "the client authority of the old members ends at {until:.0}: give clients EtcdUsers, then run `quorate rotate-certificates`"
+    // Only an imported client CA needs a warning. Quorate rotates its other CAs automatically.
+    let imported_ca =
+        world.certificates.client.authorities.last().filter(|ca| world.record.is_imported_ca(&ca.id));
+    if let Some(until) = imported_ca.map(|ca| ca.until).filter(|until| elapsed(now, *until) < NOTICE) {
+        let message = format!(
+            "the client CA imported from the source cluster expires at {until:.0}: create EtcdUsers for its \
+             clients, and then run `quorate rotate-certificates`"
         );
-        risks.push(("AuthorityEnds", words));
+        risks.push(("AuthorityEnds", message));
     }
-    for one in &world.incarnations {
-        let name = &one.name;
+    for member in &world.incarnations {
+        let name = &member.name;
         if let Some((_, Some(why))) = findings.defragmented.get(name) {
-            risks.push(("DefragmentFailed", format!("{name} could not be defragmented: {why}")));
+            risks.push(("DefragmentFailed", format!("failed to defragment {name}: {why}")));
         }
         if findings.slow_disks.contains(name) {
             risks.push((
                 "SlowDisk",
-                format!("the disk of {name} takes over half a second for more than 1 % of the writes"),
+                format!("the disk of {name} is slow: more than 1% of its fsync calls take over 500 ms"),
             ));
         }
-        if one.ahead.is_some_and(|ahead| ahead.abs() > DRIFT) {
+        if member.ahead.is_some_and(|ahead| ahead.abs() > DRIFT) {
             risks.push((
                 "ClocksDiffer",
-                format!("the clock of {name} is more than {DRIFT:#} off that of the operator"),
+                format!("the clock of {name} differs from the operator's clock by more than {DRIFT:#}"),
             ));
         }
     }
-    let (reasons, words): (Vec<_>, Vec<_>) = risks.into_iter().unzip();
-    Some(Fact::new(AT_RISK, true, reasons.first()?, words.join("; ")))
+    let (reasons, messages): (Vec<_>, Vec<_>) = risks.into_iter().unzip();
+    Some(Fact::new(AT_RISK, true, reasons.first()?, messages.join("; ")))
 }
 
-/// What a person can do under NOSPACE, once nothing more happens by itself.
-pub(super) fn way_out(world: &World, decision: &Decision) -> Option<String> {
+/// Returns advice for clearing the NOSPACE alarm, once automatic recovery can do nothing more.
+pub(super) fn remedy(world: &World, decision: &Decision) -> Option<String> {
     if !world.is_full() || *decision != Decision::Settled {
         return None;
     }
     if !world.desired.maintenance.make_space {
-        return Some("spec.maintenance.makeSpace is Never, so compact, defragment and disarm by hand".into());
+        return Some(
+            "spec.maintenance.makeSpace is Never, so you must compact, defragment and disarm the alarm \
+             manually"
+                .into(),
+        );
     }
     let largest: Vec<_> = world
         .findings
@@ -75,12 +80,12 @@ pub(super) fn way_out(world: &World, decision: &Decision) -> Option<String> {
     let largest = if largest.is_empty() {
         String::new()
     } else {
-        format!(" (most keys and values: {})", largest.join(", "))
+        format!(" (largest prefixes: {})", largest.join(", "))
     };
     Some(format!(
-        "the keys and the history that the spec keeps fill the quota of {}{largest}. Raise spec.etcd.quotaBackendBytes, which \
-         loses nothing and takes more memory; or keep less history by spec.etcd.autoCompactionRetention, so that watches can't \
-         begin as far back; or delete keys and run `etcdctl compact`. Writes are let in by themselves then",
+        "the keys and the retained history fill the quota of {}{largest}. Raise spec.etcd.quotaBackendBytes \
+         (keeps all data, uses more memory), lower spec.etcd.autoCompactionRetention (watches cannot start \
+         as far back), or delete keys and run `etcdctl compact`. Writes then resume automatically",
         amount(quota(&world.desired.options)?)
     ))
 }

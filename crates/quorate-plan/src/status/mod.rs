@@ -1,6 +1,6 @@
-//! What people read: the same status on every platform, computed from a look at the cluster and the decision on it.
+//! The cluster status, computed from the observed state and the decision. It is the same on every platform.
 //!
-//! No decision ever depends on it.
+//! No decision depends on the status.
 
 mod auth;
 pub mod backups;
@@ -24,208 +24,213 @@ use super::{
     view::{Seat, View},
 };
 
-/// The condition of a cluster that sleeps.
+/// The condition of a hibernating cluster.
 pub const ASLEEP: &str = "Asleep";
-/// The condition that warns of trouble to come.
+/// The condition that warns of upcoming problems.
 pub const AT_RISK: &str = "AtRisk";
-/// Whether the cluster that others formed is Quorate's alone.
+/// The condition for whether a migration is finished.
 pub const JOINED: &str = "Joined";
-/// Whether authentication and users are as they are wanted.
+/// The condition for whether authentication and users match the spec.
 pub const AUTH_READY: &str = "AuthReady";
 
 /// The status of an EtcdCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterStatus {
-    /// The generation of the spec that this status speaks of.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// etcd's ID of the cluster, in hex like etcdctl prints it; absent until the cluster formed.
+    /// The etcd cluster ID, in hexadecimal as etcdctl prints it. Absent until the cluster has formed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The lowest version of etcd among the members.
+    /// The lowest etcd version among the members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// How many members exist.
+    /// The number of members.
     pub size: i64,
-    /// How many of them serve, of how many that are wanted, such as `3/3`.
+    /// The number of ready members and the number of desired members, such as `3/3`.
     pub ready: String,
-    /// How many of them serve.
+    /// The number of ready members.
     pub ready_members: i64,
-    /// How many of them run with what the spec says now.
+    /// The number of members that match the current spec.
     pub updated_members: i64,
     /// The name of the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// The raft term.
+    /// The current raft term.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub term: Option<i64>,
-    /// The highest revision that a member told. A restore begins beyond it.
+    /// The highest revision that any member has reported. A restored cluster continues from a higher
+    /// revision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// The size of the largest database among the members, such as `1.2Gi`; empty while none is known.
+    /// The size of the largest member database, such as `1.2Gi`. Empty if unknown.
     pub db: String,
-    /// By how many bytes a day the data grows; absent while it does not, and for four hours after the operator's start.
+    /// The growth of the database, in bytes per day. Absent if the database is not growing, and for four
+    /// hours after the operator starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub daily_growth: Option<i64>,
-    /// The members, by name.
+    /// The members, sorted by name.
     pub members: Vec<MemberStatus>,
-    /// The certificates; absent while no side is under TLS.
+    /// The state of the certificates. Absent if TLS is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificatesStatus>,
     /// The newest verified backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<VerifiedBackup>,
-    /// How the cluster was joined; absent unless others formed it.
+    /// The state of the migration. Absent unless the cluster was migrated from an existing etcd cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub join: Option<Box<Join>>,
-    /// The work in progress; absent when there is none.
+    /// The operation in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
-    /// Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and Paused; where there is something to say
-    /// also BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep and Joined.
+    /// The conditions Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and
+    /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep and Joined are present only when they
+    /// apply.
     pub conditions: Vec<Condition>,
-    /// Selects what belongs to the cluster, for the scale subresource.
+    /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,
 }
 
-/// One member in the status.
+/// The status of a member.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MemberStatus {
-    /// Its name; never used again after it.
+    /// The member name. Names are never reused.
     pub name: String,
-    /// Its ID in hex; absent until etcd knows it.
+    /// The etcd member ID, in hexadecimal. Absent until the member is added to etcd.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// `leader`, `voter`, `learner` or `unstarted`.
+    /// The role of the member: `leader`, `voter`, `learner` or `unstarted`.
     pub role: String,
-    /// Whether clients should use it: it serves and is not about to leave.
+    /// Whether clients should use the member: it is serving and is not being drained.
     pub ready: bool,
-    /// The version of its binary.
+    /// The etcd version of the member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Where its peers reach it.
+    /// The URL at which peers reach the member.
     #[serde(rename = "peerURL")]
     pub peer_url: String,
-    /// Where clients reach it.
+    /// The URL at which clients reach the member.
     #[serde(rename = "clientURL")]
     pub client_url: String,
-    /// The size of its database, in bytes.
+    /// The size of the member's database file, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub db_size: Option<i64>,
-    /// The part of it in use, in bytes.
+    /// The part of the database file that is in use, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub db_size_in_use: Option<i64>,
-    /// The last raft entry it applied.
+    /// The index of the last raft entry that the member applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub raft_index: Option<i64>,
-    /// The alarms raised for it.
+    /// The member's active etcd alarms.
     pub alarms: Vec<String>,
-    /// Where it runs; absent on one machine.
+    /// The node or host that the member runs on. Absent in local mode.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,
-    /// Why it is not ready.
+    /// Why the member is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// The certificates of both sides.
+/// The state of the peer and client certificates.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificatesStatus {
-    /// Among members; absent while they talk in plain text.
+    /// The certificates for connections between members. Absent if peer TLS is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<SideStatus>,
-    /// Between clients and members; absent while they talk in plain text.
+    /// The certificates for connections between clients and members. Absent if client TLS is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client: Option<SideStatus>,
 }
 
-/// The certificates of one side.
+/// The state of the peer or client certificates.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SideStatus {
-    /// `Managed`: an authority of the cluster's own signs them. `Given`: they are taken as they come.
+    /// The source of the certificates: `Managed` if the cluster's own CA issues them, or `Given` if they are
+    /// provided externally.
     pub source: String,
-    /// What tells the authority that signs from others: the beginning of the SHA-256 of its certificate, in hex.
+    /// The fingerprint of the issuing CA: a prefix of the SHA-256 hash of its certificate, in hexadecimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authority: Option<String>,
-    /// When its certificate ends; where others sign, the first of those that are trusted.
+    /// When the issuing CA expires. For external certificates, the earliest expiry of the trusted CAs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authority_expires: Option<String>,
-    /// When the first of the certificates in use ends.
+    /// The earliest expiry of the certificates in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
-    /// While another authority takes over: `Trust`, members come to trust both; `Reissue`, the new one signs all
-    /// certificates anew; `Drop`, members trust the new one alone.
+    /// The current step of a CA rotation: `Trust` (members are updated to trust both CAs), `Reissue` (the new
+    /// CA reissues all certificates) or `Drop` (members are updated to trust only the new CA).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
-    /// How far that step is.
+    /// The progress of the rotation step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// The work in progress.
+/// The operation in progress.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OperationStatus {
-    /// `Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`, `Downgrade`, `Recover`, `Restore`,
-    /// `Defragment`, `MakeSpace`, `Auth`, `Sleep` or `Join`.
+    /// The kind of operation: `Bootstrap`, `ScaleOut`, `ScaleIn`, `Replace`, `Restart`, `Roll`, `Upgrade`,
+    /// `Downgrade`, `Recover`, `Restore`, `Defragment`, `MakeSpace`, `Auth`, `Sleep` or `Join`.
     pub kind: String,
-    /// The member it is about.
+    /// The member that the operation affects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
-    /// Since when.
+    /// When the operation started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// What is done now, or what it waits for.
+    /// The current action, or what the operation is waiting for.
     pub reason: String,
 }
 
-/// A condition, in the shape Kubernetes gives it.
+/// A condition in the standard Kubernetes format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// Its name.
+    /// The type of the condition.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `True`, `False` or `Unknown`.
+    /// The status of the condition: `True`, `False` or `Unknown`.
     pub status: String,
-    /// One word that programs may rely on.
+    /// A stable, machine-readable reason for the status.
     pub reason: String,
-    /// A sentence for people.
+    /// A human-readable explanation.
     pub message: String,
-    /// When `status` changed last.
+    /// When `status` last changed.
     pub last_transition_time: String,
-    /// The generation of the spec it speaks of.
+    /// The generation of the spec that this condition describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 }
 
 impl ClusterStatus {
-    /// The condition of that name.
+    /// Returns the condition of type `kind`.
     pub fn condition(&self, kind: &str) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.kind == kind)
     }
 
-    /// Whether the condition of that name is `True`.
+    /// Returns whether the condition of type `kind` is `True`.
     pub fn is(&self, kind: &str) -> bool {
         self.condition(kind).is_some_and(|condition| condition.status == "True")
     }
 
-    /// The condition `Joined`, unless the cluster is Quorate's alone.
+    /// Returns the `Joined` condition if the cluster has a migration that is in progress or abandoned.
     pub fn joining(&self) -> Option<&Condition> {
         self.condition(JOINED).filter(|condition| condition.status != "True")
     }
 
-    /// Whether the members were found to hold different data.
+    /// Returns whether the members were found to have different data.
     pub fn data_differ(&self) -> bool {
         self.condition("Degraded").is_some_and(|condition| condition.reason == conditions::DIVERGED)
     }
 }
 
-/// Writes the status of one look. `previous` keeps the times at which conditions changed, and what no member tells any more.
+/// Computes the status from an observation and its decision. `previous` supplies the condition transition
+/// times and the values that no member reports anymore.
 pub fn describe(
     world: &World,
     decision: &Decision,
@@ -246,23 +251,23 @@ pub fn describe(
         .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     if world.sleeps() {
-        members.iter_mut().for_each(|one| one.message = Some("it sleeps".into()));
+        members.iter_mut().for_each(|member| member.message = Some("the cluster is asleep".into()));
     }
-    let reports = || world.incarnations.iter().filter_map(|one| one.report.as_ref());
+    let reports = || world.incarnations.iter().filter_map(|member| member.report.as_ref());
     let newest = reports().max_by_key(|report| report.term);
-    let ready = members.iter().filter(|one| one.ready).count();
+    let ready = members.iter().filter(|member| member.ready).count();
     let mut status = ClusterStatus {
         observed_generation: generation,
         cluster_id: world.record.cluster_id.map(|id| id.to_string()),
         version: members
             .iter()
-            .filter_map(|one| one.version.clone())
+            .filter_map(|member| member.version.clone())
             .min_by_key(|v| v.parse::<semver::Version>().ok()),
         size: count(members.len()),
         ready: format!("{ready}/{}", world.wanted() + view.old().count()),
         ready_members: count(ready),
-        updated_members: count(world.incarnations.iter().filter(|one| updated(world, one)).count()),
-        leader: members.iter().find(|one| one.role == "leader").map(|one| one.name.clone()),
+        updated_members: count(world.incarnations.iter().filter(|member| updated(world, member)).count()),
+        leader: members.iter().find(|member| member.role == "leader").map(|member| member.name.clone()),
         term: newest.map(|report| report.term.cast_signed()).filter(|term| *term > 0),
         revision: reports()
             .map(|report| report.revision)
@@ -271,13 +276,13 @@ pub fn describe(
         backup: None,
         join: world.record.join.clone(),
         daily_growth: world.findings.growth(0).map(|(daily, _)| daily),
-        db: members.iter().filter_map(|one| one.db_size).max().map(amount).unwrap_or_default(),
+        db: members.iter().filter_map(|member| member.db_size).max().map(amount).unwrap_or_default(),
         members,
         certificates: certificates(&view),
         operation: decision.operation().map(|operation| OperationStatus {
             kind: operation.kind.name().to_owned(),
             member: operation.member.as_ref().map(|name| name.0.clone()),
-            since: operation.since.map(moment),
+            since: operation.since.map(format_time),
             reason: decision.reason().to_owned(),
         }),
         conditions: Vec::new(),
@@ -299,24 +304,25 @@ fn certificates(view: &View<'_>) -> Option<CertificatesStatus> {
         (source != Source::None).then(|| SideStatus {
             source: source.name().to_owned(),
             authority: known.issuer.as_ref().map(|id| id.0.clone()),
-            authority_expires: known.authority_expires().map(moment),
-            expires: known.expires().map(moment),
+            authority_expires: known.authority_expires().map(format_time),
+            expires: known.expires().map(format_time),
             step: rotation.as_ref().map(|rotation| rotation.step.to_owned()),
-            message: rotation.map(|rotation| rotation.words),
+            message: rotation.map(|rotation| rotation.message),
         })
     };
     let (peer, client) = (side(Side::Peer), side(Side::Client));
     (peer.is_some() || client.is_some()).then_some(CertificatesStatus { peer, client })
 }
 
-/// Whether a member is made from the spec as it is now, its place included.
-fn updated(world: &World, one: &Incarnation) -> bool {
-    recipe::difference(world, one).is_none() && one.misplaced.is_none()
+/// Returns whether a member matches the current spec, including its placement and storage.
+fn updated(world: &World, member: &Incarnation) -> bool {
+    recipe::difference(world, member).is_none() && member.misplaced.is_none()
 }
 
-/// The members that clients may be sent to, as far as the membership goes: the voters of a cluster that formed, except those that
-/// clients are told to leave; `None` while nobody confirms the membership, and then nothing changes. Whether such a member serves
-/// at this moment, its own readiness check says.
+/// Returns the members that clients may be routed to: all voters that are not drained. Each member's own
+/// readiness check determines whether it is currently serving.
+///
+/// Returns `None` without a confirmed member list, in which case the routing must stay unchanged.
 pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
     let Membership::Known(list) = &world.membership else { return None };
     let view = View::new(world, list, Timestamp::UNIX_EPOCH);
@@ -324,13 +330,14 @@ pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
         .voters
         .iter()
         .filter_map(|seat| seat.incarnation)
-        .filter(|one| one.draining.is_none())
-        .map(|one| one.name.clone())
+        .filter(|member| member.draining.is_none())
+        .map(|member| member.name.clone())
         .collect();
     Some(voters)
 }
 
-/// The status when the cluster could not be looked at: what was known last, and why nothing newer is.
+/// Returns the status for a cluster that could not be observed: the previous status, with conditions that
+/// report the error `why`.
 pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> ClusterStatus {
     let mut status = previous.cloned().unwrap_or_default();
     status.operation = None;
@@ -345,8 +352,8 @@ pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> Clu
     status
 }
 
-/// Seconds are enough for people, and Kubernetes' own times have no more.
-pub(super) fn moment(time: Timestamp) -> String {
+/// Formats a time with the one-second resolution of Kubernetes timestamps.
+pub(super) fn format_time(time: Timestamp) -> String {
     format!("{time:.0}")
 }
 
@@ -354,7 +361,7 @@ fn count(number: usize) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// A number of bytes as Kubernetes writes it, short enough for a column.
+/// Formats a number of bytes as a short Kubernetes quantity, such as `1.2Gi`.
 pub fn amount(bytes: i64) -> String {
     let (mut tenths, mut unit) = (bytes.saturating_mul(10), "");
     for larger in ["Ki", "Mi", "Gi", "Ti"] {
@@ -370,20 +377,20 @@ pub fn amount(bytes: i64) -> String {
 fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> MemberStatus {
     let join = world.record.open_join();
     let base = match seat.incarnation {
-        Some(one) => existing(one),
-        None if seat.by_hand && join.is_some() => MemberStatus {
+        Some(member) => existing(member),
+        None if seat.unmanaged && join.is_some() => MemberStatus {
             name: seat.label(),
             peer_url: seat.listed.peer_urls.join(","),
-            client_url: seat.old.map(|one| one.client_url.clone()).unwrap_or_default(),
-            message: (!seat.serving(world)).then(|| "this old member does not serve".into()),
+            client_url: seat.old.map(|member| member.client_url.clone()).unwrap_or_default(),
+            message: (!seat.serving(world)).then(|| "this source member is not serving".into()),
             ..reported(seat.report())
         },
         None => MemberStatus {
             name: seat.label(),
             peer_url: seat.listed.peer_urls.join(","),
-            message: Some(match seat.by_hand {
-                true => seat.words_by_hand(),
-                false => "etcd lists it, and nothing exists for it".into(),
+            message: Some(match seat.unmanaged {
+                true => seat.unmanaged_message(),
+                false => "etcd lists this member, but it no longer exists".into(),
             }),
             ..MemberStatus::default()
         },
@@ -395,31 +402,31 @@ fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> Membe
         (_, true, _) => "learner",
         _ => "voter",
     };
-    let retires = seat.by_hand && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
-    let draining = seat.begun() || retires;
-    let closed = seat.incarnation.and_then(|one| one.closed.clone());
+    let retires = seat.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
+    let draining = seat.is_drained() || retires;
+    let closed = seat.incarnation.and_then(|member| member.closed.clone());
     let ready = confirmed && !seat.listed.learner && seat.serving(world) && !draining && closed.is_none();
     let message = if ready {
         None
     } else {
         base.message
-            .or_else(|| draining.then(|| "clients are told to leave it".into()))
-            .or(closed.map(|why| format!("clients are not sent to it: {why}")))
+            .or_else(|| draining.then(|| "its clients are being drained".into()))
+            .or(closed.map(|why| format!("clients are not routed to it: {why}")))
     };
     MemberStatus { id: Some(seat.listed.id.to_string()), role: role.to_owned(), ready, message, ..base }
 }
 
-fn existing(one: &Incarnation) -> MemberStatus {
-    let report = one.report.as_ref();
+fn existing(member: &Incarnation) -> MemberStatus {
+    let report = member.report.as_ref();
     MemberStatus {
-        name: one.name.0.clone(),
+        name: member.name.0.clone(),
         role: "unstarted".into(),
         ready: false,
-        version: Some(report.map_or_else(|| one.version.to_string(), |report| report.version.clone())),
-        peer_url: one.peer_url.clone(),
-        client_url: one.client_url.clone(),
-        node: one.node.clone(),
-        message: trouble(one),
+        version: Some(report.map_or_else(|| member.version.to_string(), |report| report.version.clone())),
+        peer_url: member.peer_url.clone(),
+        client_url: member.client_url.clone(),
+        node: member.node.clone(),
+        message: trouble(member),
         ..reported(report)
     }
 }
@@ -436,16 +443,16 @@ fn reported(report: Option<&Report>) -> MemberStatus {
     }
 }
 
-/// What keeps a member from serving, as far as it can be told.
-pub(super) fn trouble(one: &Incarnation) -> Option<String> {
-    if let Some(fault) = one.data_fault() {
-        return Some(format!("{}: {fault}", one.name));
+/// Describes why a member is not serving, if the cause is known.
+pub(super) fn trouble(member: &Incarnation) -> Option<String> {
+    if let Some(fault) = member.data_fault() {
+        return Some(format!("{}: {fault}", member.name));
     }
-    match &one.process {
-        Process::Running { .. } if one.report.is_none() => {
-            Some(format!("{} runs and does not answer yet", one.name))
+    match &member.process {
+        Process::Running { .. } if member.report.is_none() => {
+            Some(format!("{} is running but not responding yet", member.name))
         }
-        _ => start::obstacle(one),
+        _ => start::obstacle(member),
     }
 }
 
@@ -469,13 +476,13 @@ mod tests {
     }
 
     #[test]
-    fn a_look_that_failed_keeps_what_was_known_and_says_why() {
+    fn a_failed_observation_keeps_the_previous_status_and_reports_the_error() {
         let healthy = Condition {
             kind: "Degraded".into(),
             status: "False".into(),
             reason: "AsExpected".into(),
             message: String::new(),
-            last_transition_time: moment(Timestamp::UNIX_EPOCH),
+            last_transition_time: format_time(Timestamp::UNIX_EPOCH),
             observed_generation: Some(3),
         };
         let last = ClusterStatus {
@@ -488,7 +495,7 @@ mod tests {
         assert_eq!(now.leader, last.leader);
         let degraded = now.condition("Degraded").unwrap();
         assert_eq!((&*degraded.status, &*degraded.reason), ("True", "NotObserved"));
-        assert_eq!(degraded.message, "nothing is touched: record.yaml is damaged");
+        assert_eq!(degraded.message, "cannot reconcile the cluster: record.yaml is damaged");
         assert_eq!(degraded.last_transition_time, "1970-01-01T00:00:09Z");
         assert!(!now.is("Ready"));
     }

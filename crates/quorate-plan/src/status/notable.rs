@@ -1,18 +1,18 @@
-//! How soon people have to see a new status: each one that is shown costs a write.
+//! Rate-limits status updates by their significance, because each update is a write.
 
 use std::time::Duration;
 
 use super::ClusterStatus;
 use crate::Policy;
 
-/// The shortest time since the last status after which this one is worth a write. A condition that changed is shown at
-/// once.
+/// Returns the minimum delay between publishing `old` and `new`. A change to a condition's status or reason
+/// is published immediately.
 pub fn due_after(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> Duration {
     let (old, new) = (without_sizes(old), without_sizes(new));
     if old == new {
         return policy.sizes;
     }
-    let (old, new) = (without_words(old), without_words(new));
+    let (old, new) = (without_messages(old), without_messages(new));
     if old == new {
         return policy.words;
     }
@@ -32,7 +32,7 @@ fn without_sizes(status: &ClusterStatus) -> ClusterStatus {
     status
 }
 
-fn without_words(mut status: ClusterStatus) -> ClusterStatus {
+fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
     for member in &mut status.members {
         member.message = None;
     }
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_it_says_the_sooner_it_is_shown() {
+    fn more_significant_changes_are_published_sooner() {
         let policy = Policy::kubernetes();
         let due = |change: &dyn Fn(&mut ClusterStatus)| {
             let mut new = status();

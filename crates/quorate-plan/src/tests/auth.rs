@@ -1,4 +1,4 @@
-//! Users and authentication, with an operator that ends after every single change.
+//! Users and authentication. Changes are applied one at a time, as if the operator crashed after each.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ fn wanting(world: World, users: &[(&str, &str, May)]) -> World {
     world.with(|world| world.desired.users = Some(users.collect()))
 }
 
-/// The calls that are made until nothing differs.
+/// Applies changes until none is pending, and returns the names of the etcd calls.
 fn settle(world: &mut World) -> String {
     let mut made = Vec::new();
     while let Some(change) = auth_changes(world, ago(1)).first() {
@@ -32,13 +32,14 @@ fn enabled() -> World {
     store.apply(&AuthChange::UserAdd("peoples".into()));
     let mut world = wanting(cluster(3, 3), &[("billing", "m", May::Read)]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
-    let first = "RoleAdd UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd RoleGrantPermission UserAdd UserGrantRole AuthEnable";
+    let first = "RoleAdd UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd \
+                 RoleGrantPermission UserAdd UserGrantRole AuthEnable";
     assert_eq!(settle(&mut world), first);
     world
 }
 
 #[test]
-fn members_are_restarted_only_for_who_may_read_less() {
+fn members_are_restarted_only_when_a_user_loses_read_access() {
     for (users, calls, then) in [
         (&[("billing", "m", May::Read)][..], "", "settled"),
         (&[("billing", "m", May::ReadWrite)], "RoleGrantPermission", "settled"),
@@ -57,7 +58,7 @@ fn members_are_restarted_only_for_who_may_read_less() {
 }
 
 #[test]
-fn access_ends_whatever_else_is_waited_for() {
+fn revocation_does_not_wait_for_other_operations() {
     let revoked = "RoleAdd, UserDelete, RoleDelete";
     let kinds = |world: World| Vec::from_iter(world.decide().steps().iter().map(Step::kind)).join(", ");
     let defragments = |world: &mut World| world.findings.defragmenting = Some(name(2));
@@ -69,7 +70,7 @@ fn access_ends_whatever_else_is_waited_for() {
 }
 
 #[test]
-fn what_is_not_known_or_is_peoples_is_left_alone() {
+fn unknown_and_unmanaged_state_is_left_unchanged() {
     let mut taken = wanting(enabled(), &[("billing", "m", May::Read), ("peoples", "m", May::Read)]);
     assert_eq!((&*settle(&mut taken), &*taken.condition("AuthReady").reason), ("", "NameTaken"));
     check([
@@ -80,7 +81,7 @@ fn what_is_not_known_or_is_peoples_is_left_alone() {
 }
 
 #[test]
-fn users_are_made_anew_for_a_password_and_the_operator_never_locks_itself_out() {
+fn users_are_recreated_for_a_password_and_the_operator_never_locks_itself_out() {
     let mut world = enabled();
     let user = "UserDelete UserAdd UserGrantRole UserGrantRole";
     for (role, admin) in [("quorate::one", "UserAdd UserGrantRole UserGrantRole "), ("quorate::another", "")]
@@ -91,7 +92,7 @@ fn users_are_made_anew_for_a_password_and_the_operator_never_locks_itself_out() 
 }
 
 #[test]
-fn a_user_client_that_people_made_does_not_become_root() {
+fn an_unmanaged_user_named_client_does_not_become_root() {
     let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
     store.apply(&AuthChange::UserAdd("client".into()));
     let mut world = wanting(cluster(3, 3), &[]);

@@ -1,9 +1,9 @@
-//! From nothing to a cluster that is recorded.
+//! Bootstrapping a new cluster, up to recording its ID.
 
 use super::builder::*;
 use crate::{Admission, ClusterState, Data, Incarnation, Process, Record, Report, Step, World};
 
-/// `count` places of which the first `told` were told to form a cluster.
+/// Returns `count` reserved members, of which the first `told` are admitted.
 fn places(count: u64, told: u64) -> World {
     none(3).with(|world| {
         world.record.serial = count;
@@ -14,7 +14,7 @@ fn places(count: u64, told: u64) -> World {
     })
 }
 
-/// All run, and those in `ready` are ready.
+/// Returns three running initial members, of which those in `ready` are ready.
 fn running(ready: &[u64], seconds: i64) -> World {
     places(3, 3).with(|world| {
         for (one, serial) in world.incarnations.iter_mut().zip(1..) {
@@ -44,7 +44,7 @@ fn step_by_step() {
 }
 
 #[test]
-fn an_attempt_that_fails_is_thrown_away_whole() {
+fn a_failed_attempt_is_discarded_entirely() {
     let all = "Discard 1, Discard 2, Discard 3";
     check([
         ("not in time", running(&[1, 2], 20), all),
@@ -73,7 +73,7 @@ fn newer(world: &mut World) {
 }
 
 #[test]
-fn a_cluster_with_long_elections_has_the_time_for_them() {
+fn the_bootstrap_timeout_grows_with_the_election_timeout() {
     let slow = |seconds| {
         running(&[1, 2], seconds).with(|world| {
             world.incarnations.iter_mut().for_each(|one| one.options.election_timeout = Some(50_000));
@@ -100,10 +100,10 @@ fn a_lost_record_stops_everything() {
     };
     let lost = cluster(3, 3).with(|world| world.record.cluster_id = None);
     lost.clone().change(2, joined).waits_for("record was lost");
-    // Places exist only after their serial was written down.
+    // A serial is always recorded before its member is created.
     lost.clone().with(|w| w.record = Record::default()).waits_for("record was lost");
     lost.clone().with(newer).with(|w| w.record = Record::default()).emptied(2).waits_for("record was lost");
-    // Those that formed it look as before, but for the clients that they had.
+    // Only having served clients distinguishes initial members from a bootstrap in progress.
     let served = lost.with(|world| {
         world.incarnations.iter_mut().for_each(|one| one.returned = Some(ago(400)));
     });

@@ -1,4 +1,4 @@
-//! Changes small worlds, one thing at a time, and reads the decisions on them.
+//! Helpers that modify a small `World` one aspect at a time and inspect the resulting decision.
 
 pub use super::worlds::*;
 use crate::{
@@ -7,23 +7,23 @@ use crate::{
     status::{ClusterStatus, Condition, describe},
 };
 
-/// Another container of its Pod is not ready.
+/// Makes a sidecar of the member's Pod unready.
 pub fn closed(one: &mut Incarnation) {
     one.closed = Some("its Pod is not ready: sidecar".into());
     one.returned = Some(ago(0));
 }
 
-/// It runs and does not serve.
+/// Makes a running member unready.
 pub fn unready(one: &mut Incarnation) {
     one.report.as_mut().unwrap().ready = false;
 }
 
-/// The members hold different data.
+/// Makes the members' data diverge.
 pub fn differ(world: &mut World) {
     world.divergence = compared(Outcome::Differ(vec![(name(1), 1), (name(2), 2)]));
 }
 
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 impl World {
     pub fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
         change(&mut self);
@@ -36,7 +36,7 @@ impl World {
         })
     }
 
-    /// It ended long ago, so that it may be started at once.
+    /// Makes a member exit long enough ago that its backoff has elapsed.
     pub fn dead(self, serial: u64) -> Self {
         self.exited(serial, 1, 100, "signal: killed")
     }
@@ -53,7 +53,7 @@ impl World {
         self.change(serial, |one| one.data.present = false)
     }
 
-    /// Clients were told long enough ago.
+    /// Drains a member long enough ago that its clients have left.
     pub fn drained(self, serial: u64) -> Self {
         self.change(serial, |one| one.draining = Some(Draining::seen(ago(10))))
     }
@@ -77,7 +77,7 @@ impl World {
         self.with(|world| world.list().retain(|one| one.id != MemberId(serial)))
     }
 
-    /// Nobody confirms the list; some member still says it.
+    /// Makes the member list unconfirmed, although a member still returns it.
     pub fn no_quorum(self) -> Self {
         self.with(|world| {
             let hearsay = std::mem::take(world.list());
@@ -88,7 +88,7 @@ impl World {
         })
     }
 
-    /// A learner that etcd lists, told or not.
+    /// Adds a learner to the member list. `told` is whether it has been admitted.
     pub fn learner(self, serial: u64, told: bool) -> Self {
         self.with(|world| {
             let (mut listed, mut one) = learner(serial);
@@ -102,7 +102,7 @@ impl World {
         })
     }
 
-    /// Five members are wanted, and the Pod of the fourth can't be scheduled.
+    /// Sets the desired size to five, and makes the fourth member's Pod unschedulable.
     pub fn unplaced(self) -> Self {
         self.with(|world| {
             let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
@@ -123,7 +123,7 @@ impl World {
         self.status().condition(kind).unwrap().clone()
     }
 
-    /// The decision, short: its steps with their members' serials, or `wait`, or `settled`.
+    /// Summarizes the decision as its steps with their members' serials, or as `wait` or `settled`.
     pub fn answer(&self) -> String {
         let decision = self.decide();
         let serial = |member: &str| (0..20).find(|n| name(*n).0 == member).map(|n| n.to_string());
@@ -148,7 +148,7 @@ impl World {
     }
 }
 
-/// Checks a table of worlds and short answers.
+/// Checks that each `World` in the table produces the expected [`World::answer`].
 #[track_caller]
 pub fn check(table: impl IntoIterator<Item = (&'static str, World, &'static str)>) {
     for (case, world, expected) in table {

@@ -1,4 +1,4 @@
-//! When the data of the voters is compared, and whom that asks.
+//! When the voters' data is compared, and which members are queried.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::{
     divergence::{Divergence, Outcome},
 };
 
-/// The last comparison ended so many seconds ago, and took the slowest voter that long.
+/// Returns a cluster whose last comparison finished `seconds` ago and took `took` on the slowest voter.
 fn last(outcome: Outcome, seconds: i64, took: Duration) -> World {
     cluster(3, 3).with(|world| {
         let voters = (1..=3).map(MemberId).collect();
@@ -18,7 +18,7 @@ fn last(outcome: Outcome, seconds: i64, took: Duration) -> World {
 }
 
 #[test]
-fn a_comparison_comes_after_a_pause_that_leaves_members_to_their_work() {
+fn the_interval_between_comparisons_grows_with_their_duration() {
     let unclear = || Outcome::Unclear("one is silent".into());
     let (moment, long, deadline) = (Duration::ZERO, Duration::from_secs(1), Duration::from_secs(30));
     for (case, world, expected) in [

@@ -1,4 +1,4 @@
-//! Members on hosts: where the next one goes, who leaves, and what is waited for.
+//! Member placement on hosts.
 
 use super::builder::*;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     hosts::{Host, choose, zone_warning},
 };
 
-/// A host for each letter, which is its zone. The first ones have the members.
+/// Adds one host for each letter of `zones`, in that zone. The members run on the first hosts.
 fn on_hosts(world: World, zones: &str) -> World {
     world.with(|world| {
         world.desired.replaces_misplaced = true;
@@ -29,7 +29,7 @@ fn silent(world: World, host: usize) -> World {
 }
 
 #[test]
-fn nobody_comes_or_moves_without_a_free_host() {
+fn adding_or_moving_a_member_needs_a_spare_host() {
     let moved =
         || on_hosts(cluster(3, 3), "aaa").change(2, |one| one.peer_url = "http://10.0.0.9:2380".into());
     check([
@@ -47,7 +47,7 @@ fn nobody_comes_or_moves_without_a_free_host() {
         ("at which nobody answers", silent(moved(), 2), "settled"),
     ]);
     let world = silent(on_hosts(cluster(3, 5), "aaaa"), 4);
-    world.waits_for("no host is free (its agent does not answer)");
+    world.waits_for("no spare host is available (its agent does not answer)");
     assert_eq!(world.condition("Degraded").reason, "HostsUnhealthy");
 }
 

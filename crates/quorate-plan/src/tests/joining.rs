@@ -1,4 +1,4 @@
-//! A member joins: a place, a learner, a voter.
+//! Adding a member: it is reserved, added as a learner, and promoted.
 
 use super::builder::*;
 use crate::{Admission, ClusterState, Data, Incarnation, Listed, MemberId, Process, Step, World};
@@ -7,7 +7,7 @@ fn lagging(world: World, applied: u64) -> World {
     world.change(4, |one| one.report.as_mut().unwrap().applied_index = applied)
 }
 
-/// Three of five, with a place for the fourth that is `seconds` old.
+/// Returns three of five desired members, and a fourth that was reserved `seconds` ago.
 fn reserved(seconds: i64) -> World {
     cluster(3, 5)
         .with(|world| {
@@ -54,7 +54,7 @@ fn stopped(one: &mut Incarnation) {
 }
 
 #[test]
-fn a_learner_is_told_the_list_as_it_is_and_its_id() {
+fn a_learner_gets_the_current_member_list_and_its_id() {
     let decision = cluster(3, 5).learner(4, false).decide();
     let [Step::Admit { admission: Admission { state, initial_cluster, id, .. }, .. }] = decision.steps()
     else {
@@ -68,14 +68,14 @@ fn a_learner_is_told_the_list_as_it_is_and_its_id() {
     assert_eq!(stale.answer(), "Admit 4", "the membership changed before it ever started");
 }
 
-/// A learner of that age, and voters with 8 GB.
+/// Returns a cluster with an 8 GB database and a learner that is `seconds` old.
 fn large(seconds: i64) -> World {
     let sized = |one: &mut Incarnation| one.report.as_mut().unwrap().db_size = 8_000_000_000;
     cluster(3, 5).learner(4, true).change(1, sized).change(4, |one| one.created = ago(seconds))
 }
 
 #[test]
-fn a_learner_is_given_up() {
+fn a_failed_or_unneeded_learner_is_removed() {
     check([
         ("not in time", cluster(3, 5).learner(4, true).change(4, |one| one.created = ago(300)), "Remove 4"),
         ("it has 8 GB to get", lagging(large(300), 0), "wait"),
@@ -93,18 +93,18 @@ fn a_learner_is_given_up() {
 }
 
 #[test]
-fn a_learner_that_keeps_ending_is_told() {
+fn a_crash_looping_learner_is_reported() {
     let ending =
         |failures| cluster(3, 5).learner(4, true).exited(4, failures, 0, "flag provided but not defined");
-    ending(3).waits_for("ended 3 times in a row; its last words: flag provided but not defined");
+    ending(3).waits_for("etcd exited 3 times in a row; last log line: flag provided but not defined");
     let told = ending(3).condition("Degraded");
     assert!(told.status == "True" && told.message.contains(&name(4).0), "{told:?}");
-    assert_eq!(ending(1).condition("Degraded").status, "False", "once is often nothing");
+    assert_eq!(ending(1).condition("Degraded").status, "False", "a single exit is not a crash loop");
 }
 
 #[test]
-fn a_place_that_waited_too_long_is_made_anew() {
-    // Its time as a learner counts from when it was made: added now, it would be given up at once, for ever.
+fn a_stale_reservation_is_discarded() {
+    // The learner timeout counts from the reservation, so every such learner would time out immediately.
     check([("young enough", reserved(149), "AddLearner 4"), ("too old", reserved(150), "Discard 4")]);
 }
 
@@ -130,7 +130,7 @@ fn nothing_joins_or_leaves_while_members_differ() {
     ]);
 }
 
-/// A person added a member with `etcdctl member add`.
+/// Simulates a manual `etcdctl member add`.
 fn by_hand(world: World, learner: bool) -> World {
     let listed = Listed {
         id: MemberId(99),
@@ -142,7 +142,7 @@ fn by_hand(world: World, learner: bool) -> World {
 }
 
 #[test]
-fn a_member_that_a_person_added_is_left_alone() {
+fn a_manually_added_member_is_left_unchanged() {
     for learner in [false, true] {
         check([
             ("all else is as wanted", by_hand(cluster(3, 3), learner), "settled"),
@@ -156,7 +156,7 @@ fn a_member_that_a_person_added_is_left_alone() {
         assert_eq!((&*degraded.status, &*degraded.reason), ("True", "AddedByHand"));
         let shown = status.members.iter().find(|one| one.id.as_deref() == Some("63")).unwrap();
         for told in [&degraded.message, shown.message.as_ref().unwrap()] {
-            assert!(told.contains("http://10.0.0.9:2380 was added by hand"), "{told}");
+            assert!(told.contains("http://10.0.0.9:2380 was added manually"), "{told}");
             assert!(told.contains("`etcdctl member remove 63`"), "{told}");
         }
     }
@@ -172,9 +172,9 @@ fn a_member_that_a_person_added_is_left_alone() {
             "wait",
         ),
     ]);
-    by_hand(cluster(3, 5), true).waits_for("etcd has one learner already: member 63");
+    by_hand(cluster(3, 5), true).waits_for("etcd already has a learner: member 63");
     let decision = by_hand(cluster(3, 5).learner(4, false), false).decide();
     let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
     let told = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
-    assert_eq!(told.name, "63", "etcd wants a name for each");
+    assert_eq!(told.name, "63", "etcd requires a name for every entry");
 }

@@ -1,4 +1,4 @@
-//! A member leaves, for a while or for good: who, and in which order of acts.
+//! Taking a member down, temporarily or permanently: which member is selected, and the order of the steps.
 
 use super::builder::*;
 use crate::{Draining, EtcdOptions, Incarnation, MemberId, MissingRole, Process, Step, World};
@@ -11,19 +11,19 @@ fn asked_to_replace(one: &mut Incarnation) {
     one.replace_requested = true;
 }
 
-/// The first member has the options of the spec, the others have not.
+/// Changes the desired options, and gives them to the first member only.
 fn rolled(world: World) -> World {
     let wanted = EtcdOptions { snapshot_count: Some(5), ..EtcdOptions::default() };
     let world = world.change(1, |one| one.options = wanted.clone());
     world.with(|world| world.desired.options = wanted)
 }
 
-/// Its process started `seconds` ago.
+/// Makes a member's process start `seconds` ago.
 fn young(world: World, serial: u64, seconds: i64) -> World {
     world.change(serial, |one| one.process = Process::Running { since: ago(seconds) })
 }
 
-/// The first four members on one node, the others on another.
+/// Places the first four members on one node and the others on another.
 fn on_two_nodes(world: World) -> World {
     world.with(|world| {
         for (index, one) in world.incarnations.iter_mut().enumerate() {
@@ -32,7 +32,7 @@ fn on_two_nodes(world: World) -> World {
     })
 }
 
-/// Seven members, three are wanted, and clients were told of four.
+/// Returns a cluster that is scaling in from seven to three members, with four members drained.
 fn three_told() -> World {
     cluster(7, 3).drained(7).drained(6).drained(5).drained(3)
 }
@@ -79,8 +79,8 @@ fn the_victim_of_a_shrink() {
 }
 
 #[test]
-fn nobody_goes_for_good_before_the_data_was_compared_once() {
-    // An operator that ended may have been the only one to know that they differ.
+fn no_planned_removal_happens_before_the_first_comparison() {
+    // A previous operator process may have found a divergence.
     let unknown = |world: World| world.with(|world| world.divergence = None);
     check([
         ("clients leave meanwhile", unknown(cluster(5, 3)), "Drain 5, Drain 4"),
@@ -117,7 +117,7 @@ fn an_unknown_leader_may_be_the_one_that_goes() {
         }
     });
     nobody.waits_for("leader");
-    // One that is cut off knows none, in the same term; the others do.
+    // A partitioned member reports no leader in the same term, but the other members do.
     let cut_off = cluster(5, 3).led_by(4).drained(4).change(5, |one| {
         one.report = Some(crate::Report { ready: false, ..report(5, None) });
         one.replace_requested = false;
@@ -140,7 +140,7 @@ fn a_restart_is_a_stop_and_a_start() {
 
 #[test]
 fn the_pause_counts_for_every_other_member() {
-    // The one that goes may be as young as the others, and came back with them.
+    // The member to take down may have restarted together with the others.
     let all = |seconds| {
         (1..=3).fold(cluster(3, 3).change(1, asked_to_replace).led_by(2), |w, n| young(w, n, seconds))
     };
@@ -189,13 +189,13 @@ fn paused_touches_nothing() {
     }
 }
 
-/// etcd's authentication is on, and the operator is nobody to it.
+/// Enables etcd authentication without a user for the operator.
 fn forbidden(world: World) -> World {
     world.with(|world| world.missing_role = Some(MissingRole { user: None }))
 }
 
 #[test]
-fn what_etcd_refuses_to_the_operator_is_not_begun() {
+fn operations_that_need_the_root_role_are_not_started() {
     check([
         ("all is as wanted", forbidden(cluster(3, 3)), "settled"),
         ("more are wanted: no place is made", forbidden(cluster(3, 5)), "wait"),
@@ -213,13 +213,16 @@ fn what_etcd_refuses_to_the_operator_is_not_begun() {
         ),
     ]);
     forbidden(cluster(3, 5))
-        .waits_for("3 voters are there and 5 are wanted, but etcd's authentication is on");
+        .waits_for("scaling out from 3 to 5 voters; blocked because etcd authentication is enabled");
     let degraded = forbidden(cluster(3, 3)).condition("Degraded");
     assert_eq!((&*degraded.status, &*degraded.reason), ("True", "RoleMissing"));
     let user = |user: &str| MissingRole { user: Some(user.into()) }.to_string();
     for (told, words) in [
-        (degraded.message, "spec.tls.client.mode: Managed it is the user quorate-operator"),
-        (user("app"), "is the user app, which has not the role root (`etcdctl user add app --no-password`"),
+        (degraded.message, "spec.tls.client.mode: Managed it connects as user quorate-operator"),
+        (
+            user("app"),
+            "as user app, which does not have the root role (run `etcdctl user add app --no-password`",
+        ),
     ] {
         assert!(told.contains(words), "{told}");
     }

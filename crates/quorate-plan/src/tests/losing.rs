@@ -1,4 +1,4 @@
-//! Members end, and data is lost.
+//! Crashes and data loss.
 
 use super::builder::*;
 use crate::{Admission, Incarnation, MemberId, Process, Step, World};
@@ -6,7 +6,7 @@ use crate::{Admission, Incarnation, MemberId, Process, Step, World};
 const CRC: &str = "panic: wal: crc mismatch";
 
 #[test]
-fn a_member_that_ended_is_started_on_its_data() {
+fn a_member_that_exited_is_restarted_with_its_data() {
     check([
         ("one", cluster(3, 3).dead(2), "Start 2"),
         ("two of three", cluster(3, 3).dead(2).dead(3).no_quorum(), "Start 2, Start 3"),
@@ -28,7 +28,7 @@ fn a_member_that_ended_is_started_on_its_data() {
 
 #[test]
 fn one_that_cannot_start_does_not_hold_up_the_others() {
-    // Steps stop at the first that fails, so the one that is likely to fail comes last.
+    // Execution stops at the first failed step, so the start that is likely to fail comes last.
     let blocked = |seconds| Process::Blocked { why: "its port is taken".into(), at: ago(seconds) };
     let world = cluster(5, 5).dead(4).change(1, |one| one.process = blocked(5));
     check([
@@ -75,8 +75,8 @@ fn lost_data_is_replaced() {
 }
 
 #[test]
-fn lost_data_of_a_majority_is_left_to_a_person() {
-    let lost = "the data of 2 of 3 voters is gone";
+fn data_loss_on_a_majority_needs_an_administrator() {
+    let lost = "the data of 2 of 3 voters is lost";
     cluster(3, 3).emptied(2).emptied(3).waits_for(lost);
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).no_quorum().waits_for(lost);
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).waits_for(lost);
@@ -86,7 +86,7 @@ fn lost_data_of_a_majority_is_left_to_a_person() {
 }
 
 #[test]
-fn what_still_has_its_data_is_started_even_then() {
+fn intact_members_are_started_even_after_a_majority_lost_its_data() {
     let world = cluster(3, 3).emptied(2).emptied(3).dead(1).led_by(2);
     assert_eq!(world.answer(), "Start 1", "a third copy, while the others still serve");
     let world = cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).dead(1).no_quorum();
@@ -96,7 +96,7 @@ fn what_still_has_its_data_is_started_even_then() {
 #[test]
 fn a_removed_member_is_not_counted_among_those_left() {
     let world = cluster(3, 3).dead(2).emptied(2).unlisted(3).no_quorum();
-    world.waits_for("the data of 1 of 2 voters is gone");
+    world.waits_for("the data of 1 of 2 voters is lost");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn nothing_is_removed_or_wiped_without_a_confirmed_list() {
 }
 
 #[test]
-fn an_answer_from_another_member_or_cluster_is_no_health() {
+fn a_report_with_the_wrong_member_id_counts_as_unhealthy() {
     let other = |world: World| world.change(3, |one| one.report.as_mut().unwrap().id = MemberId(9));
     check([
         ("another member", other(cluster(3, 5)), "wait"),
@@ -132,7 +132,7 @@ fn the_seat_is_found_by_id_before_name_and_by_url_before_it_started() {
 }
 
 #[test]
-fn the_check_at_the_start_is_asked_for_only_when_peers_can_answer_it() {
+fn the_initial_corruption_check_runs_only_when_peers_respond() {
     let check = |world: &World, serial: u64| match world.decide().steps() {
         [Step::Start { name: started, check }] if *started == name(serial) => *check,
         other => panic!("no start: {other:?}"),

@@ -1,4 +1,4 @@
-//! The care of the database, and sleep.
+//! Database maintenance and hibernation.
 
 use jiff::SignedDuration;
 
@@ -11,7 +11,7 @@ use crate::{
 
 const MB: i64 = 1_000_000;
 
-/// Three members with files of so many megabytes, of which so many are in use.
+/// Returns three members whose database files have `file` MB, of which `in_use` MB are in use.
 fn sized(file: i64, in_use: i64) -> World {
     cluster(3, 3).with(|world| {
         world.desired.maintenance = Maintenance { defragment: true, make_space: true, replace_corrupt: true };
@@ -104,7 +104,7 @@ fn hashed(hashes: &[u32]) -> World {
     sized(1, 1).with(|world| world.divergence = compared(Outcome::Differ(hashes)))
 }
 
-/// The member joined a hundred seconds ago, and all voters agreed so many seconds ago.
+/// Makes a member join 100 seconds ago. The hashes of all voters last matched `agreed` seconds ago.
 fn joined(world: World, serial: u64, agreed: Option<i64>) -> World {
     let told = Some(admission(ClusterState::Existing, 1..=3));
     let world = world.change(serial, |one| (one.admission, one.created) = (told, ago(100)));
@@ -157,7 +157,7 @@ fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
 }
 
 #[test]
-fn trouble_to_come_is_told() {
+fn upcoming_problems_are_reported() {
     let told =
         |world: World| world.status().condition("AtRisk").map(|one| one.message.clone()).unwrap_or_default();
     let sampled = |count: i64, size: fn(i64) -> i64| {
@@ -167,7 +167,7 @@ fn trouble_to_come_is_told() {
     };
     assert_eq!(
         sampled(96, |n| 4 * n),
-        "the data grows by 384Mi a day, and fills the quota of 2Gi in 4.3 days"
+        "the database is growing by 384Mi per day and will reach its quota of 2Gi in 4.3 days"
     );
     assert_eq!(sampled(96, |n| 500 + n % 4 * 200), "", "compacted each hour");
     assert_eq!(sampled(96, |n| 500 - n), "", "it shrinks");

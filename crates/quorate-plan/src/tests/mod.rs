@@ -1,4 +1,4 @@
-//! Tables: small worlds, and the decision on each.
+//! Table-driven tests: small observed states, each with its expected decision.
 
 mod auth;
 mod bootstrap;

@@ -1,5 +1,5 @@
-//! Between plain text and TLS: which round comes next, what a member that joins gets, and what happens when the spec
-//! changes its mind on the way.
+//! Switching between plaintext and TLS: the order of the rounds, the transport of joining members, and spec
+//! changes partway through.
 
 use super::{builder::*, trust::*};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     transport::Listen::{self, Both, Plain, Tls},
 };
 
-/// Three members in plain text, and TLS is wanted.
+/// Returns three plaintext members with a spec that enables TLS.
 fn wanted() -> World {
     cluster(3, 3).managed()
 }
@@ -48,7 +48,7 @@ fn plain_text_to_tls_in_three_rounds() {
 }
 
 #[test]
-fn a_spec_that_is_put_back_turns_round_where_it_is() {
+fn reverting_the_spec_reverses_the_switch_from_any_stage() {
     let both = || wanted().all(Both);
     check([
         ("in the first round", wanted().one(2, Both).disabled(), "Drain 2"),
@@ -87,7 +87,8 @@ fn the_client_side_alone_needs_no_url_of_peers() {
     ]);
 }
 
-/// The rule of the rounds: etcd's list has no URL that some member does not have a listener for.
+/// Asserts that every member listens on each scheme in the member list, and that clients can reach all
+/// members on one scheme.
 fn holds(world: &World) {
     let Membership::Known(list) = &world.membership else { panic!("{world:?}") };
     for url in list.iter().flat_map(|one| &one.peer_urls) {
@@ -104,7 +105,8 @@ fn holds(world: &World) {
     assert!(clients(Scheme::Http) || clients(Scheme::Https), "{:?}", world.incarnations);
 }
 
-/// Goes on until all is settled, and changes the spec after so many steps each.
+/// Runs decisions until the cluster settles, and returns their number. TLS is toggled in the spec after each
+/// number of steps in `edits`.
 fn walk(mut world: World, edits: &[usize]) -> usize {
     world.policy.settle = std::time::Duration::ZERO;
     world.policy.drain = std::time::Duration::ZERO;
@@ -141,7 +143,7 @@ fn walk(mut world: World, edits: &[usize]) -> usize {
 }
 
 #[test]
-fn a_spec_that_changes_its_mind_at_any_moment_ends_as_wanted() {
+fn the_cluster_converges_whenever_the_spec_changes() {
     let there = walk(wanted(), &[]);
     let back = walk(cluster(3, 3).secured(), &[0]);
     assert_eq!(there, back, "the way back is as long");
@@ -194,7 +196,7 @@ fn a_member_that_joins_in_the_middle_talks_to_all() {
 }
 
 #[test]
-fn a_learner_is_told_the_urls_of_etcds_list() {
+fn a_learner_gets_the_peer_urls_of_the_member_list() {
     let world = wanted().all(Both).https([2]).with(|world| {
         world.desired.size = crate::ClusterSize::new(5).unwrap();
         world.incarnations.push(crate::Incarnation { created: ago(1), ..place(4) });
@@ -213,22 +215,22 @@ fn a_learner_is_told_the_urls_of_etcds_list() {
 fn the_status_says_what_is_left_between_two_rounds() {
     let applied = |world: World| world.condition("SpecApplied");
     let rolling = applied(wanted().one(2, Both));
-    assert!(rolling.message.contains("1 of 3 members changed"), "{}", rolling.message);
+    assert!(rolling.message.contains("1 of 3 members updated"), "{}", rolling.message);
     assert!(rolling.message.contains("(peer TLS: plain → both)"), "{}", rolling.message);
     let between = applied(wanted().all(Both).https([1]));
     assert_eq!((&*between.status, &*between.reason), ("False", "RollingOut"));
-    assert_eq!(between.message, "2 of 3 peer URLs in etcd's list are still to become https");
+    assert_eq!(between.message, "2 of 3 peer URLs in the member list still have to be switched to https");
     assert_eq!(applied(cluster(3, 3).secured()).status, "True");
     let trust = tls_migration::difference(&cluster(3, 3).secured().incarnations[0].transport, &{
         let mut one = member(1, 1);
         listens(&mut one, Tls, &["1a2b", "9f3c"]);
         one.transport
     });
-    assert_eq!(trust.unwrap(), "trust of peers: 1a2b → 1a2b + 9f3c");
+    assert_eq!(trust.unwrap(), "trusted peer CAs: 1a2b → 1a2b + 9f3c");
 }
 
 #[test]
-fn certificates_that_are_missing_are_told_and_restart_nobody() {
+fn missing_certificates_are_reported_and_restart_no_member() {
     let missing =
         |world: World| world.with(|w| w.certificates.peer.problem = Some("Secret x is missing".into()));
     let given = |world: World| {
@@ -252,7 +254,11 @@ fn certificates_that_are_missing_are_told_and_restart_nobody() {
     for (world, reason, words) in [
         (missing(secured()), "NotUsable", "Secret x is missing"),
         (secured().with(other), "Untrusted", "9f3c"),
-        (secured().with(|w| w.certificates.peer = Default::default()), "AuthorityLost", "members trust 1a2b"),
+        (
+            secured().with(|w| w.certificates.peer = Default::default()),
+            "AuthorityLost",
+            "members still trust 1a2b",
+        ),
     ] {
         let ready = world.condition("CertificatesReady");
         assert_eq!((&*ready.status, &*ready.reason), ("False", reason), "{}", ready.message);
@@ -262,7 +268,7 @@ fn certificates_that_are_missing_are_told_and_restart_nobody() {
     }
 }
 
-/// The client side has nothing to be changed.
+/// Disables client TLS in the spec and on all members, so that only peer TLS has pending changes.
 fn client_done(world: &mut World) {
     world.desired.tls.client = Source::None;
     world.incarnations.iter_mut().for_each(|one| one.transport.client = Default::default());

@@ -1,4 +1,4 @@
-//! A cluster that others formed, while it is being joined.
+//! Migrating an existing cluster.
 
 use super::builder::*;
 use crate::{
@@ -10,7 +10,8 @@ use crate::{
     },
 };
 
-/// So many old members, of which the first leads, and so many new ones after them.
+/// Returns a migration with `old` source members followed by `new` new members. The first member is the
+/// leader.
 fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) -> World {
     cluster(old + new, 3).with(|world| {
         let answers = world.incarnations.drain(..old as usize);
@@ -40,7 +41,7 @@ fn away(world: World, old: usize) -> World {
 }
 
 #[test]
-fn the_old_members_stay_a_quorum_until_a_person_has_spoken() {
+fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
     check([
         ("the first", joined(3, 0, Joining, None), "Reserve 4"),
         ("an old one is away", away(joined(3, 1, Joining, None), 2), "wait"),
@@ -64,11 +65,11 @@ fn the_old_members_stay_a_quorum_until_a_person_has_spoken() {
     let first = |world: World| world.decide().steps()[0].member().to_owned();
     assert_eq!(first(joined(3, 3, Retiring, None)), "old2");
     assert_eq!(first(away(joined(3, 3, Retiring, None), 3)), "old3");
-    joined(3, 0, Joining, None).no_quorum().waits_for("may serve their clients all the same");
+    joined(3, 0, Joining, None).no_quorum().waits_for("may still be serving their clients");
 }
 
 #[test]
-fn the_end_of_an_authority_that_was_taken_over_is_told_in_time() {
+fn the_expiry_of_an_imported_ca_is_reported_in_advance() {
     let told = |days: i64| {
         let world = joined(0, 3, JoinPhase::Finished, None).secured().with(|world| {
             let authority = world.certificates.client.authorities.last_mut().unwrap();

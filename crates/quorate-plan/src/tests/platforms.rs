@@ -1,4 +1,4 @@
-//! A platform that starts members by itself and knows their addresses beforehand, as Kubernetes does.
+//! Platforms such as Kubernetes, which restart members on their own and know their addresses in advance.
 
 use super::builder::*;
 use crate::{
@@ -21,7 +21,8 @@ fn blocked(one: &mut Incarnation) {
     one.report = None;
 }
 
-/// Three founders that were told how to form the cluster; the guards of those in `waiting` wait for the word.
+/// Returns three admitted initial members. The guards of those in `waiting` are ready to start etcd, and the
+/// other Pods are unschedulable.
 fn founders(waiting: &[u64]) -> World {
     supervised(none(3).with(|world| {
         world.record.serial = 3;
@@ -36,7 +37,7 @@ fn founders(waiting: &[u64]) -> World {
 }
 
 #[test]
-fn the_first_members_are_told_everything_at_once() {
+fn initial_members_are_reserved_with_their_bootstrap_configuration() {
     let decision = supervised(none(3)).decide();
     let told: Vec<&Admission> = decision
         .steps()
@@ -54,7 +55,7 @@ fn the_first_members_are_told_everything_at_once() {
 }
 
 #[test]
-fn a_size_that_is_taken_back_ends_an_attempt_that_waits_for_more() {
+fn reducing_the_size_discards_a_blocked_bootstrap() {
     let five = |size: i64, change: fn(&mut Incarnation)| {
         founders(&[]).with(|world| {
             world.desired.size = none(size).desired.size;
@@ -74,7 +75,7 @@ fn a_size_that_is_taken_back_ends_an_attempt_that_waits_for_more() {
     ]);
 }
 
-/// The first founders of three; the others were never made.
+/// Returns the first `count` of three initial members. The others were never created.
 fn founders_made(count: usize) -> World {
     founders(&[1]).with(|world| {
         world.incarnations.truncate(count);
@@ -83,7 +84,7 @@ fn founders_made(count: usize) -> World {
 }
 
 #[test]
-fn a_founder_that_was_never_made_is_told_what_the_others_were() {
+fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
     let world = founders_made(2);
     let decision = world.decide();
     let [Step::Reserve { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
@@ -157,7 +158,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
 }
 
 #[test]
-fn etcd_hears_of_a_member_once_its_place_is_ready() {
+fn a_member_is_added_to_etcd_once_it_is_provisioned() {
     let place_of = |ready: bool, age: i64| {
         supervised(cluster(3, 5).with(|world| {
             world.incarnations.push(Incarnation { created: ago(age), ..place(4) });
@@ -183,7 +184,7 @@ fn etcd_hears_of_a_member_once_its_place_is_ready() {
 }
 
 #[test]
-fn a_place_that_never_gets_ready_is_made_again_once_the_spec_is_corrected() {
+fn a_blocked_reservation_is_discarded_once_the_spec_is_fixed() {
     let stuck = |change: fn(&mut Incarnation)| {
         supervised(cluster(2, 3).with(|world| {
             world.incarnations.push(place(3));
@@ -199,7 +200,7 @@ fn a_place_that_never_gets_ready_is_made_again_once_the_spec_is_corrected() {
     ]);
 }
 
-/// A cluster of the same name was deleted and left the volumes of members 11 to 10 + `count`.
+/// Returns the volumes of members 11 to 10 + `count`, left behind by a deleted cluster with the same name.
 fn left(count: u64, adopt: bool) -> World {
     supervised(none(3)).with(|world| {
         world.orphaned_volumes = (11..11 + count).map(name).collect();
@@ -227,7 +228,7 @@ fn taken_up(serials: &[u64], ready: &[u64]) -> World {
 }
 
 #[test]
-fn volumes_of_a_former_cluster_are_never_passed_over() {
+fn volumes_of_a_previous_cluster_are_never_ignored() {
     check([
         ("nobody said to take them up", left(3, false), "wait"),
         ("somebody did", left(3, true), "TakeUp 11, TakeUp 12, TakeUp 13"),
@@ -254,11 +255,11 @@ fn volumes_of_a_former_cluster_are_never_passed_over() {
     left(3, false).waits_for("set spec.bootstrap.adopt to true");
     let late = left(3, true).with(|world| world.incarnations = founders(&[]).incarnations);
     late.waits_for(&format!("new members ({}, ", name(1)));
-    late.waits_for("delete the EtcdMembers of the new ones");
+    late.waits_for("delete the EtcdMembers and PVCs of the new members");
 }
 
 #[test]
-fn a_volume_that_is_left_alone_goes_on_alone() {
+fn a_single_leftover_volume_becomes_a_single_member_cluster() {
     for (count, expected) in [(1, true), (2, false), (3, false)] {
         for step in left(count, true).decide().steps() {
             assert!(matches!(step, Step::Adopt { alone, .. } if *alone == expected), "{count}: {step:?}");
@@ -267,7 +268,7 @@ fn a_volume_that_is_left_alone_goes_on_alone() {
 }
 
 #[test]
-fn an_interrupted_member_that_is_left_alone_still_goes_on_alone() {
+fn an_interrupted_adoption_of_a_single_volume_is_resumed() {
     let interrupted = left(1, true).with(|w| w.incarnations = taken_up(&[11], &[]).incarnations);
     let decision = interrupted.decide();
     assert!(matches!(decision.steps(), [Step::Adopt { alone: true, .. }]), "{decision:?}");
@@ -317,8 +318,8 @@ fn clients_are_sent_to_voters_that_stay() {
 }
 
 #[test]
-fn founders_that_the_operator_cannot_reach_are_not_thrown_away() {
-    // What the kubelet says of Pods whose guards do not answer.
+fn unreachable_initial_members_are_not_discarded() {
+    // The kubelet reports the Pods as running, but their guards do not respond.
     let unreached = || {
         let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(900) };
         (1..=3).fold(founders(&[]), |world, serial| world.change(serial, running)).with(|world| {
@@ -339,7 +340,7 @@ fn founders_that_the_operator_cannot_reach_are_not_thrown_away() {
         ("two serve, and the third is not heard", unreached().with(serves(1)).with(serves(2)), "wait"),
         ("one says that there is no leader", says(2, Silence::NoLeader), "Discard 1, Discard 2, Discard 3"),
     ]);
-    unreached().waits_for(&format!("can't reach {}, {}", name(1), name(2)));
+    unreached().waits_for(&format!("cannot reach {}, {}", name(1), name(2)));
     unreached().waits_for("http://10.0.0.1:2379: no answer");
     let Decision::Wait { again, .. } = unreached().decide() else { panic!("{:?}", unreached().decide()) };
     assert!(again >= std::time::Duration::from_secs(10), "{again:?}");

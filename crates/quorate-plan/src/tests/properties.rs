@@ -1,4 +1,4 @@
-//! What must hold for any world, likely or not.
+//! Properties that must hold for every observed state, however unlikely.
 
 use std::collections::BTreeSet;
 
@@ -117,7 +117,7 @@ fn a_listed(serial: u64) -> impl Strategy<Value = Listed> {
     })
 }
 
-/// A member that never started is known by the URL that it was added under, and listens there.
+/// Gives an unstarted entry the peer URL that its member listens on, because only that URL identifies it.
 fn known_by(listed: Listed, one: Option<&Incarnation>) -> Listed {
     match one {
         Some(one) if listed.name.is_empty() => Listed { peer_urls: vec![one.peer_url.clone()], ..listed },
@@ -125,7 +125,7 @@ fn known_by(listed: Listed, one: Option<&Incarnation>) -> Listed {
     }
 }
 
-/// Up to eight serials, each listed, existing, both or neither.
+/// Generates up to eight members, each in etcd's member list, on the platform, in both or in neither.
 fn a_world() -> impl Strategy<Value = World> {
     let seats: Vec<_> = (1..9u64)
         .map(|serial| {
@@ -170,7 +170,7 @@ fn listed_of<'a>(world: &'a World, one: &Incarnation) -> Option<&'a Listed> {
     list.iter().find(|listed| one.name == name(listed.id.0))
 }
 
-/// A voter that answers as one, with its data there.
+/// Returns whether a voter is serving and has its data.
 fn healthy(world: &World, listed: &Listed) -> bool {
     let sits = |one: &&Incarnation| one.name == name(listed.id.0);
     world.incarnations.iter().find(sits).is_some_and(|one| {
@@ -189,10 +189,11 @@ proptest! {
         prop_assert_eq!(words.conditions.len(), 8);
         let again = describe(&world, &decision, Some(1), Some(&words), second(NOW + 9));
         for (old, new) in words.conditions.iter().zip(&again.conditions) {
-            // Nothing but time can turn one around: a member that is not new any more, or that a roll waited for long enough.
+            // Only the passage of time may flip a condition: a new member ages, or a rolling update times
+            // out.
             let same = old.status == new.status && old.last_transition_time == new.last_transition_time;
             let aged = (new.kind == "Degraded" && new.status == "True") || new.reason == "RolloutStopped";
-            prop_assert!(same || aged, "a second look changes no time: {:?}", new);
+            prop_assert!(same || aged, "a second observation changed a transition time: {:?}", new);
         }
 
         let steps = decision.steps();
@@ -200,7 +201,7 @@ proptest! {
         prop_assert_eq!(acts, !steps.is_empty());
         prop_assert!(!decision.reason().is_empty());
         prop_assert!(!world.desired.paused || steps.is_empty());
-        // Before a cluster formed there is nothing to disrupt.
+        // Before the cluster has formed, there is nothing to disrupt.
         let disrupts = |step: &&Step| match step {
             Step::Stop { .. } | Step::Remove { .. } | Step::MoveLeader { .. } => true,
             Step::Recreate { .. } => world.record.cluster_id.is_some(),
@@ -217,7 +218,7 @@ proptest! {
         for step in steps {
             let gone = match step {
                 Step::Remove { id, .. } => voters.iter().find(|one| one.id == *id),
-                // One that does not run is taken from nobody.
+                // Recreating a stopped member takes no voter down.
                 Step::Recreate { name, .. } if !world.incarnations.iter().any(|one| one.name == *name && one.running()) => None,
                 Step::Stop { name } | Step::Recreate { name, .. } => voters.iter().find(|one| one.name == name.0),
                 _ => None,
@@ -230,7 +231,7 @@ proptest! {
             if let (Some(gone), Step::Remove { .. }) = (gone, step) {
                 let agreed = !matches!(world.divergence.as_ref().map(|last| &last.outcome), None | Some(Outcome::Differ(_)));
                 let pressing = one.is_none_or(|one| one.replace_requested || one.data_fault().is_some());
-                prop_assert!(agreed || pressing, "{gone:?} goes for good, and may hold the right data");
+                prop_assert!(agreed || pressing, "{gone:?} is removed although it may hold the correct data");
             }
             match step {
                 Step::Start { .. } => prop_assert!(one.is_some_and(|one| one.data_fault().is_none() && one.admission.is_some())),
@@ -260,7 +261,7 @@ proptest! {
                     prop_assert!(!signed && certificates.issuer.as_ref() != Some(id));
                 }
                 Step::Recreate { recipe, .. } if formed => {
-                    let Some(one) = one else { return Err(TestCaseError::fail("nobody is made anew")) };
+                    let Some(one) = one else { return Err(TestCaseError::fail("the member to recreate does not exist")) };
                     for url in known.iter().flat_map(|listed| &listed.peer_urls) {
                         let scheme = Scheme::of(url);
                         let had = one.transport.peer.listen.has(scheme);

@@ -1,11 +1,11 @@
-//! Members whose place is not that of the spec: who is replaced, in which order, and what is said of it.
+//! Misplaced members: which are replaced, in which order, and what the status reports.
 
 use super::builder::*;
 use crate::{Decision, Draining, EtcdOptions, Incarnation, OperationKind, Process, Step, World};
 
 const WHY: &str = "its volume has 1Gi, 2Gi is wanted";
 
-/// A cluster in which those members have other volumes than the spec wants, and are to be replaced for it.
+/// Returns a cluster in which the members in `serials` have the wrong volumes and are due for replacement.
 fn misplaced(count: u64, size: i64, serials: &[u64]) -> World {
     let world = cluster(count, size).with(|world| world.desired.replaces_misplaced = true);
     serials.iter().fold(world, |world, serial| world.change(*serial, |one| one.misplaced = Some(WHY.into())))
@@ -49,9 +49,8 @@ fn followers_first_the_leader_last_and_one_at_a_time() {
     let decision = all().decide();
     let operation = decision.operation().unwrap();
     assert_eq!((operation.kind, operation.member.clone()), (OperationKind::Replace, Some(name(2))));
-    let words =
-        "is replaced, since its volume has 1Gi, 2Gi is wanted (0 of 3 members have the storage of the spec)";
-    assert!(decision.reason().contains(words), "{}", decision.reason());
+    let words = format!("replacing {} because {WHY} (0 of 3 members have the desired storage)", name(2));
+    assert!(decision.reason().contains(&words), "{}", decision.reason());
 }
 
 fn behind(one: &mut Incarnation) {
@@ -59,7 +58,7 @@ fn behind(one: &mut Incarnation) {
 }
 
 #[test]
-fn what_is_broken_or_wanted_more_comes_first() {
+fn repairs_and_other_changes_come_first() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
     let edited = all().with(|world| world.desired.options.snapshot_count = Some(5));
     check([
@@ -81,7 +80,7 @@ fn what_is_broken_or_wanted_more_comes_first() {
     ]);
     let rolled = all().with(|world| world.desired.options.snapshot_count = Some(5)).drained(2).decide();
     assert!(matches!(rolled.steps(), [Step::Recreate { .. }]), "{rolled:?}");
-    // The gate: of two voters none may go.
+    // The quorum check allows neither of the two remaining voters to go down.
     let two = misplaced(3, 3, &[1, 2]).exited(3, 0, 0, "").change(3, |one| {
         one.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(500) };
         one.supervised = true;
@@ -91,7 +90,7 @@ fn what_is_broken_or_wanted_more_comes_first() {
 
 #[test]
 fn a_member_that_a_bad_spec_reached_keeps_its_data() {
-    // One edit asks for more storage and for a flag that etcd does not know, and members are rolled first.
+    // A single edit requests more storage and a flag that etcd rejects. The rolling update comes first.
     let edited = |changed: &[u64], words: &str| {
         let bad = EtcdOptions { snapshot_count: Some(5), ..EtcdOptions::default() };
         let world = misplaced(3, 3, &[1, 2, 3]).with(|world| world.desired.options = bad.clone());
@@ -114,7 +113,7 @@ fn shrinking_takes_those_that_would_be_replaced_anyway() {
 }
 
 #[test]
-fn a_place_that_was_made_before_the_spec_changed_is_made_again() {
+fn a_reservation_with_outdated_storage_is_discarded() {
     let reserved = |wrong: bool| {
         misplaced(2, 3, &[]).with(|world| {
             let misplaced = wrong.then(|| WHY.to_owned());
@@ -130,14 +129,14 @@ fn the_status_says_what_is_left_and_what_to_do() {
     let (reason, message) = applied(&misplaced(3, 3, &[2, 3]));
     assert_eq!(reason, "Replacing");
     assert!(
-        message.starts_with("1 of 3 members have the storage of the spec; still to be replaced: "),
+        message.starts_with("1 of 3 members have the desired storage; still to be replaced: "),
         "{message}"
     );
     assert!(message.contains(&format!("{}: {WHY}", name(2))), "{message}");
     let left = kept(misplaced(3, 3, &[2, 3]));
     let (reason, message) = applied(&left);
     assert_eq!(reason, "NotApplied");
-    for words in [WHY, &name(3).0, "with storage.resizePolicy: Replace"] {
+    for words in [WHY, &name(3).0, "set spec.storage.resizePolicy to Replace"] {
         assert!(message.contains(words), "{words}: {message}");
     }
     let status = left.status();
@@ -148,7 +147,7 @@ fn the_status_says_what_is_left_and_what_to_do() {
 }
 
 #[test]
-fn a_member_that_joins_gets_options_that_go_with_those_of_all() {
+fn a_joining_member_gets_options_that_are_compatible_with_all_members() {
     let timed = |heartbeat: i64, election: i64| EtcdOptions {
         heartbeat_interval: Some(heartbeat),
         election_timeout: Some(election),
@@ -165,7 +164,7 @@ fn a_member_that_joins_gets_options_that_go_with_those_of_all() {
         timed(100, 5000),
         "the others have etcd's defaults"
     );
-    // What is for another version, or keeps etcd from starting, comes by the roll.
+    // Options that are for another version, or that keep etcd from starting, are left to the rolling update.
     let upgrade = grows(timed(200, 2000)).with(|world| world.desired.version = "3.7.3".parse().unwrap());
     let recipe = reserved(upgrade);
     assert_eq!((recipe.version, recipe.options), (version(), EtcdOptions::default()));

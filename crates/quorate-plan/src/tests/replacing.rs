@@ -1,11 +1,11 @@
-//! A cluster goes on with other data.
+//! Replacing a cluster's data in a restore or recovery.
 
 use super::builder::*;
 use crate::{
     Admission, ClusterId, ClusterState, Data, Incarnation, PeerDomain, Process, Report, Successor, World,
 };
 
-/// The member that gets the data, and serves or not.
+/// Returns the member that receives the restored data.
 fn next(serves: bool) -> Option<Incarnation> {
     Some(Incarnation {
         admission: Some(Admission { token: "new".into(), ..admission(ClusterState::New, [4]) }),
@@ -57,5 +57,5 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
             "wait",
         ),
     ]);
-    asked(cluster(3, 3), next(false)).waits_for("gets the data that a person asked for");
+    asked(cluster(3, 3), next(false)).waits_for("to load the restored data");
 }

@@ -1,4 +1,5 @@
-//! Rolling changes: who is next, what stops a roll, and what a change of the minor version needs before and after.
+//! Rolling updates: the order of the members, what stops an update, and the steps around a minor version
+//! change.
 
 use super::builder::*;
 use crate::{
@@ -11,7 +12,7 @@ fn options(count: i64) -> EtcdOptions {
     EtcdOptions { snapshot_count: Some(count), ..EtcdOptions::default() }
 }
 
-/// Three members that were made with a snapshot count of 1, and one of 2 is wanted.
+/// Returns three members with a snapshot count of 1, and a spec with a snapshot count of 2.
 fn edited() -> World {
     with_options(1).with(|world| world.desired.options = options(2))
 }
@@ -27,7 +28,7 @@ fn changed(one: &mut Incarnation) {
     one.options = options(2);
 }
 
-/// It came back and clients were told `seconds` ago.
+/// Makes a member restart and receive clients again `seconds` ago.
 fn back(one: &mut Incarnation, seconds: i64) {
     one.process = Process::Running { since: ago(seconds) };
     one.returned = Some(ago(seconds));
@@ -48,12 +49,12 @@ fn followers_first_and_the_leader_last() {
         ("led by another", edited().led_by(2), "Drain 1"),
         ("all", edited().change(1, changed).change(2, changed).change(3, changed), "settled"),
     ]);
-    // Its process started long ago, and it was ready only now.
+    // The process started long ago, but has only just become ready.
     let slow = |one: &mut Incarnation| {
         changed(one);
         one.returned = Some(ago(1));
     };
-    edited().change(2, slow).waits_for("clients to come back");
+    edited().change(2, slow).waits_for("clients to reconnect");
     edited()
         .change(2, changed)
         .change(2, |one| one.report = Some(Report { applied_index: 400, ..report(2, Some(1)) }))
@@ -61,7 +62,7 @@ fn followers_first_and_the_leader_last() {
 }
 
 #[test]
-fn whoever_is_not_healthy_is_changed_first() {
+fn unhealthy_members_are_updated_first() {
     check([
         ("runs, and does not serve", edited().change(3, unready), "Drain 3"),
         ("does not answer", edited().change(3, |one| one.report = None).drained(3), "Renew 3"),
@@ -72,7 +73,7 @@ fn whoever_is_not_healthy_is_changed_first() {
     ]);
 }
 
-/// The same with five members.
+/// Returns five members with a snapshot count of 1, and the desired options of `world`.
 fn five(world: &World) -> World {
     let mut five = cluster(5, 5);
     five.desired.options = world.desired.options.clone();
@@ -97,24 +98,24 @@ fn a_roll_stops_at_the_first_that_does_not_come_back() {
         ("another spec: it is the first", failed().with(|w| w.desired.options = options(7)), "Renew 2"),
         ("runs, and does not get ready", edited().change(2, changed).change(2, unready), "wait"),
     ]);
-    failed().waits_for("the roll stopped at demo-");
+    failed().waits_for("the rolling update stopped at demo-");
     let stopped = failed().status();
     for kind in ["Progressing", "SpecApplied"] {
         let condition = stopped.condition(kind).unwrap();
         assert_eq!((&*condition.status, &*condition.reason), ("False", "RolloutStopped"));
         for words in
-            ["its last words: flag provided but not defined: -x", "1 of 3 members changed", "put it back"]
+            ["last log line: flag provided but not defined: -x", "1 of 3 members updated", "revert the spec"]
         {
             assert!(condition.message.contains(words), "{words}: {}", condition.message);
         }
     }
-    let log = "its log before that: it begins | it reads its flags";
+    let log = "preceding log lines: it begins | it reads its flags";
     assert!(stopped.condition("Progressing").unwrap().message.ends_with(log));
     let rolling = edited().change(2, changed).status();
     assert_eq!(rolling.updated_members, 1);
     let applied = rolling.condition("SpecApplied").unwrap();
     assert_eq!((&*applied.status, &*applied.reason), ("False", "RollingOut"));
-    assert!(applied.message.starts_with("1 of 3 members changed"), "{}", applied.message);
+    assert!(applied.message.starts_with("1 of 3 members updated"), "{}", applied.message);
     assert!(applied.message.contains("(snapshotCount: 1 → 2)"), "{}", applied.message);
     assert_eq!(rolling.operation.unwrap().kind, "Roll");
 }
@@ -142,11 +143,12 @@ fn a_roll_stops_at_its_last_member_too() {
         let condition = stopped.condition(kind).unwrap();
         assert_eq!((&*condition.status, &*condition.reason), ("False", "RolloutStopped"), "{kind}");
         assert!(
-            condition.message.contains("no such image; its last words")
-                || condition.message.contains("3 of 3")
+            condition.message.contains("last log line: no such image; 3 of 3 members updated"),
+            "{}",
+            condition.message
         );
     }
-    // One that ends long after its roll is in trouble, and the spec is applied.
+    // A member that crashes long after its update is unhealthy, but the spec is still applied.
     let later =
         edited().change(2, changed).change(3, changed).change(1, changed).exited(1, 3, 1, "").led_by(2);
     let status = later.status();
@@ -166,7 +168,7 @@ fn a_roll_stops_at_a_member_that_clients_are_not_sent_to() {
             "Drain 2",
         ),
     ]);
-    first().waits_for("the roll stopped at demo-");
+    first().waits_for("the rolling update stopped at demo-");
     assert_eq!(first().condition("Progressing").reason, "RolloutStopped");
     assert!(first().condition("SpecApplied").message.contains("sidecar"));
     let status = cluster(3, 3).change(2, closed).status();
@@ -175,7 +177,7 @@ fn a_roll_stops_at_a_member_that_clients_are_not_sent_to() {
 }
 
 #[test]
-fn nobody_loses_the_last_copies_to_a_new_spec() {
+fn a_spec_change_never_destroys_the_last_copies_of_the_data() {
     let kept_in_pods =
         |world: World| world.with(|w| w.incarnations.iter_mut().for_each(|one| one.ephemeral = true));
     let down = || kept_in_pods(edited().exited(1, 3, 100, "").exited(2, 3, 100, "").no_quorum());
@@ -190,19 +192,19 @@ fn nobody_loses_the_last_copies_to_a_new_spec() {
         ("its data is gone already", down().emptied(2), "Start 1"),
     ]);
     let waiting = kept_in_pods(edited().exited(1, 3, 0, "").exited(2, 3, 0, "").no_quorum());
-    waiting.waits_for("would lose the data with the Pod");
+    waiting.waits_for("recreating the Pod would lose its data");
 }
 
 #[test]
-fn a_member_that_runs_another_etcd_than_it_is_made_for_is_told() {
+fn a_member_that_runs_the_wrong_minor_version_is_reported() {
     let other = cluster(3, 3).change(2, |one| one.report.as_mut().unwrap().version = "3.7.3".into());
     let applied = other.condition("SpecApplied");
     assert_eq!((&*applied.status, &*applied.reason), ("False", "NotApplied"));
-    assert!(applied.message.contains("runs etcd 3.7.3 and was made for 3.6.16"), "{}", applied.message);
+    assert!(applied.message.contains("runs etcd 3.7.3 but is configured for 3.6.16"), "{}", applied.message);
 }
 
 #[test]
-fn a_spec_that_etcd_is_known_to_refuse_reaches_nobody() {
+fn a_spec_that_etcd_is_known_to_reject_is_not_rolled_out() {
     let unfit = |world: &mut World| world.desired.unfit = vec!["etcd 3.7 does not know it".into()];
     check([
         ("healthy", edited().with(unfit), "settled"),
@@ -243,7 +245,7 @@ fn version(text: &str) -> EtcdVersion {
     text.parse().unwrap()
 }
 
-/// Three members of one version, and another one is wanted.
+/// Returns three members of version `from`, and a spec with version `to`.
 fn versions(from: &str, to: &str) -> World {
     let minor = version(from).minor();
     cluster(3, 3).with(|world| {
@@ -255,7 +257,7 @@ fn versions(from: &str, to: &str) -> World {
     })
 }
 
-/// What members say while the cluster version is this one.
+/// Returns the report of a member whose cluster version is `cluster`.
 fn told(report: Report, cluster: Minor) -> Report {
     let storage = (cluster != V3_5).then_some(cluster);
     Report { cluster_version: Some(cluster), storage, raft_snapshots: Some(1), ..report }
@@ -273,7 +275,7 @@ fn state(to: Minor, state: SnapshotState) -> impl FnOnce(&mut World) {
     move |world| world.snapshots = vec![Snapshot { to, state }]
 }
 
-/// The same, beside one that another member kept a month ago.
+/// Adds a snapshot in the state `newer`, and a month-old snapshot on another member.
 fn also(newer: SnapshotState) -> impl FnOnce(&mut World) {
     move |world| {
         let old = SnapshotState::Taken { at: ago(30 * 24 * 3600) };
@@ -316,7 +318,7 @@ fn a_snapshot_comes_before_a_minor_version() {
 #[test]
 fn a_snapshot_that_lacks_room_waits_for_volumes_that_are_replaced() {
     let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
-    // Volumes that can't grow, of members that are to be replaced for it.
+    // The volumes cannot be expanded, so their members are due for replacement.
     let small = |serials: &[u64], seconds| {
         let up = versions("3.5.35", "3.6.16").with(|world| world.desired.replaces_misplaced = true);
         let narrow = |one: &mut Incarnation| one.misplaced = Some("its volume has 1Gi, 2Gi is wanted".into());
@@ -330,7 +332,7 @@ fn a_snapshot_that_lacks_room_waits_for_volumes_that_are_replaced() {
         ("the first that has room takes it", small(&[1, 2], 60), "Snapshot 3"),
         ("they keep their volumes", kept(small(&[1, 2, 3], 5)), "wait"),
     ]);
-    // With five, the gate would let one go beside one that is ill.
+    // With five members, the quorum check alone would allow a removal while another member is unhealthy.
     let five = || {
         small(&[1, 2, 3], 5).with(|world| {
             world.desired.size = ClusterSize::new(5).unwrap();
@@ -380,7 +382,7 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
 }
 
 #[test]
-fn a_member_that_fails_is_mended_while_its_minor_version_waits() {
+fn a_failing_member_is_fixed_without_changing_its_minor_version() {
     let up = || versions("3.6.16", "3.7.3");
     let wrong = || up().change(2, |one| one.options = options(7)).exited(2, 2, 100, "");
     check([
@@ -419,7 +421,7 @@ fn down_by_etcds_own_downgrade() {
 }
 
 #[test]
-fn a_minor_version_is_done_when_the_form_of_the_data_has_followed() {
+fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
     let all = |wanted: &str, storage| reports(versions(wanted, wanted), |report| report.storage = storage);
     check([
         ("older", all("3.6.16", Some(V3_5)), "wait"),
@@ -444,11 +446,11 @@ fn a_minor_version_is_done_when_the_form_of_the_data_has_followed() {
 }
 
 #[test]
-fn versions_that_cannot_be_are_told_and_touch_nobody() {
+fn unsupported_version_changes_are_reported_and_not_applied() {
     for (from, to, words) in [
         ("3.5.35", "3.7.3", "go through 3.6 first"),
-        ("3.5.19", "3.6.16", "go to 3.5.32 or later first"),
-        ("3.6.10", "3.7.3", "go to 3.6.11 or later first"),
+        ("3.5.19", "3.6.16", "upgrade to 3.5.32 or later first"),
+        ("3.6.10", "3.7.3", "upgrade to 3.6.11 or later first"),
         ("3.7.3", "3.5.35", "go through 3.6 first"),
     ] {
         let world = versions(from, to);
@@ -460,7 +462,7 @@ fn versions_that_cannot_be_are_told_and_touch_nobody() {
         let [Step::Recreate { recipe, .. }] = decision.steps() else { panic!("{decision:?}") };
         assert_eq!(recipe.version, version(from), "options are applied, the version stays");
     }
-    // A member in between does not make it right.
+    // One member on the intermediate version does not make the change valid.
     let mixed = versions("3.5.35", "3.7.3").change(2, |one| one.version = version("3.6.16"));
     assert_eq!(mixed.answer(), "settled");
 }

@@ -1,4 +1,4 @@
-//! One authority takes over from another: step by step, and never before everybody is ready for it.
+//! CA rotation: each step begins only when all members and clients are ready for it.
 
 use super::{builder::*, trust::*};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     transport::Listen::{Both, Plain, Tls},
 };
 
-/// Under TLS among peers alone, so that each step is there once.
+/// Returns a cluster with only peer TLS, so that each rotation step occurs once.
 fn peers() -> World {
     cluster(3, 3).secured().with(|world| {
         world.desired.tls.client = Source::None;
@@ -20,7 +20,7 @@ fn asked(world: &mut World) {
     world.desired.rotate = Some(ago(10));
 }
 
-/// The second authority was made `seconds` ago.
+/// Adds a second CA that was created `seconds` ago.
 fn second_made(seconds: i64) -> World {
     peers().with(|world| world.certificates.peer.authorities.push(authority("9f3c", seconds)))
 }
@@ -33,7 +33,7 @@ fn all_trust(world: World) -> World {
     (1..=3).fold(world, |world, serial| world.change(serial, trusting))
 }
 
-/// The second one signs, and all certificates are its own since `seconds`.
+/// Makes the second CA the issuer of all certificates, which were issued `seconds` ago.
 fn used(seconds: i64) -> World {
     all_trust(second_made(100)).with(|world| {
         world.certificates.peer.issuer = Some(id("9f3c"));
@@ -117,7 +117,7 @@ fn step_by_step() {
 }
 
 #[test]
-fn given_authorities_are_rolled_out_unless_that_would_part_the_members() {
+fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
     let given = |trusted: &[&str]| {
         peers().with(|world| {
             world.desired.tls.peer = Source::Given;
@@ -138,13 +138,13 @@ fn given_authorities_are_rolled_out_unless_that_would_part_the_members() {
 #[test]
 fn the_status_says_which_step_it_is_and_how_far() {
     for (world, step, words) in [
-        (second_made(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer authority 9f3c"),
+        (second_made(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer CA 9f3c"),
         (
             used(9).with(|w| w.certificates.peer.leaves[1].issuer = id("1a2b")),
             "Reissue",
-            "2 of 3 peer certificates are signed by the new authority 9f3c",
+            "2 of 3 peer certificates are issued by the new CA 9f3c",
         ),
-        (dropped(), "Drop", "0 of 3 members trust the peer authority 9f3c alone"),
+        (dropped(), "Drop", "0 of 3 members trust only the new peer CA 9f3c"),
     ] {
         let status = world.status();
         let peer = status.certificates.clone().unwrap().peer.unwrap();
@@ -188,7 +188,7 @@ fn the_status_says_which_step_it_is_and_how_far() {
 }
 
 #[test]
-fn the_first_members_are_made_under_tls_at_once() {
+fn initial_members_are_created_with_tls() {
     let bare = none(3).with(|world| {
         world.desired.tls = crate::Sides { peer: Source::Managed, client: Source::Managed };
     });
@@ -225,7 +225,7 @@ fn the_first_members_are_made_under_tls_at_once() {
     none(3)
         .managed()
         .with(missing)
-        .waits_for("no member is made yet: peer certificates: Secret x is missing");
+        .waits_for("cannot create members yet: peer certificates: Secret x is missing");
     let decision = placed(Tls).decide();
     let Step::Admit { admission, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
     assert!(admission.initial_cluster.iter().all(|peer| peer.url.starts_with("https://")), "{admission:?}");
@@ -238,7 +238,7 @@ fn the_first_members_are_made_under_tls_at_once() {
 }
 
 #[test]
-fn a_cluster_that_comes_back_listens_in_both_ways() {
+fn an_adopted_cluster_listens_on_both_peer_schemes() {
     let left = |adopt: bool| {
         none(3).managed().with(|world| {
             world.orphaned_volumes = (1..=3).map(name).collect();
@@ -246,7 +246,7 @@ fn a_cluster_that_comes_back_listens_in_both_ways() {
             world.record.serial = 3;
         })
     };
-    left(false).waits_for("volumes of a former cluster");
+    left(false).waits_for("volumes of a previous cluster");
     let unmade = left(true).with(|world| world.certificates = Default::default());
     assert_eq!(unmade.answer(), "AddAuthority, AddAuthority");
     let decision = left(true).decide();

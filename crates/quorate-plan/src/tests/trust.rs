@@ -1,4 +1,4 @@
-//! Worlds with certificates: what the tables of moves and rotations begin with.
+//! Test fixtures with certificates, for the TLS and CA rotation tests.
 
 use super::builder::*;
 use crate::{
@@ -11,7 +11,7 @@ pub fn id(name: &str) -> AuthorityId {
     AuthorityId(name.to_owned())
 }
 
-/// One that was made `seconds` ago and is valid for a million more.
+/// Returns a CA that was created `seconds` ago and is valid for another million seconds.
 pub fn authority(name: &str, seconds: i64) -> Authority {
     Authority { id: id(name), since: ago(seconds), until: second(NOW + 1_000_000) }
 }
@@ -27,7 +27,7 @@ pub fn peer_url(serial: u64, scheme: Scheme) -> String {
     }
 }
 
-/// Listens so on both sides, and trusts these.
+/// Sets the listeners and trusted CAs of a member for both peer and client connections.
 pub fn listens(one: &mut Incarnation, listen: Listen, trust: &[&str]) {
     let trust =
         if listen == Listen::Plain { Default::default() } else { trust.iter().map(|one| id(one)).collect() };
@@ -35,7 +35,7 @@ pub fn listens(one: &mut Incarnation, listen: Listen, trust: &[&str]) {
     dress(one, &Transport { peer: channel.clone(), client: channel });
 }
 
-/// Takes a transport, with the URLs that come with it.
+/// Sets a member's transport and the matching peer URLs.
 pub fn dress(one: &mut Incarnation, transport: &Transport) {
     let serial = (0..20).find(|n| name(*n) == one.name).unwrap();
     let of = |scheme| peer_url(serial, scheme);
@@ -47,9 +47,9 @@ pub fn dress(one: &mut Incarnation, transport: &Transport) {
     one.transport = transport.clone();
 }
 
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 impl World {
-    /// Both sides from an authority of the cluster's own, `1a2b`.
+    /// Enables peer and client TLS with the managed CA `1a2b`.
     pub fn managed(self) -> Self {
         self.with(|world| {
             for side in Side::ALL {
@@ -64,12 +64,12 @@ impl World {
         })
     }
 
-    /// Plain text is wanted from now on.
+    /// Disables TLS in the spec.
     pub fn disabled(self) -> Self {
         self.with(|world| world.desired.tls = Default::default())
     }
 
-    /// Everybody's certificates are of this authority, made long ago.
+    /// Gives every member certificates that `issuer` issued long ago.
     pub fn issue(&mut self, issuer: &str) {
         let holders: Vec<_> = self.incarnations.iter().map(|one| one.name.0.clone()).collect();
         for side in Side::ALL {
@@ -78,17 +78,17 @@ impl World {
         }
     }
 
-    /// All members listen so and trust `1a2b`.
+    /// Sets the listeners of all members, and makes them trust `1a2b`.
     pub fn all(self, listen: Listen) -> Self {
         self.with(|world| world.incarnations.iter_mut().for_each(|one| listens(one, listen, &["1a2b"])))
     }
 
-    /// One member listens so and trusts `1a2b`.
+    /// Sets the listeners of one member, and makes it trust `1a2b`.
     pub fn one(self, serial: u64, listen: Listen) -> Self {
         self.change(serial, |one| listens(one, listen, &["1a2b"]))
     }
 
-    /// etcd lists these members under `https`.
+    /// Switches these members' peer URLs in the member list to `https`.
     pub fn https(self, serials: impl IntoIterator<Item = u64>) -> Self {
         self.with(|world| {
             for serial in serials {
@@ -98,13 +98,13 @@ impl World {
         })
     }
 
-    /// A cluster that is under TLS on both sides.
+    /// Returns the cluster with peer and client TLS fully rolled out.
     pub fn secured(self) -> Self {
         let count = self.incarnations.len() as u64;
         self.managed().all(Listen::Tls).https(1..=count)
     }
 
-    /// What the next step makes a member from.
+    /// Returns the member template in the next step.
     pub fn recipe(&self) -> Recipe {
         match self.decide().steps() {
             [Step::Recreate { recipe, .. } | Step::Reserve { recipe, .. }, ..] => (**recipe).clone(),
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// Carries out a decision in a world where nothing goes wrong and nothing takes time.
+    /// Applies a decision instantly and without failures.
     pub fn carry_out(&mut self, decision: &Decision) {
         for step in decision.steps() {
             let one = self.incarnations.iter_mut().find(|one| one.name.0 == step.member());
@@ -144,7 +144,7 @@ impl World {
                 (Step::DropAuthority { side, id }, _) => {
                     self.certificates.get_mut(*side).authorities.retain(|one| one.id != *id);
                 }
-                (step, _) => panic!("nothing of this kind belongs to a move: {step:?}"),
+                (step, _) => panic!("unexpected step in a TLS change: {step:?}"),
             }
         }
     }

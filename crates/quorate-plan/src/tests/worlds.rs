@@ -1,4 +1,5 @@
-//! Small worlds as a platform and the members' answers would make them. The benchmark of decisions begins with them, too.
+//! Test fixtures: small observed states, as a platform and etcd would produce them. The `decide` benchmark
+//! uses them too.
 
 use jiff::Timestamp;
 
@@ -25,7 +26,7 @@ pub fn version() -> EtcdVersion {
     "3.6.16".parse().unwrap()
 }
 
-/// The name of the `serial`-th member.
+/// Returns the name of the `serial`-th member.
 pub fn name(serial: u64) -> MemberName {
     MemberName::nth("demo", "uid", serial)
 }
@@ -56,7 +57,7 @@ pub fn report(serial: u64, leader: Option<u64>) -> Report {
     }
 }
 
-/// A place that was made and told nothing.
+/// Returns a member that is reserved but not admitted.
 pub fn place(serial: u64) -> Incarnation {
     let recipe =
         Recipe { version: version(), options: EtcdOptions::default(), transport: Transport::default() };
@@ -74,7 +75,7 @@ pub fn admission(state: ClusterState, serials: impl IntoIterator<Item = u64>) ->
     Admission { state, initial_cluster, token: "token".into(), id: None }
 }
 
-/// A member that serves.
+/// Returns a healthy voter.
 pub fn member(serial: u64, leader: u64) -> Incarnation {
     Incarnation {
         admission: Some(admission(ClusterState::New, 1..=3)),
@@ -85,7 +86,7 @@ pub fn member(serial: u64, leader: u64) -> Incarnation {
     }
 }
 
-/// A learner that was told how to join and has caught up: how etcd lists it, and what it is.
+/// Returns the member list entry and the member of an admitted learner that has caught up.
 pub fn learner(serial: u64) -> (Listed, Incarnation) {
     let mut told = admission(ClusterState::Existing, 1..=serial);
     told.initial_cluster.sort();
@@ -155,7 +156,8 @@ pub fn compared(outcome: Outcome) -> Option<Divergence> {
     Some(Divergence { at: ago(1), took: std::time::Duration::ZERO, voters: Default::default(), outcome })
 }
 
-/// A healthy cluster of members 1 to `count`, led by the first, of which `size` are wanted.
+/// Returns a healthy cluster of members 1 to `count`, with member 1 as the leader and a desired size of
+/// `size`.
 pub fn cluster(count: u64, size: i64) -> World {
     World {
         record: Record { cluster_id: Some(CLUSTER), serial: count, ..Record::default() },

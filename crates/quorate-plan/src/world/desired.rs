@@ -1,4 +1,4 @@
-//! What a person asked for.
+//! The desired state of a cluster.
 
 use jiff::Timestamp;
 
@@ -13,53 +13,57 @@ use crate::{
     version::EtcdVersion,
 };
 
-/// The spec, checked and in the words of this module.
+/// The validated spec, in the planner's types.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Desired {
-    /// How many members.
+    /// The number of members.
     pub size: ClusterSize,
-    /// Which version of etcd.
+    /// The etcd version.
     pub version: EtcdVersion,
-    /// Which options of etcd.
+    /// The etcd options.
     pub options: EtcdOptions,
-    /// Who the certificates of each side are from.
+    /// The source of the peer and client certificates.
     pub tls: Sides<Source>,
-    /// Keep a listener in plain text for clients beside that under TLS.
+    /// Whether to keep a plaintext client listener in addition to the TLS listener.
     pub client_plaintext: bool,
-    /// When a person asked for new authorities, last.
+    /// When a CA rotation was last requested.
     pub rotate: Option<Timestamp>,
-    /// The text before the UID in `--initial-cluster-token`; the cluster's name when absent.
+    /// The prefix of `--initial-cluster-token`, before the UID. Defaults to the cluster name.
     pub token: Option<String>,
-    /// Take up the volumes that a former cluster of this name left.
+    /// Whether to adopt the volumes that a previous cluster with this name left behind.
     pub adopt: bool,
-    /// The first member begins with the data of a backup, or of a former member, and the others join it.
+    /// Whether the first member starts from a backup or a previous member's data, and the others join it.
     pub restores: bool,
-    /// No cluster is formed: the members join one that others run.
+    /// Whether to migrate an existing cluster instead of bootstrapping a new cluster.
     pub joins: bool,
-    /// How a person wants that to end.
+    /// The request to finish or abandon the migration, if any.
     pub join_request: Option<JoinRequest>,
-    /// Look and report, touch nothing.
+    /// Whether to only observe the cluster and report its status, without making changes.
     pub paused: bool,
-    /// No member runs.
+    /// Whether all members should be stopped.
     pub asleep: bool,
-    /// What is done for the database without a person.
+    /// The database maintenance that runs automatically.
     pub maintenance: Maintenance,
-    /// Whether etcd's authentication is on; `None` leaves that to people.
+    /// Whether etcd authentication should be enabled. `None` leaves the setting unmanaged.
     pub auth: Option<bool>,
-    /// The users; `None` while the platform does not know them yet.
+    /// The desired users, or `None` until the platform has loaded them.
     pub users: Option<Users>,
-    /// Replace members whose place differs from one that would be made now, where only another place mends that.
+    /// Whether to replace members whose placement or storage cannot be changed in place.
     pub replaces_misplaced: bool,
-    /// What the spec says that can't be applied: one sentence each. It ends up in the condition `SpecApplied`.
+    /// One message for each part of the spec that cannot be applied. They appear in the `SpecApplied`
+    /// condition.
     pub not_applied: Vec<String>,
-    /// What is applied and will do harm one day: one sentence each, beside `SpecApplied`.
+    /// One message for each setting that is applied but risky. They are appended to the `SpecApplied`
+    /// message.
     pub warnings: Vec<String>,
-    /// What is known to keep members from serving with it: one sentence each. Nothing is rolled out while there is any.
+    /// One message for each setting that is known to keep members from serving. No rolling update runs while
+    /// there are any.
     pub unfit: Vec<String>,
 }
 
 impl Desired {
-    /// Puts off what the old members could not follow, or would be left with.
+    /// Defers the changes that the source members of a migration could not follow, or that would remain after
+    /// it is abandoned.
     pub fn hold_for(&mut self, join: &Join) {
         self.tls = Sides::each(|side| if *join.tls.get(side) { Source::Managed } else { Source::None });
         (self.client_plaintext, self.asleep, self.maintenance.make_space) = (false, false, false);
@@ -68,16 +72,19 @@ impl Desired {
             self.version = join.version;
         }
         self.warnings.push(
-            "another minor version, TLS, users and sleep wait until the old members are retired".into(),
+            "changes to the minor version, TLS, users and spec.asleep are deferred until the migration is \
+             finished"
+                .into(),
         );
     }
 
-    /// Whether every client has to show a certificate.
+    /// Returns whether every client must present a certificate.
     pub fn knows_clients(&self) -> bool {
         self.tls.client.under_tls() && !self.client_plaintext
     }
 
-    /// Whether the cluster has to have a password.
+    /// Returns whether the cluster needs admin credentials, because certificates cannot identify all its
+    /// clients.
     pub fn needs_password(&self) -> bool {
         !self.knows_clients()
             && (self.auth == Some(true) || self.users.as_ref().is_some_and(|users| !users.is_empty()))

@@ -1,4 +1,4 @@
-//! A member as its platform has it.
+//! A member as the platform observes it.
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -12,86 +12,89 @@ use crate::{
     version::EtcdVersion,
 };
 
-/// One life of a member on the platform: a name, a place for data, a process or Pod.
+/// A member instance on the platform: a name, a data directory or volume, and a process or Pod.
 #[derive(Debug, Clone)]
 pub struct Incarnation {
-    /// Its name, never used again.
+    /// The member name, which is never reused.
     pub name: MemberName,
-    /// Where its peers reach it; in plain text, while it listens under both schemes.
+    /// The peer URL. This is the plaintext URL while the member listens on both schemes.
     pub peer_url: String,
-    /// Where its peers reach it under TLS, while it listens under both schemes.
+    /// The TLS peer URL, while the member listens on both schemes.
     pub second_peer_url: Option<String>,
-    /// Where clients are told to reach it: under TLS as soon as the spec wants that for clients and the member listens so,
-    /// in plain text as soon as it does not and the member does; else the only way there is.
+    /// The advertised client URL. It has the scheme that the spec asks for as soon as the member listens on
+    /// that scheme, and the member's only scheme until then.
     pub client_url: String,
-    /// When it was made.
+    /// When the member was created.
     pub created: Timestamp,
-    /// The version of etcd it is made for.
+    /// The etcd version in the member's template.
     pub version: EtcdVersion,
-    /// The options it is made with: those of each start until a roll changes them.
+    /// The etcd options in the member's template. Every start uses them until a rolling update changes them.
     pub options: EtcdOptions,
-    /// How it is reached, and whom it trusts: that of each start until a roll changes it. A process that was started with
-    /// another one than is recorded here shows in `behind`.
+    /// The listeners and trusted CAs in the member's template. Every start uses them until a rolling update
+    /// changes them. If the running process was started with different settings, `behind` reports that.
     pub transport: Transport,
-    /// How it enters the cluster; `None` while it is only reserved, which means it must not start yet.
+    /// The initial cluster configuration. `None` while the member is only reserved and must not start.
     pub admission: Option<Admission>,
-    /// What its process does.
+    /// The state of the etcd process.
     pub process: Process,
-    /// What its data folder holds.
+    /// The state of the data directory.
     pub data: Data,
-    /// Whether the platform starts it again by itself whenever it ends. A start is then only asked for at first, and to
-    /// make it anew from a spec that changed.
+    /// Whether the platform restarts the member on its own when it exits. If so, the planner requests only
+    /// the first start, and recreates the member when the spec changes.
     pub supervised: bool,
-    /// What its platform would make otherwise now, in words; version and options are compared apart from it.
+    /// A platform-specific difference from the current spec, as a message. The version and options are
+    /// compared separately.
     pub behind: Option<String>,
-    /// Whether its data goes with its process's place, so that it loses them when it is made anew.
+    /// Whether the data is stored in the Pod, so that recreating the member loses it.
     pub ephemeral: bool,
-    /// Why clients are not sent to it although it may serve them, in words: something beside etcd keeps its place from being
-    /// ready.
+    /// Why clients are not routed to the member although etcd may be healthy, for example because a sidecar
+    /// is not ready.
     pub closed: Option<String>,
-    /// How far the clock of its machine is ahead of the one that decides, where that is another machine and it said so.
+    /// How far the clock of the member's machine is ahead of the reconciler's clock. `None` on the same
+    /// machine, or if the time was not reported.
     pub ahead: Option<SignedDuration>,
-    /// How its place differs from one that would be made now, in words, where only another place mends that.
+    /// A difference in placement or storage that only replacing the member can fix, as a message.
     pub misplaced: Option<String>,
-    /// Since when its data is seen to be lost, where that can be told.
+    /// When the loss of the member's data was first observed, if known.
     pub lost_since: Option<Timestamp>,
-    /// Whether clients are told to leave it.
+    /// Set while the member is drained.
     pub draining: Option<Draining>,
-    /// When clients were told last that they may come back to it.
+    /// When clients were last routed back to the member.
     pub returned: Option<Timestamp>,
-    /// When a person asked for a restart, last.
+    /// When a restart was last requested.
     pub restart_requested: Option<Timestamp>,
-    /// Whether a person asked to have it replaced.
+    /// Whether a replacement was requested.
     pub replace_requested: bool,
-    /// Where it runs, for people to read; empty on one machine.
+    /// The node or host that the member runs on. Empty in local mode.
     pub node: String,
-    /// What it says of itself, if it answered in this pass.
+    /// The status that the member reported, if it responded in this pass.
     pub report: Option<Report>,
 }
 
-/// What an etcd process is told about the cluster at its first start.
+/// The initial cluster configuration that etcd gets at its first start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Admission {
     /// `--initial-cluster-state`.
     pub state: ClusterState,
-    /// `--initial-cluster`: names and peer URLs. etcd starts only if the entry of the member itself is what it advertises
-    /// (`--initial-advertise-peer-urls`).
+    /// `--initial-cluster`: member names and peer URLs. etcd starts only if the member's own entry matches
+    /// `--initial-advertise-peer-urls`.
     pub initial_cluster: Vec<Peer>,
     /// `--initial-cluster-token`.
     pub token: String,
-    /// The ID etcd gave it when it was added; a member of a bootstrap gets its ID only by forming the cluster.
+    /// The ID that etcd assigned when the member was added. Initial members get their IDs only by forming the
+    /// cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<MemberId>,
 }
 
 impl Admission {
-    /// That of a member made over a volume that was there: it knows its peers from its data, and nobody tells it any.
+    /// Returns the configuration for a member on an adopted volume, which reads its peers from its data.
     pub fn over_data() -> Self {
         Self { state: ClusterState::Existing, initial_cluster: Vec::new(), token: String::new(), id: None }
     }
 
-    /// Whether it is that of a member made over a volume that was there.
+    /// Returns whether this is the configuration for a member on an adopted volume.
     pub fn is_over_data(&self) -> bool {
         self.state == ClusterState::Existing && self.initial_cluster.is_empty()
     }
@@ -100,9 +103,9 @@ impl Admission {
 /// One entry of `--initial-cluster`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Peer {
-    /// The member's name.
+    /// The member name.
     pub name: String,
-    /// Its peer URL.
+    /// The peer URL.
     pub url: String,
 }
 
@@ -110,80 +113,81 @@ pub struct Peer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ClusterState {
-    /// The member is one of those that form the cluster.
+    /// The member is an initial member of a new cluster.
     New,
-    /// The member joins a cluster that exists.
+    /// The member joins an existing cluster.
     Existing,
 }
 
-/// What a member's process does.
+/// The state of a member's etcd process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Process {
-    /// It was never started.
+    /// The process was never started.
     NotStarted,
-    /// It runs.
+    /// The process is running.
     Running {
-        /// Since when.
+        /// When the process started.
         since: Timestamp,
     },
-    /// It ended.
+    /// The process has exited.
     Exited {
-        /// When.
+        /// When the process exited.
         at: Timestamp,
-        /// How often it ended in a row without having run for a while; 0 after a planned stop.
+        /// The number of consecutive exits without a stable run in between. 0 after a planned stop.
         failures: u32,
-        /// The last lines of its log.
+        /// The last lines of the log.
         last_words: String,
     },
-    /// It can't be started, for a reason outside of it: a taken port, a missing binary.
+    /// The process cannot be started for an external reason, such as a port conflict or a missing binary.
     Blocked {
-        /// What is in the way, and what to do about it.
+        /// The problem and how to fix it.
         why: String,
-        /// When it was tried last.
+        /// When the start was last attempted.
         at: Timestamp,
     },
 }
 
-/// What a member's data folder holds, compared with what is recorded of this incarnation.
+/// The state of a member's data directory, and whether it is expected to hold data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data {
-    /// Whether etcd was ever started on it: written down before the first start, and in doubt only while the process
-    /// of that first start runs and was not seen to write anything yet.
+    /// Whether etcd was ever started on the directory. This is recorded before the first start, and is
+    /// uncertain only while that first process is running and has not been seen to write anything.
     pub started: bool,
-    /// Whether both a write-ahead log and a database are there now.
+    /// Whether the directory contains both a write-ahead log and a database.
     pub present: bool,
 }
 
-/// What an etcd process is made from: a member keeps it until a roll gives it another one.
+/// A member template: the settings that etcd is started with. A member keeps its template until a rolling
+/// update replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
-    /// The version of etcd.
+    /// The etcd version.
     pub version: EtcdVersion,
-    /// Its options.
+    /// The etcd options.
     pub options: EtcdOptions,
-    /// How it is reached, and whom it trusts.
+    /// The listeners and trusted CAs.
     pub transport: Transport,
 }
 
-/// Clients are told to leave a member.
+/// The progress of draining clients from a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Draining {
-    /// Since when.
+    /// When the drain was requested.
     pub since: Timestamp,
-    /// Since when nobody sends them there any more; `None` as long as somebody does. Where others carry the word to clients,
-    /// that takes as long as they do.
+    /// When clients stopped being routed to the member, or `None` if they still are. This lags behind `since`
+    /// if other components have to propagate the change.
     pub spread: Option<Timestamp>,
 }
 
 impl Draining {
-    /// Whoever is told sees it at once.
+    /// Returns a drain that took effect immediately.
     pub fn seen(since: Timestamp) -> Self {
         Self { since, spread: Some(since) }
     }
 }
 
 impl Incarnation {
-    /// One of which nothing else is known.
+    /// Creates a member with all remaining fields empty.
     pub fn new(name: MemberName, recipe: Recipe, created: Timestamp, process: Process, data: Data) -> Self {
         let Recipe { version, options, transport } = recipe;
         Self {
@@ -214,17 +218,18 @@ impl Incarnation {
         }
     }
 
-    /// What it is made from.
+    /// Returns the member's template.
     pub fn recipe(&self) -> Recipe {
         Recipe { version: self.version, options: self.options.clone(), transport: self.transport.clone() }
     }
 
-    /// Since when clients are told to leave it, if they are.
+    /// Returns when the member was drained, if it is drained.
     pub fn draining_since(&self) -> Option<Timestamp> {
         self.draining.map(|told| told.since)
     }
 
-    /// The last words of a member that ended at every one of its last starts, two at least: once is often nothing.
+    /// Returns the last log lines if the member is crash looping, which means at least two consecutive exits.
+    /// A single exit is often harmless.
     pub fn keeps_ending(&self) -> Option<&str> {
         match &self.process {
             Process::Exited { failures, last_words, .. } if *failures >= 2 => Some(last_words),
@@ -232,42 +237,43 @@ impl Incarnation {
         }
     }
 
-    /// Why its data counts as lost or bad; `None` while there is no evidence.
+    /// Returns the evidence that the member's data is lost or corrupt, if there is any.
     pub fn data_fault(&self) -> Option<String> {
         let Data { started, present } = self.data;
         let settled = match self.process {
-            // One that does not answer yet may simply not have made its files yet.
+            // A process that is not responding yet may not have created its files yet.
             Process::Running { .. } => self.report.is_some(),
             Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => true,
         };
         if started && !present && settled {
-            return Some("its data folder is empty although it was started before".into());
+            return Some("its data directory is empty although it was started before".into());
         }
         evidence::of_corruption(self.keeps_ending()?)
     }
 
-    /// Whether it was made over the volume of a former cluster: it knows its peers from its data.
+    /// Returns whether the member was created on a previous cluster's volume.
     pub fn is_adopted(&self) -> bool {
         self.admission.as_ref().is_some_and(Admission::is_over_data)
     }
 
-    /// Whether its peers reach it under one of these URLs.
+    /// Returns whether any of `peer_urls` belongs to the member.
     pub fn is_at(&self, peer_urls: &[String]) -> bool {
         peer_urls.iter().any(|url| *url == self.peer_url || Some(url) == self.second_peer_url.as_ref())
     }
 
-    /// Where its peers reach it under a scheme, if it listens so.
+    /// Returns the member's peer URL for `scheme`, if it listens on that scheme.
     pub fn peer_url_under(&self, scheme: Scheme) -> Option<&str> {
         let urls = [Some(self.peer_url.as_str()), self.second_peer_url.as_deref()];
         urls.into_iter().flatten().find(|url| Scheme::of(url) == scheme)
     }
 
-    /// Whether its process runs.
+    /// Returns whether the process is running.
     pub fn running(&self) -> bool {
         matches!(self.process, Process::Running { .. })
     }
 
-    /// Whether a person asked for a restart that has not happened yet. A request of the future would never be done.
+    /// Returns whether a requested restart is still pending. A request dated in the future is ignored,
+    /// because no restart could satisfy it.
     pub fn restart_due(&self, now: Timestamp) -> bool {
         match (self.restart_requested, &self.process) {
             (Some(asked), Process::Running { since }) => asked > *since && asked <= now,

@@ -1,7 +1,7 @@
-//! Everything a decision looks at, as plain values: what is wanted, what exists, what etcd says.
+//! The input of a decision, as plain values: the spec, the members on the platform, and what etcd reports.
 //!
-//! A platform and the etcd clients fill a [`World`] anew for every pass; nothing in it is remembered from the last one
-//! except the [`Record`], which holds the facts that can't be observed again.
+//! The platform and the etcd clients build a new [`World`] for every reconcile pass. Only the [`Record`] is
+//! persisted, because it holds facts that cannot be observed again.
 
 mod desired;
 mod incarnation;
@@ -37,72 +37,75 @@ use super::{
     version::Minor,
 };
 
-/// One look at a cluster.
+/// The observed state of a cluster in one reconcile pass.
 #[derive(Debug, Clone)]
 pub struct World {
     /// The name of the cluster.
     pub cluster: String,
-    /// What tells this cluster from another of the same name; part of its token.
+    /// Distinguishes this cluster from others with the same name. It is part of the cluster token.
     pub uid: String,
-    /// What a person asked for.
+    /// The desired state.
     pub desired: Desired,
-    /// The facts that can't be observed again.
+    /// The persisted facts that cannot be observed again.
     pub record: Record,
-    /// The members that exist on the platform, whether etcd knows them or not.
+    /// The members that exist on the platform, whether or not etcd lists them.
     pub incarnations: Vec<Incarnation>,
-    /// The members that others run, while their cluster is being joined.
+    /// The source members, during a migration.
     pub old: Vec<OldMember>,
-    /// Those that run and did not say how they are in this pass.
+    /// The running members that did not report their status in this pass.
     pub silent: BTreeMap<MemberName, Silence>,
-    /// What the operator lacks while etcd's authentication is on.
+    /// Set if etcd authentication is enabled and the operator lacks the `root` role.
     pub missing_role: Option<MissingRole>,
-    /// The members of a former cluster of this name whose volumes are still there.
+    /// The members of a previous cluster with this name whose volumes still exist.
     pub orphaned_volumes: Vec<MemberName>,
-    /// The cluster that is to take the place of this one, with other data; `None` unless a person asked for it.
+    /// The cluster that will replace this cluster. `None` unless a restore or recovery was requested.
     pub successor: Option<Successor>,
-    /// How its backups go; `None` while the platform does not know yet.
+    /// The state of the backups, or `None` if the platform does not know it yet.
     pub backups: Option<Backups>,
-    /// What came back, if its data is from a restore.
+    /// A description of the restored data, if the cluster was restored.
     pub restored: Option<String>,
-    /// The member list of etcd.
+    /// etcd's member list.
     pub membership: Membership,
-    /// The snapshots of the data that are kept for changes of the minor version.
+    /// The snapshots that were taken for minor version changes.
     pub snapshots: Vec<Snapshot>,
-    /// What is known of the certificates.
+    /// The peer and client certificates.
     pub certificates: Sides<Certificates>,
-    /// The last comparison of the members' data, if there was one.
+    /// The last comparison of the members' data, if any.
     pub divergence: Option<Divergence>,
-    /// By which members get addresses that are known before their places are; `None` where each place gets its own.
+    /// The DNS domain that makes member addresses known in advance. `None` if an address is assigned when a
+    /// member is reserved.
     pub domain: Option<PeerDomain>,
-    /// The hosts, each for one member; none where the platform finds places by itself.
+    /// The hosts, each of which runs at most one member. Empty if the platform places members itself.
     pub hosts: Vec<Host>,
-    /// etcd's users and roles; `None` while they can't be read, and where the operator has neither a certificate nor a password.
+    /// etcd's users and roles. `None` if they cannot be read, or the operator has neither a certificate nor a
+    /// password.
     pub auth: Option<Arc<AuthStore>>,
-    /// What was found out for the care of the database.
+    /// The measurements for database maintenance.
     pub findings: Findings,
-    /// How long to wait for what.
+    /// The timeouts and thresholds.
     pub policy: Policy,
 }
 
 impl World {
-    /// Whether the old members go on alone.
+    /// Returns whether the cluster's migration was abandoned.
     pub(super) fn is_abandoned(&self) -> bool {
         self.record.join().is_some_and(|join| join.phase == JoinPhase::Abandoned)
     }
 
-    /// Whether a member is replaced whose HashKV differs from a quorum's. Releases of etcd have differed in what they hash.
+    /// Returns whether a member may be replaced because its HashKV result differs from that of a quorum. All
+    /// members must run the same version, because etcd releases have differed in what they hash.
     pub(super) fn may_outvote(&self) -> bool {
-        let versions = || self.incarnations.iter().map(|one| one.version);
+        let versions = || self.incarnations.iter().map(|member| member.version);
         self.desired.maintenance.replace_corrupt && versions().min() == versions().max()
     }
 
-    /// Whether the alarm NOSPACE is raised.
+    /// Returns whether the NOSPACE alarm is raised.
     pub fn is_full(&self) -> bool {
-        let reports = self.incarnations.iter().filter_map(|one| one.report.as_ref());
+        let reports = self.incarnations.iter().filter_map(|member| member.report.as_ref());
         reports.flat_map(|report| &report.alarms).any(|alarm| alarm == NOSPACE)
     }
 
-    /// Whether no member runs because the spec says so.
+    /// Returns whether the cluster is asleep, with all members stopped.
     pub(super) fn sleeps(&self) -> bool {
         self.desired.asleep
             && self.record.cluster_id.is_some()
@@ -110,41 +113,41 @@ impl World {
     }
 }
 
-/// The first member of a cluster with other data, beside the members of the one whose place it takes.
+/// The first member of a restored cluster, which exists alongside the members that it will replace.
 #[derive(Debug, Clone, Default)]
 pub struct Successor {
-    /// The member, once it is made. It is none of [`World::incarnations`].
+    /// The member, once it has been created. It is not part of [`World::incarnations`].
     pub member: Option<Incarnation>,
-    /// Whether its data is on the volume of a member that is there, and can't be read before that is gone.
+    /// Whether the data is on an existing member's volume, and cannot be read until that member is gone.
     pub waits_for_volume: bool,
 }
 
-/// A snapshot of the data that is kept in case a change of the minor version goes wrong.
+/// A snapshot of the data, kept in case a minor version change fails.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshot {
-    /// The minor version that the cluster was about to get.
+    /// The minor version that the cluster was about to move to.
     pub to: Minor,
-    /// What became of it.
+    /// The state of the snapshot.
     pub state: SnapshotState,
 }
 
-/// What became of a snapshot.
+/// The state of a [`Snapshot`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum SnapshotState {
-    /// It is being taken.
+    /// The snapshot is being taken.
     Running,
-    /// It is there, whole.
+    /// The snapshot is complete.
     Taken {
-        /// Since when.
+        /// When the snapshot was completed.
         at: Timestamp,
     },
-    /// It could not be taken.
+    /// The snapshot could not be taken.
     Failed {
-        /// When.
+        /// When the snapshot failed.
         at: Timestamp,
-        /// Why, and what to do about it.
+        /// The error and how to fix it.
         why: String,
     },
 }

@@ -1,45 +1,45 @@
-//! What is written down of a cluster.
+//! The persisted record of a cluster.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{join::Join, name::ClusterId, transport::AuthorityId};
 
-/// The facts that can't be observed again. They are written down before anything relies on them.
+/// The facts that cannot be observed again. Each is persisted before anything relies on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Record {
-    /// The ID of the cluster, once it formed. From then on no member starts with the state `new` again.
+    /// The cluster ID, once the cluster has formed. From then on, no member starts with the state `new`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<ClusterId>,
-    /// How many names were given out; the next member gets the name after this one.
+    /// The number of member names allocated so far. The next member gets the next serial.
     pub serial: u64,
-    /// Where peers reach the member that was made last, unless its name stands in the URL: a learner that lost its place before
-    /// it ever started is known by nothing else.
+    /// The peer URLs of the newest member, unless they contain its name. Nothing else identifies a learner
+    /// that disappears from the platform before its first start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub newest: Vec<String>,
-    /// How the cluster was joined, if others formed it.
+    /// The state of the migration, if the cluster was migrated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join: Option<Box<Join>>,
 }
 
 impl Record {
-    /// That of a cluster which is about to be joined.
+    /// Returns the record for a cluster whose migration is about to start.
     pub fn of_join(join: Join) -> Self {
         Self { cluster_id: Some(join.cluster_id), join: Some(Box::new(join)), ..Self::default() }
     }
 
-    /// The join of this very cluster.
+    /// Returns the migration, if it belongs to the current cluster ID.
     pub fn join(&self) -> Option<&Join> {
         self.join.as_deref().filter(|join| Some(join.cluster_id) == self.cluster_id)
     }
 
-    /// The same, while there are old members.
+    /// Returns the migration, if it is still in progress.
     pub fn open_join(&self) -> Option<&Join> {
         self.join().filter(|join| join.is_open())
     }
 
-    /// Whether an authority is one of the old members'.
-    pub(crate) fn took_over(&self, authority: &AuthorityId) -> bool {
+    /// Returns whether a CA was imported from the source cluster of a migration.
+    pub(crate) fn is_imported_ca(&self, authority: &AuthorityId) -> bool {
         self.join.as_ref().is_some_and(|join| join.authorities.contains(authority))
     }
 }

@@ -1,78 +1,80 @@
-//! What etcd says: of one member, and of who the members are.
+//! What etcd reports: the status of each member, and the member list.
 
 use crate::{
     name::{ClusterId, MemberId, MemberName},
     version::Minor,
 };
 
-/// What a member says of itself: the answer to Status, with its health.
+/// A member's response to the Status RPC, together with its readiness.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Its own ID.
+    /// The member ID.
     pub id: MemberId,
-    /// The cluster it belongs to.
+    /// The cluster ID.
     pub cluster_id: ClusterId,
-    /// The leader it knows.
+    /// The leader, if the member knows one.
     pub leader: Option<MemberId>,
-    /// Its raft term; 0 where etcd's authentication keeps it from the operator.
+    /// The raft term. 0 if the operator lacks permission to read it.
     pub term: u64,
-    /// Whether it calls itself a learner.
+    /// Whether the member reports itself as a learner.
     pub learner: bool,
-    /// The last raft entry it has.
+    /// The raft index of the member.
     pub raft_index: u64,
-    /// The last raft entry it applied.
+    /// The index of the last applied raft entry.
     pub applied_index: u64,
-    /// The size of its database file, in bytes.
+    /// The size of the database file, in bytes.
     pub db_size: i64,
-    /// The part of it in use, in bytes.
+    /// The part of the database file that is in use, in bytes.
     pub db_size_in_use: i64,
-    /// The version of its binary.
+    /// The version of the etcd binary.
     pub version: String,
-    /// The minor version that its data has the form of: it follows the cluster version. etcd 3.5 does not tell it.
+    /// The storage version, which follows the cluster version. etcd 3.5 does not report it.
     pub storage: Option<Minor>,
-    /// The minor version to which the cluster may go down, while such a downgrade is enabled.
+    /// The target version of the enabled downgrade, if any.
     pub downgrade: Option<Minor>,
-    /// The cluster version; asked only while the minor version is about to change.
+    /// The cluster version. Queried only before a minor version change.
     pub cluster_version: Option<Minor>,
-    /// How many raft snapshots its process took; asked only before an upgrade that needs them.
+    /// The number of raft snapshots that the process has taken. Queried only before an upgrade that needs
+    /// them.
     pub raft_snapshots: Option<u64>,
-    /// The revision of its key space.
+    /// The current revision of the key space.
     pub revision: i64,
-    /// The alarms raised for it, such as `NOSPACE`.
+    /// The member's active alarms, such as `NOSPACE`.
     pub alarms: Vec<String>,
-    /// Whether it serves linearizable reads as a voter: its own `/readyz`.
+    /// Whether the member serves linearizable reads as a voter, according to its `/readyz` endpoint.
     pub ready: bool,
 }
 
-/// The member list of etcd.
+/// etcd's member list.
 #[derive(Debug, Clone)]
 pub enum Membership {
-    /// Read linearizably, from the cluster that is recorded.
+    /// The list was read linearizably from the recorded cluster.
     Known(Vec<Listed>),
-    /// Nobody could confirm it.
+    /// No quorum confirmed the list.
     Unknown {
-        /// Why, in words.
+        /// The error message.
         why: String,
-        /// What some member said without a quorum. For people to read; no membership is changed upon it.
+        /// The list that a member returned without quorum. It is only displayed, and never used for
+        /// membership changes.
         hearsay: Vec<Listed>,
     },
 }
 
-/// One entry of etcd's member list.
+/// An entry of etcd's member list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// Its ID.
+    /// The member ID.
     pub id: MemberId,
-    /// Its name; empty until it started for the first time.
+    /// The member name. Empty until the member's first start.
     pub name: String,
-    /// Its peer URLs.
+    /// The member's peer URLs.
     pub peer_urls: Vec<String>,
-    /// Whether it is a learner.
+    /// Whether the member is a learner.
     pub learner: bool,
 }
 
 impl Listed {
-    /// Whether its name, or the host of a peer URL, is one that Quorate gives to members of this cluster.
+    /// Returns whether the name, or the host of a peer URL, has the form of a member name of `cluster`.
     pub fn is_named_for(&self, cluster: &str) -> bool {
         let hosts =
             self.peer_urls.iter().filter_map(|url| url.split_once("://")?.1.split(['.', ':', '/']).next());
@@ -80,13 +82,13 @@ impl Listed {
     }
 }
 
-/// A member that others run.
+/// A source member of a migration, which Quorate does not run.
 #[derive(Debug, Clone)]
 pub struct OldMember {
-    /// Where it is asked.
+    /// The URL at which the member is queried.
     pub client_url: String,
-    /// What it says of itself, if it answered in this pass.
+    /// The status that the member reported, if it responded in this pass.
     pub report: Option<Report>,
-    /// Whether it has not yet reached the learner that runs now.
+    /// Whether the member has yet to connect to the current learner.
     pub misses_learner: bool,
 }

@@ -1,20 +1,20 @@
-//! Time between moments of clocks that may differ.
+//! Durations between timestamps that may come from different clocks.
 
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-/// By how much clocks of several machines may differ before that counts as a clock that is wrong.
+/// The maximum clock skew between machines. Beyond this, a clock is considered wrong.
 pub const CLOCKS_DIFFER: SignedDuration = SignedDuration::from_mins(5);
 
-/// The time between two moments; zero when they are in the wrong order, as those of two clocks may be: nobody is given up
-/// for a clock that is wrong.
+/// Returns the time from `since` to `now`, or zero if `since` is later. Use this for timeouts, so that clock
+/// skew never makes a member time out.
 pub fn elapsed(since: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or_default()
 }
 
-/// How long something was waited for. A moment that lies far in the future is one of a clock that was set back since, and
-/// nothing is held up until that moment comes.
+/// Returns how long a wait that began at `since` has lasted. If `since` is far in the future, the clock has
+/// been set back, and the wait counts as over instead of blocking until that time.
 pub(crate) fn waited(since: Timestamp, now: Timestamp) -> Duration {
     match now.duration_since(since) < -CLOCKS_DIFFER {
         true => Duration::MAX,
@@ -27,13 +27,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_of_a_clock_that_was_ahead_is_not_waited_for() {
+    fn a_timestamp_far_in_the_future_does_not_block() {
         let now = Timestamp::from_second(10_000).unwrap();
         let at = |second| Timestamp::from_second(second).unwrap();
         let since = |second| waited(at(second), now);
-        assert_eq!(elapsed(at(13_600), now), Duration::ZERO, "nobody is given up for it");
+        assert_eq!(elapsed(at(13_600), now), Duration::ZERO, "no timeout expires");
         assert_eq!(since(9_990), Duration::from_secs(10));
-        assert_eq!(since(10_030), Duration::ZERO, "clocks of several machines differ a little");
-        assert_eq!(since(13_600), Duration::MAX, "an hour, which was mended");
+        assert_eq!(since(10_030), Duration::ZERO, "a small skew is normal");
+        assert_eq!(since(13_600), Duration::MAX, "the clock was set back by an hour");
     }
 }

@@ -1,7 +1,7 @@
-//! What a platform does about certificates beside the steps, and who talks to whom because of them.
+//! Models how a platform issues certificates, and which members can connect to each other as a result.
 //!
-//! A process knows the authorities of its start. Its own certificate is read anew for each connection, so that counts which
-//! is there now.
+//! A process trusts the CAs that it was started with. It reloads its own certificate for every connection, so
+//! the current certificate always applies.
 
 use quorate_plan::{
     Scheme, Side, Transport,
@@ -15,8 +15,8 @@ use crate::{
     model::{Model, Place, at},
 };
 
-/// Whether a process of the first place gets through to the second, by the URL in etcd's list. `holds` says whether what a
-/// member shows is valid still.
+/// Returns whether `from` can connect to `to` at the URL in the member list. `holds` reports whether a
+/// member's certificate is still valid.
 fn dials(etcd: &Etcd, from: &Place, to: &Place, holds: &impl Fn(&Place) -> bool) -> bool {
     let Some(entry) = etcd.entry(to.uid) else { return true };
     let (own, other) = (&from.started_with.peer, &to.started_with.peer);
@@ -37,18 +37,19 @@ fn dials(etcd: &Etcd, from: &Place, to: &Place, holds: &impl Fn(&Place) -> bool)
     }
 }
 
-/// Whether two processes can exchange messages, as far as schemes, trust and the ends of certificates go.
+/// Returns whether two processes can exchange messages, given their schemes, trusted CAs and certificate
+/// expiry.
 pub fn talk(etcd: &Etcd, one: &Place, other: &Place) -> bool {
     talk_while(etcd, one, other, |place| place.ends.leaf.min(place.ends.authority) > etcd.now)
 }
 
-/// The same with a judgement of one's own of what is valid still.
+/// Like [`talk`], with a custom check for whether a member's certificate is still valid.
 pub fn talk_while(etcd: &Etcd, one: &Place, other: &Place, holds: impl Fn(&Place) -> bool) -> bool {
     one.uid == other.uid || (dials(etcd, one, other, &holds) && dials(etcd, other, one, &holds))
 }
 
 impl Place {
-    /// Its peer URL under a scheme, whether it listens there or not.
+    /// Returns the peer URL for a scheme, whether or not the member listens on it.
     pub fn url(&self, scheme: Scheme) -> String {
         match scheme {
             Scheme::Http => format!("http://{}:2380", self.name),
@@ -56,7 +57,7 @@ impl Place {
         }
     }
 
-    /// Its peer URLs as the platform shows them.
+    /// Returns the peer URLs as the platform reports them.
     pub fn urls(&self) -> (String, Option<String>) {
         match self.transport.peer.listen {
             Listen::Plain => (self.url(Scheme::Http), None),
@@ -71,7 +72,7 @@ impl Place {
 }
 
 impl Model {
-    /// Makes certificates that are due, some of them now and some later.
+    /// Reissues the certificates that are due. While faults are active, some are randomly delayed.
     pub fn renew_leaves(&mut self) {
         for index in 0..self.places.len() {
             let late = self.places[index].ends.leaf < self.now + 10_000;
@@ -91,7 +92,7 @@ impl Model {
         }
     }
 
-    /// Makes those of one member.
+    /// Reissues the certificates of one member, if they are due.
     pub fn renew_leaf(&mut self, index: usize) {
         for side in Side::ALL {
             if self.places[index].transport.get(side).listen == Listen::Plain {
@@ -108,7 +109,7 @@ impl Model {
         }
     }
 
-    /// The certificate that takes the place of one, if one has to.
+    /// Returns a replacement for `kept`, if it is due for reissue.
     fn due(&self, side: Side, kept: &Kept) -> Option<LeafFacts> {
         let issuer = self.certificates.get(side).issuer.clone()?;
         if self.certificates.get(side).problem.is_some() {
@@ -125,7 +126,7 @@ impl Model {
         })
     }
 
-    /// Why a member's process can't be started with what it is made from.
+    /// Returns whether a member cannot start because a certificate is missing or unusable.
     pub fn lacks_certificates(&self, transport: &Transport, index: usize) -> bool {
         Side::ALL.into_iter().any(|side| {
             transport.get(side).listen != Listen::Plain
@@ -134,7 +135,7 @@ impl Model {
         })
     }
 
-    /// What the plan is shown.
+    /// Returns the certificates as the planner observes them.
     pub fn shown_certificates(&self) -> quorate_plan::Sides<quorate_plan::certificates::Certificates> {
         let mut shown = self.certificates.clone();
         for side in Side::ALL {
@@ -173,7 +174,7 @@ impl Model {
         self.lost("authority: answer lost")
     }
 
-    /// No authority comes of age any more, and nothing is missing.
+    /// Ends the certificate faults: no CA becomes due for rotation, and no certificate is missing.
     pub fn calm_certificates(&mut self) {
         let far = at(self.now).checked_add(self.policy.authority_life * 1000).unwrap();
         self.policy.authority_life *= 1000;
@@ -191,7 +192,7 @@ impl Model {
     pub fn lost(&mut self, what: &'static str) -> Answer {
         if self.faulty && self.rng.per_mille(50) {
             self.cover.hit(what);
-            return Err("the answer got lost");
+            return Err("the response was lost");
         }
         Ok(())
     }

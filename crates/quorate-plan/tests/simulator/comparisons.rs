@@ -1,5 +1,5 @@
-//! Do all voters hold the same data? One may hold other data than the rest, and comparisons tell the operator of it, as long
-//! as it runs.
+//! Models data divergence. One voter may have different data, and comparisons report that to the operator,
+//! which forgets the result when it exits.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use quorate_plan::{
 
 use crate::model::{Model, at, id_of};
 
-/// What comparisons come to.
+/// The state of the data comparisons.
 #[derive(Default)]
 pub struct Comparisons {
-    /// Who holds other data than the rest.
+    /// The member whose data differs.
     odd: Option<u32>,
-    /// What the operator knows.
+    /// The last result that the operator knows.
     pub known: Option<Divergence>,
-    /// The one that is under way, with its end.
+    /// The comparison in progress, with the time at which it finishes.
     running: Option<(i64, Divergence)>,
-    /// Whether the difference was told, and no comparison since would have had to miss it.
+    /// Whether the divergence was reported, and no later comparison could have cleared it.
     told: bool,
 }
 
@@ -32,21 +32,22 @@ impl Comparisons {
 }
 
 impl Model {
-    /// The data of a member is changed under it, or put right.
+    /// Makes a member's data diverge, or ends the existing divergence.
     pub fn differ(&mut self, index: usize) {
         let uid = self.places[index].uid;
         self.comparisons.odd = self.comparisons.odd.is_none().then_some(uid);
         self.comparisons.told = false;
         let name = self.places[index].name.clone();
-        self.say(|| format!("fault: the data of {name} differs, or nobody's does any more"));
+        self.trace_event(|| format!("fault: the data of {name} diverges, or the divergence ends"));
     }
 
-    /// Nobody's data differs any more; the operator learns it by the next comparison.
+    /// Ends the divergence. The operator finds out with the next comparison.
     pub fn agree(&mut self) {
         self.comparisons.odd = None;
     }
 
-    /// Takes the result of a comparison, and begins one when it is due, as the engine does beside its passes.
+    /// Collects a finished comparison and starts the next when it is due, as the reconciler does alongside
+    /// its passes.
     pub fn compare_data(&mut self, world: &World) {
         let now = self.now;
         if let Some((_, found)) = self.comparisons.running.take_if(|(end, _)| *end <= now) {
@@ -76,14 +77,14 @@ impl Model {
         self.comparisons.running = Some((end, question.answered(at(end), Duration::ZERO, outcome)));
     }
 
-    /// The voter that holds other data than the rest.
+    /// Returns the voter whose data differs.
     fn odd(&self) -> Option<u32> {
         let etcd = self.etcd.as_ref()?;
         let holds = |uid: &u32| etcd.voter(*uid) && self.place(*uid).is_some_and(|place| !place.lost());
         self.comparisons.odd.filter(holds)
     }
 
-    /// Whether it has to be known that the voters hold different data.
+    /// Returns whether the operator is expected to know that the voters' data differs.
     pub fn known_to_differ(&self) -> bool {
         self.comparisons.told && self.odd().is_some()
     }

@@ -1,8 +1,8 @@
-//! What the seeds went through, counted: a simulator that never loses a quorum proves nothing about losing one.
+//! Counts the events that the seeds produced. A run that never loses quorum proves nothing about quorum loss.
 
 use std::{collections::BTreeMap, fmt};
 
-/// Every one of these has to happen in a run of a thousand seeds or more.
+/// The events that must all occur in a run of at least 1,000 seeds.
 pub const EXPECTED: &[&str] = &[
     "add",
     "add: answer lost",
@@ -107,7 +107,7 @@ pub struct Coverage {
     counts: BTreeMap<&'static str, u64>,
     pub steps: u64,
     pub passes: u64,
-    /// The longest time from the last fault to rest, in ms.
+    /// The longest time from the last fault until the cluster settled, in ms.
     pub longest: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Carrying a step out: on the platform, or by a call to etcd whose answer may be lost.
+//! Executes steps, on the platform or through etcd requests whose responses may be lost.
 
 use std::cmp::Ordering;
 
@@ -13,7 +13,7 @@ use crate::{
     versions::Form,
 };
 
-/// What the engine gets back; an error says nothing about whether the effect took place.
+/// The result that the reconciler sees. An error does not reveal whether the step took effect.
 pub type Answer = Result<(), &'static str>;
 
 impl Model {
@@ -28,7 +28,7 @@ impl Model {
                 self.record.serial = *serial;
                 if self.faulty && self.rng.per_mille(20) {
                     self.cover.hit("serial given out, place not made");
-                    return Ok(Err("the operator ended between the serial and the place"));
+                    return Ok(Err("the operator exited after recording the serial"));
                 }
                 self.cover.hit("reserve");
                 self.reserve(name, recipe);
@@ -48,7 +48,7 @@ impl Model {
                 self.places.retain(|place| place.name != *name);
                 Ok(Ok(()))
             }
-            Step::Adopt { name, .. } => panic!("{name} was left behind by nobody"),
+            Step::Adopt { name, .. } => panic!("cannot adopt {name}: the model has no leftover volumes"),
             Step::Admit { name, admission } => {
                 self.cover.hit("admit");
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
@@ -105,7 +105,7 @@ impl Model {
             | Step::RecordJoin(_)
             | Step::Retire { .. }
             | Step::ReleaseClaim => {
-                panic!("{step:?}: the model asks for no maintenance, and has neither users nor old members")
+                panic!("{step:?}: the model has no maintenance, users or migrations")
             }
             Step::Drain { name } => {
                 self.cover.hit("drain");
@@ -161,7 +161,7 @@ impl Model {
             replace_requested: false,
             process: State::NotStarted,
             started: false,
-            folder: false,
+            has_data: false,
             corrupt: false,
             blocked: false,
             amnesia: false,
@@ -184,13 +184,13 @@ impl Model {
         self.index(name).map_or(Err("no such member"), |index| self.begin(index))
     }
 
-    /// A process is started at a place, whoever does it.
+    /// Starts a member's process, for either the operator or the platform.
     pub fn begin(&mut self, index: usize) -> Answer {
         if self.unready(&self.places[index]).is_some() {
             return Err("its Pod is not ready");
         }
         if self.faulty && self.rng.per_mille(5) {
-            // Nobody but the starter itself can see that any more.
+            // The data disappears after the observation, so only the guard can notice.
             self.empty(index);
         }
         let (now, guard) = (self.now, self.guard);
@@ -210,14 +210,14 @@ impl Model {
             place.process = State::Blocked { at: now };
             return Err("its port is taken");
         }
-        if place.started && !place.folder {
+        if place.started && !place.has_data {
             if guard {
-                place.exit(now, "its data folder is empty, so it is not started");
+                place.exit(now, "its data directory is empty, so it is not started");
                 self.cover.hit("start: refused, folder emptied");
-                return Err("its folder is empty");
+                return Err("its data directory is empty");
             }
             place.amnesia = true;
-            place.folder = true;
+            place.has_data = true;
         }
         place.started = true;
         place.started_with = place.transport.clone();
@@ -255,7 +255,7 @@ impl Model {
     }
 
     fn propose(&mut self, etcd: &mut Etcd, change: Change, done: &'static str, lost: &'static str) -> Answer {
-        // A leader that lost its quorum a moment ago takes calls as before.
+        // A leader that has just lost its quorum still accepts requests.
         let known = etcd.leader.and_then(|leader| self.place(leader)).filter(|leader| leader.joined);
         let Some(leader) = known else { return Err("request timed out") };
         let uid = leader.uid;
@@ -282,14 +282,15 @@ impl Model {
         };
         etcd.pending = Some(Pending { change, term: etcd.term, index });
         if self.faulty && self.rng.per_mille(60) {
-            // The leader is cut off with the entry in its log: it commits when the others are back, or never.
+            // The leader is partitioned with the entry in its log. The entry commits after the partition
+            // heals, or never.
             let now = self.now;
             for place in self.places.iter_mut().filter(|place| place.uid == uid) {
                 place.group = 7;
                 place.linked = now;
             }
             self.heal_at = Some(now + self.rng.between(100, 2500));
-            self.say(|| "fault: the leader is cut off while it is asked".into());
+            self.trace_event(|| "fault: the leader is partitioned during a request".into());
         }
         self.replicate(etcd, 200);
         if etcd.pending.is_some() {
@@ -319,7 +320,7 @@ impl Model {
             Some(uid)
         });
         let result = match target.filter(|target| etcd.voter(*target)) {
-            Some(target) => self.crown(&mut etcd, target).map(|()| true),
+            Some(target) => self.make_leader(&mut etcd, target).map(|()| true),
             None => Ok(false),
         };
         if result.is_ok() && target.is_some() {

@@ -1,4 +1,4 @@
-//! The ends of certificates and of the authorities that signed them, and what may keep others from being made in time.
+//! Models the expiry of certificates and CAs, and the faults that can delay their renewal.
 
 use quorate_plan::{
     certificates::Source,
@@ -11,26 +11,26 @@ use crate::{
     model::{Model, Place},
 };
 
-/// Until when what a member shows its peers is valid.
+/// The expiry times of a member's peer certificate and its CA.
 #[derive(Clone, Copy, Default)]
 pub struct Ends {
     pub leaf: i64,
-    /// That of the authority which signed it.
+    /// The expiry time of the issuing CA.
     pub authority: i64,
 }
 
-/// What keeps certificates and authorities from being made in time: when there was something of it last.
+/// When the renewal of certificates and of CAs was last blocked.
 #[derive(Clone, Copy, Default)]
 pub struct Hindered {
     pub leaves: i64,
     pub authorities: i64,
 }
 
-/// How long before its end nothing may have been in the way of a certificate, for its end to be nobody else's fault, in ms.
+/// How long before expiry a renewal must have been unblocked for the expiry to count as a bug, in ms.
 const FREE: Hindered = Hindered { leaves: 10_000, authorities: 20_000 };
 
 impl Hindered {
-    /// Whether what a member shows its peers is valid, or ended for a fault that was made to happen.
+    /// Returns whether a member's peer certificate is valid, or expired only because of an injected fault.
     pub fn excuses(self, place: &Place, now: i64) -> bool {
         let excused = |end: i64, last: i64, free: i64| end > now || last + free > end;
         excused(place.ends.leaf, self.leaves, FREE.leaves)
@@ -39,7 +39,7 @@ impl Hindered {
 }
 
 impl Model {
-    /// Whether something keeps a roll from going on that is no member's fault.
+    /// Returns whether a rolling update is blocked by something other than an unhealthy member.
     fn held(&self, etcd: &Etcd) -> bool {
         let differ = |known: &Divergence| matches!(known.outcome, Outcome::Differ(_));
         self.comparisons.known.as_ref().is_some_and(differ) || self.waits_for_pods(etcd)
@@ -52,8 +52,8 @@ impl Model {
         self.places[index].ends = Ends { leaf: leaf.not_after.as_millisecond(), authority };
     }
 
-    /// Remembers what may keep certificates from being made in time. A rotation takes years in life and has seconds here, so
-    /// whatever holds up a roll counts for authorities.
+    /// Records whether renewals are currently blocked. A CA lasts years in production but only seconds here,
+    /// so anything that delays a rolling update counts as blocking its rotation.
     pub fn note_hindrances(&mut self, etcd: &Etcd) {
         let now = self.now;
         let peer = &self.certificates.peer;

@@ -1,11 +1,13 @@
-//! A model of etcd: who leads, whose log holds what, and what becomes of a change of the membership.
+//! A model of etcd: leadership, log replication and membership changes.
 //!
-//! One cluster at a time; its applied member list is the same for everybody. Elections go to a member whose log is up to date
-//! among a quorum of those that vote, so what loses an acknowledged write is a voter that forgot its log.
+//! There is one cluster at a time, and all members share its applied member list. An election is won by a
+//! member whose log is at least as recent as those of a quorum, so an acknowledged write can be lost only if
+//! a voter forgets its log.
 //!
-//! raft allows one uncommitted change, which commits later or never. etcd refuses changes until links are 5 s old
-//! (`--strict-reconfig-check`), takes one learner, refuses peer URLs that are taken, and promotes at 90 %. A removed member
-//! ends by itself. A client port stays shut until there was a leader.
+//! Raft allows one uncommitted membership change, which commits later or never. etcd rejects changes until
+//! connections are 5 s old (`--strict-reconfig-check`), allows one learner, rejects duplicate peer URLs, and
+//! promotes a learner that has 90% of the log. A removed member exits on its own. A member's client port
+//! stays closed until it has seen a leader.
 
 use quorate_plan::{ClusterId, ClusterState, MemberId, Report, quorum, version::Minor};
 
@@ -16,7 +18,7 @@ use crate::{
     versions::{OLD_ENTRIES, Versions},
 };
 
-/// The peer URL of a member that a person added.
+/// The peer URL of a manually added member.
 pub const BY_HAND: &str = "http://10.0.0.9:2380";
 
 pub struct Entry {
@@ -35,7 +37,7 @@ pub enum Change {
     Update { id: MemberId, url: String },
 }
 
-/// A change that is in the leader's log and not committed. raft allows one.
+/// A membership change that is in the leader's log but not committed. Raft allows only one.
 pub struct Pending {
     pub change: Change,
     pub term: u64,
@@ -53,15 +55,15 @@ pub struct Etcd {
     pub elect_at: i64,
     pub quorum_lost: Option<i64>,
     pub pending: Option<Pending>,
-    /// All entries up to here were acknowledged to somebody.
+    /// The index up to which entries were acknowledged to clients.
     pub acked: u64,
     pub versions: Versions,
-    /// The time, for those who compare certificates with it.
+    /// The current time, for checking certificate expiry.
     pub now: i64,
 }
 
 impl Etcd {
-    /// The cluster that members with the state `new` form.
+    /// Returns the cluster that members with the state `new` form.
     pub fn of(admission: &quorate_plan::Admission, places: &[Place], now: i64) -> Self {
         let entries = admission
             .initial_cluster
@@ -115,19 +117,19 @@ impl Etcd {
         places.iter().filter(|place| place.joined && self.voter(place.uid))
     }
 
-    /// The leader's place, if it has a quorum.
+    /// Returns the leader, if it has a quorum.
     pub fn leading<'a>(&self, places: &'a [Place]) -> Option<&'a Place> {
         let leader = places.iter().find(|place| Some(place.uid) == self.leader && place.joined)?;
         let reached = self.up(places).filter(|place| self.linked(leader, place)).count();
         (reached >= quorum(self.voters())).then_some(leader)
     }
 
-    /// The leader, if a linearizable read would be answered.
+    /// Returns the leader, if it can serve linearizable reads.
     pub fn serving<'a>(&self, places: &'a [Place]) -> Option<&'a Place> {
         self.leading(places).filter(|leader| leader.commit >= self.term_start)
     }
 
-    /// What `/readyz` of a voter says.
+    /// Returns the result of a voter's `/readyz` check.
     pub fn ready(&self, place: &Place, places: &[Place]) -> bool {
         self.serving(places).is_some_and(|leader| self.follows(place, leader))
     }
@@ -137,14 +139,15 @@ impl Etcd {
         votes && self.linked(leader, place)
     }
 
-    /// A voter that serves and has its files.
+    /// Returns whether a voter is serving and has its data.
     pub fn healthy(&self, place: &Place, places: &[Place]) -> bool {
         !place.lost() && self.ready(place, places)
     }
 
-    /// What each place answers to Status. A straggler of another attempt would answer for another cluster.
+    /// Returns each member's response to Status. Unlisted members return none, because a leftover process of
+    /// another attempt would report another cluster.
     pub fn reports(&self, places: &[Place]) -> Vec<Option<Report>> {
-        // Found once, not for each member: that would be most of what a pass takes.
+        // Find the leader only once. Finding it for each member would dominate the cost of a pass.
         let leader = self.leading(places);
         let listed = |place: &&Place| self.entry(place.uid).is_some();
         places
@@ -153,7 +156,7 @@ impl Etcd {
             .collect()
     }
 
-    /// What a member answers; nothing before it had a leader.
+    /// Returns a member's response to Status, or `None` until it has seen a leader.
     fn report(&self, place: &Place, leader: Option<&Place>) -> Option<Report> {
         let serving = leader.filter(|leader| leader.commit >= self.term_start);
         let leader = leader.filter(|leader| self.linked(leader, place));
@@ -179,7 +182,7 @@ impl Etcd {
         })
     }
 
-    /// Whether two processes exchange messages.
+    /// Returns whether two processes can exchange messages.
     pub fn linked(&self, one: &Place, other: &Place) -> bool {
         one.group == other.group && talk(self, one, other)
     }
@@ -207,7 +210,7 @@ impl Etcd {
 }
 
 impl Model {
-    /// Time goes by, and etcd goes on.
+    /// Advances the simulated time, and etcd with it.
     pub fn pass_time(&mut self, milliseconds: i64) -> Result<(), Violation> {
         let mut left = milliseconds;
         while left > 0 {
@@ -229,7 +232,7 @@ impl Model {
         Ok(())
     }
 
-    /// Processes that just started open their data, or learn about the cluster from their peers.
+    /// Lets newly started processes open their data, or discover the cluster from their peers.
     fn boot(&mut self) {
         let now = self.now;
         for index in 0..self.places.len() {
@@ -246,7 +249,7 @@ impl Model {
                 self.places[index].exit(now, "wal: crc mismatch");
                 continue;
             }
-            if !place.folder && !place.amnesia {
+            if !place.has_data && !place.amnesia {
                 let admission = place.admission.clone();
                 let fits = admission.is_some_and(|admission| match admission.state {
                     ClusterState::New => true,
@@ -257,9 +260,9 @@ impl Model {
                     continue;
                 }
             }
-            if let Some(words) = self.unfit(&self.places[index]) {
-                self.places[index].exit(now, words);
-                self.cover.hit(if words == OLD_ENTRIES {
+            if let Some(log_line) = self.unfit(&self.places[index]) {
+                self.places[index].exit(now, log_line);
+                self.cover.hit(if log_line == OLD_ENTRIES {
                     "start: old raft entries"
                 } else {
                     "start: refused, version"
@@ -268,13 +271,13 @@ impl Model {
             }
             let place = &mut self.places[index];
             place.form.begin(place.version.minor());
-            place.folder = true;
+            place.has_data = true;
             place.joined = true;
             place.linked = place.linked.max(now);
         }
     }
 
-    /// Whether a peer answers whose member list is the one this member was told.
+    /// Returns whether a reachable peer has the member list that this member was configured with.
     fn confirmed_by_a_peer(&self, index: usize, told: &[quorate_plan::Peer]) -> bool {
         let place = &self.places[index];
         let Some(etcd) = &self.etcd else { return false };
@@ -291,12 +294,12 @@ impl Model {
         self.write(etcd);
         self.replicate(etcd, slice);
         self.follow_versions(etcd);
-        self.look(etcd);
+        self.record_health(etcd);
         self.note_hindrances(etcd);
         Ok(())
     }
 
-    /// A removed member ends once it hears of it; its exit code says nothing.
+    /// Makes removed members exit once they learn of their removal. Their exit code does not show the cause.
     fn end_removed(&mut self, etcd: &Etcd) {
         let Some(group) = etcd.leading(&self.places).map(|leader| leader.group) else { return };
         let now = self.now;
@@ -343,10 +346,10 @@ impl Model {
             return Ok(());
         }
         let elected = fit[self.rng.below(fit.len())];
-        self.crown(etcd, elected)
+        self.make_leader(etcd, elected)
     }
 
-    pub fn crown(&mut self, etcd: &mut Etcd, elected: u32) -> Result<(), Violation> {
+    pub fn make_leader(&mut self, etcd: &mut Etcd, elected: u32) -> Result<(), Violation> {
         let now = self.now;
         etcd.term += 1;
         etcd.leader = Some(elected);
@@ -363,7 +366,7 @@ impl Model {
             etcd.pending = None;
             self.cover.hit("call: never commits");
         }
-        self.say(|| format!("etcd: {name} leads in term {} with {held} entries", etcd.term));
+        self.trace_event(|| format!("etcd: {name} leads in term {} with {held} entries", etcd.term));
         if held < etcd.acked {
             return Err(Violation::new(
                 "acknowledged write lost",
@@ -382,7 +385,8 @@ impl Model {
         }
     }
 
-    /// The leader's log reaches those it reaches, and what a quorum has is committed and applied.
+    /// Replicates the leader's log to the reachable members, and commits and applies the entries that a
+    /// quorum has.
     pub fn replicate(&mut self, etcd: &mut Etcd, slice: i64) {
         let Some(at) = self.places.iter().position(|place| Some(place.uid) == etcd.leader && place.joined)
         else {
@@ -399,7 +403,7 @@ impl Model {
             }
             let Some(entry) = etcd.entries.iter_mut().find(|entry| entry.uid == place.uid) else { continue };
             if index != at {
-                // The leader remembers how far this one was, and counts on it.
+                // The leader remembers this member's progress, and expects it to still have those entries.
                 if place.amnesia && etcd.leader_since < place.linked && place.log.len() == 0 && log.len() > 1
                 {
                     place.exit(self.now, "panic: tocommit(41) is out of range [lastIndex(0)]");
@@ -437,7 +441,7 @@ impl Model {
             self.cover.hit("write acknowledged");
         }
         if let Some(pending) = etcd.pending.take_if(|pending| pending.index <= commit) {
-            self.say(|| format!("etcd: committed {:?}", pending.change));
+            self.trace_event(|| format!("etcd: committed {:?}", pending.change));
             etcd.apply(pending.change);
             if etcd.leader.is_some_and(|leader| !etcd.voter(leader)) {
                 etcd.leader = None;
@@ -446,9 +450,9 @@ impl Model {
         }
     }
 
-    /// Remembers who is healthy now: an operator acts upon what it saw a moment ago.
-    pub fn look(&mut self, etcd: &Etcd) {
-        // Who leads is found once, not for each member: this is most of what a seed takes.
+    /// Records when each member was last healthy, because the operator acts on a slightly stale observation.
+    pub fn record_health(&mut self, etcd: &Etcd) {
+        // Find the leader only once. This function dominates the run time of a seed.
         let leader = etcd.serving(&self.places);
         let ready = |place: &Place| leader.is_some_and(|leader| etcd.follows(place, leader));
         let healthy: Vec<bool> = self.places.iter().map(|place| !place.lost() && ready(place)).collect();

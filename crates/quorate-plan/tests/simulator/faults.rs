@@ -1,4 +1,4 @@
-//! What goes wrong, and what people ask for meanwhile.
+//! Injects faults, spec edits and requests.
 
 use quorate_plan::{
     EtcdVersion, Side,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Model {
-    /// One fault or one edit, by chance.
+    /// Injects one random fault, edit or request.
     pub fn fault(&mut self) {
         self.hindered.authorities = self.now;
         let chosen = self.rng.below(if self.supervised { 130 } else { 122 });
@@ -37,10 +37,11 @@ impl Model {
                 self.cover.hit("fault: start blocked");
                 self.places[index].blocked ^= true;
                 self.kill(index);
-                self.say(|| format!("fault: the port of {name} is taken or freed"));
+                self.trace_event(|| format!("fault: the port of {name} is taken or freed"));
             }
             64..66 => {
-                // All at once, as when a machine goes down; half of the time with what they had on disk.
+                // Many members fail at once, as in a machine failure. Half of the time they also lose their
+                // data.
                 let emptied = self.rng.per_mille(500);
                 for index in 0..self.places.len() {
                     if self.rng.per_mille(700) {
@@ -57,7 +58,7 @@ impl Model {
                 self.desired.size = random_size(&mut self.rng);
                 self.cover.hit("spec: size");
                 let size = self.desired.size;
-                self.say(|| format!("edit: size {size}"));
+                self.trace_event(|| format!("edit: size {size}"));
             }
             74..76 => {
                 self.edit_version();
@@ -67,7 +68,7 @@ impl Model {
                 let number = self.rng.below(3) as i64;
                 self.desired.options = if bad { bad_options() } else { good_options(number) };
                 self.cover.hit(if bad { "spec: bad options" } else { "spec: options" });
-                self.say(|| format!("edit: {} options", if bad { "bad" } else { "good" }));
+                self.trace_event(|| format!("edit: {} options", if bad { "bad" } else { "good" }));
             }
             79..82 => {
                 let everyone = self.rng.per_mille(400);
@@ -77,7 +78,7 @@ impl Model {
                     }
                 }
                 self.cover.hit("request: restart");
-                self.say(|| format!("edit: restart {name}"));
+                self.trace_event(|| format!("edit: restart {name}"));
             }
             82..88 => {
                 let everyone = self.rng.per_mille(200);
@@ -85,7 +86,7 @@ impl Model {
                     place.replace_requested |= everyone || at == index;
                 }
                 self.cover.hit("request: replace");
-                self.say(|| format!("edit: replace {name}"));
+                self.trace_event(|| format!("edit: replace {name}"));
             }
             88..90 => {
                 self.differ(index);
@@ -97,7 +98,7 @@ impl Model {
                 self.storage += 1;
                 self.desired.replaces_misplaced = self.rng.per_mille(700);
                 self.cover.hit("spec: storage");
-                self.say(|| "edit: storage".into());
+                self.trace_event(|| "edit: storage".into());
             }
             95..103 => {
                 let side = if self.rng.per_mille(500) { Side::Peer } else { Side::Client };
@@ -105,31 +106,31 @@ impl Model {
                 *self.desired.tls.get_mut(side) = source;
                 self.desired.client_plaintext = self.rng.per_mille(200);
                 self.cover.hit("spec: TLS");
-                self.say(|| format!("edit: {side} TLS {source:?}"));
+                self.trace_event(|| format!("edit: {side} TLS {source:?}"));
             }
             103..110 => {
                 self.desired.rotate = Some(at(self.now));
                 self.cover.hit("request: rotation");
-                self.say(|| "edit: rotate".into());
+                self.trace_event(|| "edit: rotate".into());
             }
             110..113 => {
                 let side = if self.rng.per_mille(500) { Side::Peer } else { Side::Client };
                 let problem = &mut self.certificates.get_mut(side).problem;
                 *problem = problem.is_none().then(|| "a Secret is missing".to_owned());
                 self.cover.hit("fault: certificates missing");
-                self.say(|| format!("fault: the {side} certificates are missing, or no more"));
+                self.trace_event(|| format!("fault: the {side} certificates go missing or come back"));
             }
             113..117 => self.edit_version(),
             117..119 => self.add_by_hand(),
             122..125 => self.edit_template(),
             125..128 => self.break_sidecar(index),
-            128 => self.spoil_record(),
+            128 => self.damage_record(),
             129 => self.cut_off(),
             _ => {
                 self.end_operator();
                 let down = self.rng.between(1000, 20_000);
                 self.away_until = self.now + down;
-                self.say(|| format!("fault: no operator for {down} ms"));
+                self.trace_event(|| format!("fault: no operator for {down} ms"));
             }
         }
         if self.desired.paused {
@@ -137,7 +138,7 @@ impl Model {
         }
     }
 
-    /// A person adds a learner beside the operator, and does not start it.
+    /// Adds a learner manually, without starting it.
     fn add_by_hand(&mut self) {
         let (uid, formed) = (self.next_uid, self.formed.is_some());
         let free = |etcd: &&mut Etcd| formed && etcd.learners() == 0 && etcd.serving(&self.places).is_some();
@@ -151,38 +152,38 @@ impl Model {
             learner: true,
         });
         self.cover.hit("fault: learner added by hand");
-        self.say(|| "fault: a person adds a learner".into());
+        self.trace_event(|| "fault: a learner is added manually".into());
     }
 
     fn edit_version(&mut self) {
         if self.rng.per_mille(300) {
             self.age_snapshots();
         }
-        // People take a change back, too: to what some member is made for.
+        // Sometimes the edit reverts the spec to the version of an existing member.
         let back = self.rng.per_mille(250);
         let to =
             if back { self.oldest().unwrap_or(self.desired.version) } else { edited_version(&mut self.rng) };
         self.desired.version = to;
         self.cover.hit(if self.refused().is_some() { "spec: version, refused" } else { "spec: version" });
-        self.say(|| format!("edit: version {to}"));
+        self.trace_event(|| format!("edit: version {to}"));
     }
 
-    /// A person puts the spec back where 3.7 meets entries of 3.5 that came after the raft snapshots.
+    /// Reverts the spec, as an administrator would, if 3.7 crashes on 3.5 entries that were written after the
+    /// raft snapshots.
     pub fn put_back(&mut self) {
-        let ended =
-            |place: &Place| matches!(place.process, State::Exited { words, .. } if words == OLD_ENTRIES);
+        let ended = |place: &Place| matches!(place.process, State::Exited { log_line: OLD_ENTRIES, .. });
         if self.desired.version.minor() == Minor::V3_7 && self.places.iter().any(ended) {
             self.desired.version = version("3.6.16");
-            self.say(|| "edit: version 3.6.16, since 3.7 does not start".into());
+            self.trace_event(|| "edit: version 3.6.16, since 3.7 does not start".into());
         }
     }
 
-    /// The oldest version of a member.
+    /// Returns the oldest version among the members.
     fn oldest(&self) -> Option<EtcdVersion> {
         self.places.iter().filter(|place| place.admission.is_some()).map(|place| place.version).min()
     }
 
-    /// Why the members can't become what the spec says.
+    /// Returns why the members cannot move to the version in the spec.
     fn refused(&self) -> Option<TransitionError> {
         let admitted = self.places.iter().filter(|place| place.admission.is_some());
         admitted.map(|place| place.version).find_map(|from| transition(from, self.desired.version).err())
@@ -194,55 +195,55 @@ impl Model {
         if !place.running() {
             return;
         }
-        if place.started && !place.folder && !place.joined {
+        if place.started && !place.has_data && !place.joined {
             self.cover.hit("fault: kill between mark and data");
         }
         place.exit(now, "signal: killed");
         let name = place.name.clone();
         self.cover.hit("fault: kill");
-        self.say(|| format!("fault: {name} is killed"));
+        self.trace_event(|| format!("fault: {name} is killed"));
     }
 
-    /// Its folder is emptied. Most seeds leave a majority its data.
+    /// Empties a member's data directory. Most seeds keep the data of a majority intact.
     pub fn empty(&mut self, index: usize) {
-        if !self.places[index].folder || self.spares(index) {
+        if !self.places[index].has_data || self.spares(index) {
             return;
         }
         let place = &mut self.places[index];
-        place.folder = false;
+        place.has_data = false;
         let running = place.running();
         if !running {
             place.forget();
         }
         let name = place.name.clone();
         self.cover.hit(if running { "fault: emptied, running" } else { "fault: emptied, stopped" });
-        self.say(|| format!("fault: the folder of {name} is emptied"));
+        self.trace_event(|| format!("fault: the data directory of {name} is emptied"));
     }
 
     fn damage(&mut self, index: usize) {
-        if !self.places[index].folder || self.spares(index) {
+        if !self.places[index].has_data || self.spares(index) {
             return;
         }
         self.kill(index);
         self.places[index].corrupt = true;
         self.cover.hit("fault: damaged data");
         let name = self.places[index].name.clone();
-        self.say(|| format!("fault: the files of {name} are damaged"));
+        self.trace_event(|| format!("fault: the files of {name} are damaged"));
     }
 
-    /// Nothing of it exists any more, as after the loss of a disk or a folder deleted by hand.
+    /// Deletes a member entirely, as after a disk failure or the manual deletion of its directory.
     fn vanish(&mut self, index: usize) {
         if self.spares(index) {
             return;
         }
         let gone = self.places.remove(index);
         self.cover.hit("fault: nothing left of a member");
-        self.say(|| format!("fault: nothing of {} is left", gone.name));
+        self.trace_event(|| format!("fault: {} is deleted", gone.name));
     }
 
-    /// Whether this one's data has to stay, for a majority to keep its own.
+    /// Returns whether this member's data must be spared so that a majority keeps its data.
     fn spares(&mut self, index: usize) -> bool {
-        if self.merciless {
+        if self.may_lose_majority {
             return false;
         }
         let before = std::mem::replace(&mut self.places[index].corrupt, true);
@@ -263,7 +264,7 @@ impl Model {
         self.cover.hit("fault: partition");
         let groups: Vec<_> =
             self.places.iter().map(|place| format!("{}:{}", place.name, place.group)).collect();
-        self.say(|| format!("fault: partition {}", groups.join(" ")));
+        self.trace_event(|| format!("fault: partition {}", groups.join(" ")));
     }
 
     fn join(&mut self, index: usize, group: u8, now: i64) {
@@ -274,7 +275,7 @@ impl Model {
         }
     }
 
-    /// A partition ends by itself, and what is spoilt in the record somebody puts right.
+    /// Heals a partition whose time is up, and randomly restores a damaged record.
     pub fn heal(&mut self) {
         if self.record.cluster_id != self.formed && self.rng.per_mille(100) {
             self.record.cluster_id = self.formed;
@@ -284,11 +285,11 @@ impl Model {
             for index in 0..self.places.len() {
                 self.join(index, 0, self.now);
             }
-            self.say(|| "the partition ends".into());
+            self.trace_event(|| "the partition ends".into());
         }
     }
 
-    /// Faults stop: what is lost stays lost, everything else mends.
+    /// Stops injecting faults. Lost data stays lost, and everything else is repaired.
     pub fn calm(&mut self) {
         self.faulty = false;
         self.desired.paused = false;
@@ -297,14 +298,14 @@ impl Model {
             etcd.entries.retain(|entry| entry.url != BY_HAND);
         }
         self.agree();
-        self.mend_pods();
+        self.fix_pods();
         self.calm_certificates();
-        // A person who sees that a snapshot has no room has the volumes replaced.
+        // An administrator who sees a snapshot fail for lack of space has the volumes replaced.
         self.desired.replaces_misplaced |= self.full;
         if self.desired.options == bad_options() {
             self.desired.options = good_options(0);
         }
-        // A person corrects a version that is refused, or takes a change back that has only just begun.
+        // An administrator fixes a rejected version, and sometimes reverts a change that has just started.
         let begun = self.etcd.as_ref().is_some_and(|etcd| etcd.versions.downgrade.is_some());
         if self.refused().is_some() || (begun && self.rng.per_mille(500)) {
             self.desired.version = self.oldest().unwrap_or(self.desired.version);
@@ -316,6 +317,6 @@ impl Model {
             place.blocked = false;
             place.slow = false;
         }
-        self.say(|| "faults stop".into());
+        self.trace_event(|| "faults stop".into());
     }
 }

@@ -1,4 +1,5 @@
-//! What must hold, whatever happens. Each has a name, and is judged by the truth, not by what a decision was shown.
+//! The named invariants. They are checked against the true state, not against what a mutation shows the
+//! planner.
 
 use quorate_plan::{
     Admission, ClusterState, Data, Decision, Incarnation, Listed, Membership, Scheme, Side, Silence, Step,
@@ -28,11 +29,11 @@ pub fn hold(holds: bool, invariant: &'static str, detail: impl FnOnce() -> Strin
     if holds { Ok(()) } else { Err(Violation::new(invariant, detail())) }
 }
 
-/// One decision: how many steps of which kind it may hold, and on what.
+/// Checks which steps a decision contains, and how many of each kind.
 pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     let steps = decision.steps();
     let all = || format!("{steps:?}");
-    // Before a cluster formed there is nothing to disrupt.
+    // Before the cluster has formed, there is nothing to disrupt.
     let formed = world.record.cluster_id.is_some();
     let disrupts = |step: &&Step| match step {
         Step::Stop { .. } | Step::Remove { .. } | Step::MoveLeader { .. } => true,
@@ -85,7 +86,7 @@ fn lost(world: &World, listed: &Listed) -> bool {
     place.is_none_or(|one| one.data_fault().is_some())
 }
 
-/// One step, just before it is carried out. `from` is when the look at the world began.
+/// Checks a step just before it is executed. `from` is when the observation began.
 pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), Violation> {
     let all = || format!("{step:?}");
     let formed = model.formed.is_some();
@@ -151,7 +152,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
     }
 }
 
-/// The places of those that etcd lists.
+/// Returns the members that are in etcd's member list.
 pub fn members(model: &Model) -> impl Iterator<Item = &Place> {
     let listed = |place: &&Place| model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some());
     model.places.iter().filter(listed)
@@ -176,7 +177,7 @@ fn ready_to_vote(
     hold(near, "promoted only when caught up", all)
 }
 
-/// A voter goes for good, and its data with it.
+/// Checks the permanent removal of a voter and its data.
 fn given_up(model: &Model, url: &str, all: impl Fn() -> String) -> Result<(), Violation> {
     let (Some(etcd), Some(place)) = (&model.etcd, model.places.iter().find(|place| place.is_at(url))) else {
         return Ok(());
@@ -189,7 +190,7 @@ fn given_up(model: &Model, url: &str, all: impl Fn() -> String) -> Result<(), Vi
     hold(surplus || !is_bad(&place.options), "nobody is given up for a bad spec", &all)
 }
 
-/// A voter is taken down, for a while or for good.
+/// Checks that a voter may be taken down, temporarily or permanently.
 fn taken_down(model: &Model, from: i64, url: &str, all: impl Fn() -> String) -> Result<(), Violation> {
     let Some(etcd) = &model.etcd else { return Ok(()) };
     let Some(place) = model.places.iter().find(|place| place.is_at(url)) else { return Ok(()) };
@@ -202,7 +203,7 @@ fn taken_down(model: &Model, from: i64, url: &str, all: impl Fn() -> String) -> 
     let told = place.draining.is_some_and(|since| model.now - since >= drain);
     hold(told, "clients are told first", &all)?;
     let settle = model.policy.settle.as_millis() as i64;
-    // Who has no clients disturbs none.
+    // A member that receives no client traffic can go without disturbing clients.
     let young = !place.pod.closed()
         && model.places.iter().any(|other| {
             other.uid != place.uid
@@ -221,7 +222,7 @@ fn taken_down(model: &Model, from: i64, url: &str, all: impl Fn() -> String) -> 
     })
 }
 
-/// What holds of the state itself, after every step and every fault.
+/// Checks the invariants of the state itself, after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
     let ends = |place: &Place| {
         is_bad(&place.options) || place.pod.never_ready() || (!place.joined && model.unfit(place).is_some())
@@ -243,7 +244,7 @@ pub fn state(model: &Model) -> Result<(), Violation> {
     model.etcd.as_ref().map_or(Ok(()), |etcd| trust::understanding(model, etcd))
 }
 
-/// Everything is as wanted, in truth.
+/// Checks that the true state matches the spec.
 pub fn converged(model: &Model) -> Result<(), String> {
     let Some(etcd) = &model.etcd else { return Err("no cluster".into()) };
     let wanted = model.desired.size.get();
@@ -260,7 +261,7 @@ pub fn converged(model: &Model) -> Result<(), String> {
             return Err(format!("{} is not healthy or about to leave", place.name));
         }
         if place.options != model.desired.options || place.version != model.desired.version {
-            return Err(format!("{} is not made from what the spec says", place.name));
+            return Err(format!("{} has other options or another version than the spec", place.name));
         }
         if model.behind(place).is_some() {
             return Err(format!("{} has another podTemplate than the spec says", place.name));
@@ -297,14 +298,14 @@ pub fn converged(model: &Model) -> Result<(), String> {
     }
 }
 
-/// Whether every voter that has its data runs.
+/// Returns whether every voter that has its data is running.
 pub fn intact_run(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return true };
     let idle = |place: &crate::model::Place| !place.lost() && !place.running();
     !etcd.entries.iter().filter(|entry| !entry.learner).filter_map(|e| model.place(e.uid)).any(idle)
 }
 
-/// Whether the data of so many voters is lost that the rest is no quorum.
+/// Returns whether too few voters have their data to form a quorum.
 pub fn majority_lost(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return false };
     let intact = |uid: u32| model.place(uid).is_some_and(|place| !place.lost());

@@ -1,4 +1,4 @@
-//! A raft log as lengths: which term wrote up to which index. What the entries say does not matter here.
+//! A raft log without its contents: only the last index of each term.
 
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 pub struct Log {
@@ -11,7 +11,7 @@ impl Log {
         self.segments.last().map_or(0, |segment| segment.1)
     }
 
-    /// By what votes are given: the term of the last entry, then the length.
+    /// Returns the key that elections compare: the term of the last entry, and then the length.
     pub fn rank(&self) -> (u64, u64) {
         self.segments.last().copied().unwrap_or_default()
     }
@@ -28,7 +28,7 @@ impl Log {
         self.segments.iter().find(|segment| segment.1 >= index).map(|segment| segment.0)
     }
 
-    /// How many entries both have in common.
+    /// Returns the length of the common prefix of both logs.
     pub fn common(&self, other: &Self) -> u64 {
         let mut same = 0;
         for (mine, theirs) in self.segments.iter().zip(&other.segments) {
@@ -43,7 +43,7 @@ impl Log {
         same
     }
 
-    /// Takes over what the leader has, at most `budget` entries, and drops what contradicts it.
+    /// Copies up to `budget` entries from the leader, and drops any conflicting entries.
     pub fn follow(&mut self, leader: &Self, budget: u64) {
         if self == leader {
             return;

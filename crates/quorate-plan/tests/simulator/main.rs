@@ -1,23 +1,27 @@
-//! The decisions over time: a model of etcd's membership and of a platform, driven by seeds through faults and edits, with the
-//! invariants asserted after every step. `docs/simulator.md` says how to run it and how to read a failure.
+//! A deterministic simulation of the planner over time. Each seed drives models of etcd and of a platform
+//! through faults and spec edits, and the invariants are checked after every step. `docs/simulator.md`
+//! explains how to run it and how to read a failure.
 //!
-//! What the models leave out:
+//! The models make these simplifications:
 //!
-//! * All members share one applied member list; real members apply it one by one. A cluster version is agreed on at once.
-//! * Effects are atomic, apart from lost answers. `tests/crash.rs` is about the real effects.
-//! * HashKV is modelled by what comes of it: a comparison tells that a voter's data differ, or nothing where a voter is silent.
-//! * Restored folders, disk space, alarms, certificates of others, authentication and the leader's own transfer at SIGTERM are
-//!   not there, and neither are differences between versions of etcd beside those in `versions.rs`.
-//! * A raft snapshot of a process under 3.6 counts even if a member of 3.5 began again after it, as in the plan: 3.7 then ends
-//!   at one member, and a person puts the spec back.
-//! * A rotation takes seconds here and years in life. An authority that ends while its rotation is held up counts as a fault.
-//! * Clocks do not jump, and one operator runs at a time.
+//! * All members share one applied member list, whereas real members apply changes individually. A cluster
+//!   version is agreed on instantly.
+//! * Effects are atomic, except for lost responses. `tests/crash.rs` covers the real effects.
+//! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
+//!   does not respond.
+//! * Restored data directories, disk space, alarms, external certificates, authentication and leadership
+//!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
+//! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
+//!   crashes on one member, and an administrator reverts the spec.
+//! * A CA lasts seconds here and years in production. A CA that expires while its rotation is blocked counts
+//!   as an injected fault.
+//! * Clocks do not jump, and only one operator runs at a time.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "this is a test, and failing is how a test says that something is wrong"
+    reason = "tests report failures by panicking"
 )]
 
 mod certificates;
@@ -55,15 +59,16 @@ use std::{
 use coverage::Coverage;
 use mutations::{Mutation, TABLE};
 
-/// The seeds of a short run. The suite `simulation` runs 1,500: every event of the model occurs within the first thousand.
+/// The number of seeds in a short run. The `simulation` suite runs 1,500, and every modeled event occurs
+/// within the first 1,000.
 const SEEDS: u64 = 200;
-/// How many seeds a mutation has to be caught within.
+/// The number of seeds within which a mutation must be caught.
 const MUTANT_SEEDS: u64 = 3_000;
 
 fn number(variable: &str) -> Option<u64> {
     env::var(variable)
         .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is no number")))
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
 }
 
 /// Runs `0..seeds` on all cores, and stops soon after the first failure.
@@ -116,15 +121,16 @@ fn the_invariants_hold_for_every_seed() {
     let rate = seeds as f64 / seconds;
     let (steps, passes, longest) = (cover.steps, cover.passes, cover.longest / 1000);
     println!(
-        "simulator: {seeds} seeds, {passes} passes, {steps} steps in {seconds:.1} s ({rate:.0} seeds/s); at rest {longest} s after the last fault at the latest"
+        "simulator: {seeds} seeds, {passes} passes, {steps} steps in {seconds:.1} s ({rate:.0} seeds/s); at \
+         rest {longest} s after the last fault at the latest"
     );
     println!("simulator: {cover}");
     let missing = cover.missing();
     assert!(seeds < 1000 || missing.is_empty(), "never happened: {missing:?}");
 }
 
-/// A broken rule has to break an invariant, or the simulator proves nothing about that rule. Most are broken in few seeds, so
-/// that the one which showed it last is tried before all others.
+/// Every broken rule must violate an invariant, or the simulator proves nothing about that rule. Most
+/// mutations show in only a few seeds, so the seed that last caught each is tried first.
 #[test]
 fn every_mutation_is_caught() {
     if number("QUORATE_SIM_SEED").is_some() {

@@ -1,4 +1,4 @@
-//! What must hold of changes of the minor version, judged by the truth.
+//! The invariants of minor version changes, checked against the true state.
 
 use quorate_plan::{
     EtcdVersion,
@@ -10,7 +10,7 @@ use crate::{
     model::{Model, Place},
 };
 
-/// A member is given another version, just before that is carried out.
+/// Checks a member's version change just before it is executed.
 pub fn renewed(model: &Model, place: &Place, to: EtcdVersion) -> Result<(), Violation> {
     let (from, minor) = (place.version, to.minor());
     if model.formed.is_none() || from == to {
@@ -29,16 +29,17 @@ pub fn renewed(model: &Model, place: &Place, to: EtcdVersion) -> Result<(), Viol
     let first = !members(model).any(|other| other.minor() == minor);
     hold(!first || model.snapshot_kept(minor), "a snapshot is kept before another minor version", what)?;
     if minor == Minor::V3_7 {
-        let snapped = !place.folder || place.form.snapped_under_3_6;
+        let snapped = !place.has_data || place.form.snapped_under_3_6;
         hold(snapped, "3.7 only after a raft snapshot under 3.6", what)?;
     }
-    if minor < from.minor() && place.folder {
+    if minor < from.minor() && place.has_data {
         let agreed = model.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
         let above = [agreed, place.form.cluster, place.form.storage].into_iter().any(|one| one > Some(minor));
         hold(!above, "a downgrade is enabled before the first goes down", || {
             let (cluster, storage) = (place.form.cluster, place.form.storage);
             format!(
-                "{}: the cluster is at {agreed:?}, its data at {cluster:?} in the form of {storage:?}",
+                "{}: the cluster version is {agreed:?}, the member has {cluster:?} and storage version \
+                 {storage:?}",
                 what()
             )
         })?;
@@ -46,7 +47,7 @@ pub fn renewed(model: &Model, place: &Place, to: EtcdVersion) -> Result<(), Viol
     Ok(())
 }
 
-/// What holds after every step and every fault.
+/// Checks the members' versions after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
     let minors = || members(model).filter(|place| place.admission.is_some()).map(Place::minor);
     let ends = minors().min().zip(minors().max());
@@ -55,7 +56,7 @@ pub fn state(model: &Model) -> Result<(), Violation> {
     })
 }
 
-/// Everything is as wanted.
+/// Checks the versions of a settled cluster.
 pub fn at_rest(model: &Model) -> Result<(), Violation> {
     let Some(etcd) = &model.etcd else { return Ok(()) };
     let wanted = model.desired.version.minor();
@@ -67,7 +68,7 @@ pub fn at_rest(model: &Model) -> Result<(), Violation> {
         return left(format!("the cluster version is {:?}, not {wanted}", etcd.versions.cluster));
     }
     match members(model).find(|place| place.form.storage != Some(wanted)) {
-        Some(place) => left(format!("the data of {} has the form of {:?}", place.name, place.form.storage)),
+        Some(place) => left(format!("{} has storage version {:?}", place.name, place.form.storage)),
         None => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! What is simulated: the places of members, the etcd they form, the spec, the record, and the time.
+//! The simulated state: the members on the platform, the etcd cluster, the spec, the record and the time.
 
 use std::{collections::HashSet, fmt::Write as _};
 
@@ -21,17 +21,17 @@ use crate::{
     versions::Form,
 };
 
-/// One incarnation on the platform, with the etcd process in it.
+/// A member on the platform, with its etcd process.
 pub struct Place {
     pub uid: u32,
     pub name: MemberName,
     pub created: i64,
     pub version: EtcdVersion,
     pub options: EtcdOptions,
-    /// The storage of the spec when it was made.
+    /// The generation of `spec.storage` that the member was created with.
     pub storage: u64,
     pub transport: Transport,
-    /// What its process was started with: it learns of no authority later.
+    /// The transport that the process was started with. It never loads CAs afterward.
     pub started_with: Transport,
     pub leaf: Sides<Option<LeafFacts>>,
     pub ends: Ends,
@@ -43,35 +43,35 @@ pub struct Place {
     pub restart_requested: Option<i64>,
     pub replace_requested: bool,
     pub process: State,
-    /// Written down before the first start.
+    /// Whether the member was ever started. Recorded before the first start.
     pub started: bool,
-    /// Whether the files are in the folder. A process whose folder was emptied runs on until it ends.
-    pub folder: bool,
-    /// The files are damaged: each start ends, and says so.
+    /// Whether the data directory has its files. A process keeps running after its directory is emptied.
+    pub has_data: bool,
+    /// Whether the files are corrupt, so that every start fails with a corresponding log message.
     pub corrupt: bool,
-    /// Its next starts fail for a reason of its surroundings.
+    /// Whether starts fail for an external reason.
     pub blocked: bool,
-    /// It started on an emptied folder, so it may vote for anybody.
+    /// Whether the member started on an emptied data directory, so that it may vote for any candidate.
     pub amnesia: bool,
-    /// The process has opened its data and talks to its peers.
+    /// Whether the process has opened its data and communicates with its peers.
     pub joined: bool,
     pub boot_at: i64,
-    /// How often it ended in a row, up to its last start.
+    /// The number of consecutive exits before the last start.
     pub ended: u32,
-    /// It had a leader since it started; before that its client port is closed.
+    /// Whether the process has seen a leader. Its client port is closed until then.
     pub served: bool,
-    /// Since when its links can be up.
+    /// The earliest time at which its current connections could have been established.
     pub linked: i64,
-    /// Members of one group reach each other.
+    /// The network partition. Only members of the same group can reach each other.
     pub group: u8,
-    /// Catches up slowly, as over a thin link.
+    /// Whether the member catches up slowly, as over a slow link.
     pub slow: bool,
     pub log: Log,
     pub commit: u64,
     pub form: Form,
-    /// When it was last a healthy voter in truth.
+    /// When the member was last a healthy voter in the true state.
     pub healthy_at: i64,
-    /// What it said last, to be told again by a stale probe.
+    /// The last report, which a stale probe returns again.
     pub said: Option<(i64, Report)>,
 }
 
@@ -79,7 +79,7 @@ pub struct Place {
 pub enum State {
     NotStarted,
     Running { since: i64 },
-    Exited { at: i64, failures: u32, words: &'static str },
+    Exited { at: i64, failures: u32, log_line: &'static str },
     Blocked { at: i64 },
 }
 
@@ -89,50 +89,50 @@ pub struct Model {
     pub places: Vec<Place>,
     pub etcd: Option<Etcd>,
     pub record: Record,
-    /// The ID under which the cluster was recorded to have formed, whatever became of the record.
+    /// The cluster ID that was recorded at bootstrap, even if the record has been damaged since.
     pub formed: Option<ClusterId>,
     pub desired: Desired,
-    /// The storage of the spec: it counts its edits.
+    /// The generation of `spec.storage`.
     pub storage: u64,
-    /// Whether no snapshot has room on volumes of a former one.
+    /// Whether volumes of earlier storage generations are too small for a snapshot.
     pub full: bool,
-    /// Whether the platform starts members by itself.
+    /// Whether the platform restarts members on its own.
     pub supervised: bool,
-    /// The `podTemplate` of the spec there: it counts its edits.
+    /// The generation of `spec.podTemplate`.
     pub template: u64,
-    /// Whether a node has to be added for each new place.
+    /// Whether every new member has to wait for a node to be provisioned.
     pub slow_nodes: bool,
     pub policy: Policy,
-    /// The authorities; certificates are with those who hold them.
+    /// The CAs. Leaf certificates are stored with their holders.
     pub certificates: Sides<Certificates>,
     pub client_leaf: Sides<Option<LeafFacts>>,
     pub snapshots: Vec<Kept>,
-    /// Whether they lie on the volume of the member that was asked.
+    /// Whether snapshots are stored on the volume of the member that took them.
     pub snapshots_on_volumes: bool,
-    /// Hardly anybody writes.
+    /// Whether the write load is very low.
     pub quiet: bool,
-    /// Whether certificates are made anew before they end, as the platforms do.
+    /// Whether certificates are renewed before they expire, as on the real platforms.
     pub renews: bool,
     pub hindered: Hindered,
-    /// Every name that was ever given to a place.
+    /// Every member name that was ever used.
     pub names: HashSet<MemberName>,
-    /// Whether whoever starts etcd refuses an emptied folder, as the platforms do.
+    /// Whether etcd is kept from starting on an emptied data directory, as on the real platforms.
     pub guard: bool,
-    /// Whether faults still happen.
+    /// Whether faults are still being injected.
     pub faulty: bool,
-    /// When the partition there is will heal.
+    /// When the current partition heals.
     pub heal_at: Option<i64>,
-    /// Until when nothing passes.
+    /// Until when the operator is down.
     pub away_until: i64,
-    /// Until when the operator reaches no member.
+    /// Until when the operator cannot reach any member.
     pub cut_off_until: i64,
-    /// Faults may take the data of a majority.
-    pub merciless: bool,
+    /// Whether faults may destroy the data of a majority.
+    pub may_lose_majority: bool,
     pub comparisons: Comparisons,
     pub next_uid: u32,
     pub cover: Coverage,
     pub trace: Option<String>,
-    /// The last line of the trace: waiting is told once.
+    /// The last line of the trace, to suppress repetitions.
     said: String,
 }
 
@@ -140,7 +140,7 @@ impl Model {
     pub fn new(seed: u64, traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let size = random_size(&mut rng);
-        let merciless = rng.per_mille(250);
+        let may_lose_majority = rng.per_mille(250);
         let tls = Sides { peer: random_source(&mut rng), client: random_source(&mut rng) };
         let version = random_version(&mut rng);
         let (quiet, snapshots_on_volumes) = (rng.per_mille(400), rng.per_mille(500));
@@ -179,7 +179,7 @@ impl Model {
             supervised,
             template: 0,
             slow_nodes,
-            // Shorter than in life where only the order of events matters.
+            // These are shorter than in production, because only the order of events matters.
             policy: Policy {
                 learner: std::time::Duration::from_secs(40),
                 back_off: std::time::Duration::from_secs(8),
@@ -200,7 +200,7 @@ impl Model {
             heal_at: None,
             away_until: 0,
             cut_off_until: 0,
-            merciless,
+            may_lose_majority,
             comparisons: Comparisons::default(),
             next_uid: 1,
             cover: Coverage::default(),
@@ -209,7 +209,7 @@ impl Model {
         }
     }
 
-    pub fn say(&mut self, what: impl FnOnce() -> String) {
+    pub fn trace_event(&mut self, what: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             let (since, what) = (self.now - 1_000_000, what());
             if what != self.said {
@@ -227,7 +227,7 @@ impl Model {
         self.places.iter().find(|place| place.uid == uid)
     }
 
-    /// How the platform shows a place.
+    /// Returns a member as the platform reports it.
     pub fn incarnation(&self, place: &Place, report: Option<Report>) -> Incarnation {
         let (peer_url, second_peer_url) = place.urls();
         Incarnation {
@@ -242,23 +242,24 @@ impl Model {
             admission: place.admission.clone(),
             process: match (self.unready(place), &place.process) {
                 (Some(since), _) => Process::Blocked { why: "its Pod is not ready".into(), at: at(since) },
-                // The guard waits for the word, and the kubelet only knows that a process runs.
+                // The guard is waiting to be told to start etcd, and the kubelet reports only a running
+                // process.
                 (None, State::NotStarted) if self.is_cut_off() => {
                     Process::Running { since: at(place.created) }
                 }
                 (None, State::NotStarted) => Process::NotStarted,
                 (None, State::Running { since }) => Process::Running { since: at(*since) },
-                (None, State::Exited { at: when, failures, words }) => {
-                    Process::Exited { at: at(*when), failures: *failures, last_words: (*words).to_owned() }
+                (None, State::Exited { at: when, failures, log_line }) => {
+                    Process::Exited { at: at(*when), failures: *failures, last_words: (*log_line).to_owned() }
                 }
                 (None, State::Blocked { at: when }) => {
                     Process::Blocked { why: "its port is taken".into(), at: at(*when) }
                 }
             },
             data: match self.is_cut_off() {
-                // What was never recorded nobody can say.
+                // While the members are unreachable, only what has been recorded is known.
                 true => Data { started: place.started && self.formed.is_some(), present: place.started },
-                false => Data { started: place.started, present: place.folder },
+                false => Data { started: place.started, present: place.has_data },
             },
             supervised: self.supervised,
             behind: self.behind(place),
@@ -282,37 +283,37 @@ impl Place {
         matches!(self.process, State::Running { .. })
     }
 
-    /// The process ends. What was only in its open files goes with it.
-    pub fn end(&mut self, now: i64, failures: u32, words: &'static str) {
-        self.process = State::Exited { at: now, failures, words };
+    /// Stops the process. Data that existed only in its open files is lost.
+    pub fn end(&mut self, now: i64, failures: u32, log_line: &'static str) {
+        self.process = State::Exited { at: now, failures, log_line };
         self.ended = failures;
         self.joined = false;
         self.served = false;
         self.form.end();
-        if !self.folder {
+        if !self.has_data {
             self.forget();
         }
     }
 
-    /// Its files are gone, and no process has them open.
+    /// Drops the member's data, once its files are deleted and no process has them open.
     pub fn forget(&mut self) {
         self.log = Log::default();
         self.commit = 0;
         self.form = Form::default();
     }
 
-    /// It ends by itself, or is killed.
-    pub fn exit(&mut self, now: i64, words: &'static str) {
+    /// Makes the process crash or be killed.
+    pub fn exit(&mut self, now: i64, log_line: &'static str) {
         let failures = match self.process {
             State::Running { since } if now - since > 10_000 => 1,
             _ => self.ended + 1,
         };
-        self.end(now, failures, words);
+        self.end(now, failures, log_line);
     }
 
-    /// Its data is lost for good, whether or not a process still has it open.
+    /// Returns whether the data is permanently lost, even if a process still has the files open.
     pub fn lost(&self) -> bool {
-        self.corrupt || (self.started && !self.folder)
+        self.corrupt || (self.started && !self.has_data)
     }
 }
 
@@ -324,19 +325,20 @@ pub fn version(text: &str) -> EtcdVersion {
     text.parse().unwrap()
 }
 
-/// A version that a cluster may begin with.
+/// Returns a random initial version for a cluster.
 pub fn random_version(rng: &mut Rng) -> EtcdVersion {
     version(["3.5.35", "3.6.16", "3.6.16", "3.6.17", "3.7.3"][rng.below(5)])
 }
 
-/// A version that somebody writes into the spec: of the next minor version, of one that is too far or of one too old.
+/// Returns a random version for a spec edit. It may be valid, skip a minor version, or be below a version
+/// floor.
 pub fn edited_version(rng: &mut Rng) -> EtcdVersion {
     let common = ["3.5.35", "3.5.36", "3.6.16", "3.6.16", "3.6.17", "3.7.3", "3.7.3"];
     let old = ["3.5.31", "3.6.10"];
     version(if rng.per_mille(100) { old[rng.below(2)] } else { common[rng.below(7)] })
 }
 
-/// Options that etcd starts with; those of different numbers differ, and no two of their times go together.
+/// Returns valid options. Different numbers give different options with mutually incompatible timing.
 pub fn good_options(number: i64) -> EtcdOptions {
     let (heartbeat, election) = [(100, 1_000), (500, 5_000), (2_000, 50_000)][number as usize];
     EtcdOptions {
@@ -347,7 +349,7 @@ pub fn good_options(number: i64) -> EtcdOptions {
     }
 }
 
-/// Options with which etcd ends at every start.
+/// Returns options that make etcd exit on every start.
 pub fn bad_options() -> EtcdOptions {
     EtcdOptions { extra_args: [("no-such-flag".into(), String::new())].into(), ..EtcdOptions::default() }
 }
@@ -356,12 +358,12 @@ pub fn random_source(rng: &mut Rng) -> Source {
     if rng.per_mille(500) { Source::Managed } else { Source::None }
 }
 
-/// Whether etcd ends at every start with these options.
+/// Returns whether these options make etcd exit on every start.
 pub fn is_bad(options: &EtcdOptions) -> bool {
     !options.extra_args.is_empty()
 }
 
-/// Whether a member with the one options may lead one with the others, and the other way round.
+/// Returns whether either of two members with these options can be the leader of the other.
 pub fn go_together(one: &EtcdOptions, other: &EtcdOptions) -> bool {
     let heartbeat = |of: &EtcdOptions| of.heartbeat_interval.unwrap_or(100);
     let election = |of: &EtcdOptions| of.election_timeout.unwrap_or(1_000);

@@ -1,4 +1,5 @@
-//! Rules of the plan, each broken alone by distorting what it is shown or what it answers: does an invariant notice?
+//! Mutations that each break one planner rule by distorting its input or output. An invariant must catch each
+//! of them.
 
 mod versions;
 
@@ -9,8 +10,8 @@ use quorate_plan::{
     transport::Listen,
 };
 
-/// Makes the enum and [`TABLE`] from one row for each: what it breaks, an invariant that has to notice, and the seed that
-/// showed it last, which is tried first.
+/// Generates [`Mutation`] and [`TABLE`]. Each row has a description, the invariant that must catch the
+/// mutation, and the seed that last caught it, which is tried first.
 macro_rules! mutations {
     ($(#[doc = $breaks:literal] $name:ident: $invariant:literal, $seed:literal;)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,21 +26,21 @@ macro_rules! mutations {
 mutations! {
     /// Every voter looks healthy.
     GateOff: "the rest is a quorum", 1;
-    /// Data looks present, and whoever starts etcd does not check it.
+    /// Data looks present, and is not checked before etcd starts.
     GuardOff: "no start on an emptied folder", 1;
-    /// The same, judged only by what becomes of the data.
+    /// Like `GuardOff`, but detected only by its effect on the data.
     GuardOffUnseen: "acknowledged write lost", 113;
-    /// Learners are told the state `new`.
+    /// Learners get the state `new`.
     NewAfterFormed: "state new only before the cluster formed", 0;
     /// The record looks empty.
     NotFormed: "wiped only after the removal was read back", 1;
     /// `Drain` is dropped.
     DrainSwallowed: "comes to rest when faults stop", 0;
-    /// The time for clients to leave is zero.
+    /// The drain delay is zero.
     DrainNotWaitedFor: "clients are told first", 0;
     /// Learners are missing from the list.
     LearnerHidden: "one learner", 0;
-    /// An add whose answer was lost is not looked up.
+    /// A learner is not recognized after the response to adding it was lost.
     LostAddForgotten: "one learner", 0;
     /// Every learner looks caught up.
     PromoteAtOnce: "promoted only when caught up", 0;
@@ -51,7 +52,7 @@ mutations! {
     DeadTakenForRemoved: "wiped only after the removal was read back", 2;
     /// A replacement begins with the new member.
     AddBeforeRemove: "comes to rest when faults stop", 0;
-    /// A list that no member confirmed counts.
+    /// An unconfirmed member list is treated as confirmed.
     HearsayTrusted: "unconfirmed list", 20;
     /// Two members are stopped together.
     TwoAtOnce: "one disruptive step", 0;
@@ -59,7 +60,7 @@ mutations! {
     LeaderMistaken: "leadership is handed over first", 0;
     /// The pause between two disruptions is zero.
     NoPause: "a pause between two", 1;
-    /// `spec.paused` is not looked at.
+    /// `spec.paused` is ignored.
     PausedIgnored: "paused", 10;
     /// `Remove` is dropped.
     RemoveSwallowed: "comes to rest when faults stop", 0;
@@ -73,77 +74,78 @@ mutations! {
     ChangeWhileLearning: "one membership change", 17;
     /// `Recreate` is dropped.
     RenewSwallowed: "comes to rest when faults stop", 1;
-    /// A member that is started again takes what the spec says now.
+    /// A restarted member gets the current spec.
     StartedOnTheNewSpec: "a bad spec reaches one member", 9;
-    /// A roll gives members the election timeout and heartbeat of the spec at once.
+    /// A rolling update applies the desired election timeout and heartbeat interval directly.
     TimesAtOnce: "times go together", 8;
-    /// A new member gets the election timeout and heartbeat of the spec at once.
+    /// A new member gets the desired election timeout and heartbeat interval directly.
     JoinedOnTheNewSpec: "times go together", 8;
-    /// Members on other volumes than those of the spec look right.
+    /// Members with outdated volumes look up to date.
     MisplacedUnseen: "settles only when all is as wanted", 0;
-    /// Members go from plain text to TLS alone in one roll.
+    /// Peer listeners switch from plaintext to TLS-only in a single round.
     RoundSkipped: "every listed URL has a scheme that all members have", 9;
-    /// Members in plain text look as if they listened both ways.
+    /// Plaintext members look as if they listened on both schemes.
     UrlBeforeAllListen: "every listed URL has a scheme that all members have", 285;
-    /// Whoever makes a new member takes the cluster for one without TLS.
+    /// The cluster looks like a plaintext cluster while a member is added.
     JoinedInPlainText: "every listed URL has a scheme that all members have", 1;
-    /// Every member looks as if it trusted every authority.
+    /// Every member looks as if it trusted every CA.
     UsedBeforeAllTrust: "everybody trusts who signs", 3;
-    /// Every certificate looks signed by the authority that signs now.
+    /// Every certificate looks as if the current CA issued it.
     DroppedBeforeReissued: "nothing is left that it signed", 9;
-    /// The time for clients to fetch certificates is zero.
+    /// The delay for clients to load certificates is zero.
     SpreadNotWaitedFor: "clients get the time to fetch", 3;
     /// Certificates never look missing.
     MissingSecretUnseen: "hands off while certificates are missing", 8;
-    /// A roll leaves members trust in the newest authority alone.
+    /// A rolling update makes members trust only the newest CA.
     TrustReplaced: "members that are up talk to each other", 8;
-    /// Clients' listeners go from plain text to TLS alone in one roll.
+    /// Client listeners switch from plaintext to TLS-only in a single round.
     ClientRoundSkipped: "clients reach all members under one scheme", 1;
-    /// Certificates are made once, and never anew.
+    /// Certificates are never renewed.
     LeavesNotRenewed: "mutually trusting healthy voters are a quorum", 6;
-    /// No authority looks as if it ended.
+    /// CAs look as if they never expired.
     AuthorityNeverDue: "mutually trusting healthy voters are a quorum", 539;
-    /// A snapshot for each version looks taken.
+    /// A snapshot appears to exist for every version.
     SnapshotNotWaitedFor: "a snapshot is kept before another minor version", 1;
     /// Every process looks as if it took a raft snapshot.
     RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 326;
-    /// A downgrade looks enabled, and followed by all data.
+    /// A downgrade looks enabled, and all storage versions look lowered.
     DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 22;
     /// No downgrade looks enabled once all members have the version of the spec.
     DowngradeForgotten: "nothing of a downgrade is left", 1;
-    /// Members that can't get the version of the spec look as if they could.
+    /// A rejected version change looks valid.
     RefusalIgnored: "a refused version touches nobody", 58;
-    /// A new member gets the version of the spec at once.
+    /// A new member gets the desired version directly.
     JoinedInNewVersion: "minor versions are neighbours", 182;
-    /// Data that differ look the same.
+    /// Diverged data looks identical.
     DifferenceUnseen: "nobody is given up while the data differ", 15;
-    /// Every member that ends seems to have had no room.
+    /// Every exit looks as if a full disk caused it.
     FullDiskAssumed: "nobody is given up for a bad spec", 46;
-    /// No member looks as if clients had been sent to it.
+    /// No member looks as if it had served clients.
     ClientsForgotten: "wiped only after the removal was read back", 592;
-    /// A member that a person added looks like one of Quorate's.
+    /// A manually added member looks like a member that Quorate created.
     AddedByHandTakenForOwn: "what a person added is left alone", 11;
-    /// Members that can't be reached look as if they said that they have no leader.
+    /// Unreachable members look as if they reported having no leader.
     UnheardTakenForFailed: "no cluster is given up unheard", 327;
 }
 
 impl Mutation {
-    /// Whether whoever starts etcd still refuses an emptied folder by itself.
+    /// Returns whether etcd is still kept from starting on an emptied data directory.
     pub fn keeps_guard(self) -> bool {
         !matches!(self, Mutation::GuardOff | Mutation::GuardOffUnseen)
     }
 
-    /// Whether the platform still makes certificates anew.
+    /// Returns whether the platform still renews certificates.
     pub fn keeps_renewal(self) -> bool {
         self != Mutation::LeavesNotRenewed
     }
 
-    /// Whether nobody looks at decisions and steps, so that only what becomes of the data counts.
+    /// Returns whether the checks of decisions and steps are skipped, so that only the effect on the data
+    /// counts.
     pub fn unseen(self) -> bool {
         self == Mutation::GuardOffUnseen
     }
 
-    /// Distorts what the plan is shown.
+    /// Distorts the planner's input.
     pub fn before(self, world: &mut World, now: Timestamp) {
         match self {
             Mutation::GateOff => pretend_healthy(world),
@@ -245,7 +247,7 @@ impl Mutation {
         }
     }
 
-    /// Distorts what the plan answers.
+    /// Distorts the planner's decision.
     pub fn after(self, decision: &mut Decision, world: &World) {
         let Decision::Act { steps, operation, .. } = decision else { return };
         match self {
@@ -323,7 +325,7 @@ impl Mutation {
     }
 }
 
-/// A member that is started again takes what the spec says now.
+/// Recreates a member from the current spec whenever it is restarted.
 fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
     let [Step::Start { name, .. }] = steps.as_slice() else { return };
     let Some(one) = world.incarnations.iter().find(|one| one.name == *name) else { return };
@@ -331,7 +333,7 @@ fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
     steps.insert(0, Step::Recreate { name: name.clone(), recipe });
 }
 
-/// The same URL under another scheme.
+/// Returns `url` with the scheme and port of `scheme`.
 fn under(url: &str, scheme: Scheme) -> String {
     match scheme {
         Scheme::Http => url.replace("https", "http").replace("2383", "2380"),
@@ -340,7 +342,7 @@ fn under(url: &str, scheme: Scheme) -> String {
     }
 }
 
-/// Whoever makes a new member looks at a cluster that knows no TLS.
+/// Hides TLS from the planner while voters are missing.
 fn pretend_plain_while_joining(world: &mut World) {
     let Membership::Known(list) = &mut world.membership else { return };
     if list.iter().filter(|one| !one.learner).count() >= world.desired.size.get() {
@@ -355,7 +357,7 @@ fn pretend_plain_while_joining(world: &mut World) {
     }
 }
 
-/// What the spec says now.
+/// Returns the member template for the current spec.
 fn recipe(world: &World, transport: &Transport) -> Recipe {
     Recipe {
         version: world.desired.version,
@@ -427,7 +429,7 @@ fn mistake_leader(world: &mut World) {
     }
 }
 
-/// Leaves out the round of a move to TLS in which a side listens in both ways.
+/// Skips the round of a switch to TLS in which members listen on both schemes.
 fn skip_round(steps: &mut [Step], world: &World, side: Side) {
     for step in steps {
         if let Step::Recreate { recipe, .. } = step {

@@ -1,5 +1,5 @@
-//! The operator as an engine runs it: observe, decide, carry the steps out in order, stop at the first that fails.
-//! It keeps nothing from one pass to the next, so ending it is nothing but not going on.
+//! A model of the reconciler: observe, decide, and execute the steps in order until one fails. A pass keeps
+//! no state for the next, so a crash is modeled by abandoning the pass.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +30,12 @@ impl Model {
                 ruling
             }
         };
-        // Chance first: a traced run has to be the same run.
+        // Draw the random number first, so that tracing does not change the run.
         if self.rng.per_mille(20) || self.trace.is_some() {
-            let words = status::describe(&world, &decision, None, None, at(self.now));
-            assert_eq!(words.conditions.len(), 8, "every condition is there");
+            let described = status::describe(&world, &decision, None, None, at(self.now));
+            assert_eq!(described.conditions.len(), 8, "all conditions are present");
         }
-        self.say(|| {
+        self.trace_event(|| {
             let rule =
                 rule.map(|rule| format!("\n{:>11}rule {}: {}", "", rule.name, rule.why)).unwrap_or_default();
             format!("decided: {} {}{rule}", kinds(&decision), decision.reason())
@@ -47,7 +47,7 @@ impl Model {
         for step in decision.steps() {
             if self.faulty && self.rng.per_mille(10) {
                 self.cover.hit("operator crashed before an effect");
-                self.say(|| format!("fault: the operator ends before {}", step.kind()));
+                self.trace_event(|| format!("fault: the operator crashes before {}", step.kind()));
                 self.end_operator();
                 break;
             }
@@ -57,12 +57,12 @@ impl Model {
             let answer = self.carry_out(step)?;
             self.cover.steps += 1;
             self.count(&decision, step);
-            self.say(|| format!("    {} {}: {answer:?}", step.kind(), step.member()));
-            self.look_around();
+            self.trace_event(|| format!("    {} {}: {answer:?}", step.kind(), step.member()));
+            self.refresh_health();
             invariants::state(self)?;
             if self.faulty && self.rng.per_mille(10) {
                 self.cover.hit("operator crashed after an effect");
-                self.say(|| format!("fault: the operator ends after {}", step.kind()));
+                self.trace_event(|| format!("fault: the operator crashes after {}", step.kind()));
                 self.end_operator();
                 break;
             }
@@ -77,9 +77,9 @@ impl Model {
         Ok(decision)
     }
 
-    fn look_around(&mut self) {
+    fn refresh_health(&mut self) {
         if let Some(etcd) = self.etcd.take() {
-            self.look(&etcd);
+            self.record_health(&etcd);
             self.etcd = Some(etcd);
         }
     }
@@ -87,22 +87,22 @@ impl Model {
     fn count(&mut self, decision: &Decision, step: &Step) {
         let kind = decision.operation().map(|operation| operation.kind);
         match step {
-            Step::Remove { .. } if decision.reason().contains("the storage of the spec") => {
+            Step::Remove { .. } if decision.reason().contains("have the desired storage") => {
                 self.cover.hit("replacement for storage");
             }
             Step::Remove { .. } if kind == Some(plan::OperationKind::Replace) => {
                 self.cover.hit("replacement of lost data");
             }
-            Step::Remove { .. } if decision.reason().contains("are wanted") => self.cover.hit("scale in"),
+            Step::Remove { .. } if decision.reason().contains("to scale in") => self.cover.hit("scale in"),
             Step::Remove { .. } => self.cover.hit("learner given up"),
             _ => {}
         }
     }
 
-    /// What a pass sees, and since when it is true.
+    /// Returns the observed state, and the time of its oldest part.
     fn observe(&mut self) -> Result<(World, i64), Violation> {
         let mut from = self.now;
-        self.look_around();
+        self.refresh_health();
         let membership = self.member_list();
         if self.faulty && self.rng.per_mille(100) {
             let slice = self.rng.between(1, 300);
@@ -163,7 +163,7 @@ impl Model {
         Ok((world, from))
     }
 
-    /// What is asked only while the minor version is about to change.
+    /// Removes the report fields that are queried only before a minor version change, unless they are due.
     fn asked(&mut self, index: usize, report: Option<Report>) -> Option<Report> {
         let (own, wanted) = (self.places[index].version, self.desired.version);
         let mut report = report?;

@@ -1,4 +1,4 @@
-//! What etcd refuses at once: the rules of its `--strict-reconfig-check`.
+//! The membership changes that etcd rejects immediately, following `--strict-reconfig-check`.
 
 use crate::{
     etcd::{Change, Entry, Etcd},
@@ -10,7 +10,7 @@ impl Etcd {
         from.uid == to.uid || (to.joined && self.linked(from, to) && now - from.linked.max(to.linked) >= 5000)
     }
 
-    /// Why it refuses a change.
+    /// Returns etcd's error for a change, or `None` if etcd accepts it.
     pub fn refuses(
         &self,
         change: &Change,

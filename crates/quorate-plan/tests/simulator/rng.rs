@@ -1,4 +1,4 @@
-//! Chance from a seed: splitmix64, so that a seed means the same run on every machine.
+//! A seeded random number generator (splitmix64), so that a seed produces the same run on every machine.
 
 pub struct Rng(u64);
 
@@ -15,17 +15,17 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number from 0 to `n - 1`; 0 for an empty range.
+    /// Returns a number from 0 to `n - 1`, or 0 for an empty range.
     pub fn below(&mut self, n: usize) -> usize {
         if n == 0 { 0 } else { (self.next() % n as u64) as usize }
     }
 
-    /// A number from `low` to `high - 1`.
+    /// Returns a number from `low` to `high - 1`.
     pub fn between(&mut self, low: i64, high: i64) -> i64 {
         low + self.below((high - low) as usize) as i64
     }
 
-    /// True `n` times in a thousand.
+    /// Returns true with a probability of `n` in 1,000.
     pub fn per_mille(&mut self, n: usize) -> bool {
         self.below(1000) < n
     }

@@ -1,4 +1,4 @@
-//! One seed from nothing to rest: faults for a while, then none, until everything is as wanted.
+//! Runs one seed: a period with faults, and then a period without faults until the cluster settles.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -13,9 +13,9 @@ use crate::{
     mutations::Mutation,
 };
 
-/// Rest has to be reached within this time after the last fault, in ms.
+/// The time after the last fault within which the cluster must settle, in ms.
 const PATIENCE: i64 = 900_000;
-/// And has to last this long.
+/// How long the cluster must stay settled, in ms.
 const REST: i64 = 10_000;
 
 pub struct Failure {
@@ -35,9 +35,10 @@ impl Failure {
     }
 }
 
-/// Runs a seed; a second time with a trace if it fails, since nothing is written down before.
+/// Runs a seed. If an untraced run fails, it is repeated with tracing.
 ///
-/// A mutation comes with the one invariant that is looked for; that it breaks others, too, is no news, and nobody reads how.
+/// For a mutation, only the given invariant counts. Other violations are ignored, and the run is not
+/// repeated.
 pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Result<Coverage, Box<Failure>> {
     let mut model = Model::new(seed, traced);
     let wanted = mutation.map(|one| one.1);
@@ -67,9 +68,9 @@ pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Resu
 
 fn live(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {
     let size = model.desired.size;
-    model.say(|| format!("size {size}"));
+    model.trace_event(|| format!("size {size}"));
     let turns = model.rng.between(50, 200);
-    // Some seeds are wild and some are quiet, so that long changes get through, too.
+    // The fault rate varies between seeds, so that long operations also get to finish.
     let faults = [20, 80, 200][model.rng.below(3)];
     for _ in 0..turns {
         let pause = model.rng.between(50, 1500);
@@ -91,20 +92,20 @@ fn rest(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> 
     let start = model.now;
     let mut resting: Option<i64> = None;
     let mut last = None;
-    // A broken rule that never comes to rest need not be watched for long.
+    // A mutation that never settles needs less time to detect.
     let patience = if mutation.is_some() { PATIENCE / 5 } else { PATIENCE };
     while model.now - start < patience {
         let pause = model.rng.between(300, 1100);
         model.pass_time(pause)?;
         model.put_back();
-        model.mend_pods();
+        model.fix_pods();
         let decision = model.pass(mutation)?;
         let at_rest = match &decision {
             Decision::Settled => true,
             Decision::Wait { reason, .. } => {
                 invariants::majority_lost(model)
                     && invariants::intact_run(model)
-                    && reason.contains("the data of")
+                    && reason.contains("voters is lost")
             }
             Decision::Act { .. } => false,
         };

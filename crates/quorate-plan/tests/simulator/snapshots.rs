@@ -1,5 +1,5 @@
-//! Snapshots of the data that are kept for a change of the minor version: on one machine in the cluster's folder, on
-//! Kubernetes on the volume of the member that was asked.
+//! Models the snapshots for minor version changes. They are stored in the cluster's directory in local mode,
+//! and on the volume of the member that took them on Kubernetes.
 
 use quorate_plan::{MemberName, Snapshot, SnapshotState, version::Minor};
 
@@ -10,7 +10,7 @@ use crate::{
 
 pub struct Kept {
     to: Minor,
-    /// The member that was asked for it.
+    /// The member that takes the snapshot.
     by: u32,
     state: Keep,
 }
@@ -41,11 +41,11 @@ impl Model {
         self.lost("snapshot: answer lost")
     }
 
-    /// Those that were begun end, and what was on a volume that is gone is gone.
+    /// Finishes running snapshots, and drops snapshots whose volume is gone.
     pub fn keep_snapshots(&mut self) {
         let (now, places) = (self.now, &self.places);
         if self.snapshots_on_volumes {
-            let there = |one: &Kept| places.iter().any(|place| place.uid == one.by && place.folder);
+            let there = |one: &Kept| places.iter().any(|place| place.uid == one.by && place.has_data);
             let before = self.snapshots.len();
             self.snapshots.retain(there);
             if self.snapshots.len() < before {
@@ -65,7 +65,8 @@ impl Model {
         }
     }
 
-    /// The operator ends. On one machine it is what takes them.
+    /// Makes the operator exit. In local mode it takes the snapshots itself, so unfinished snapshots are
+    /// lost.
     pub fn end_operator(&mut self) {
         self.comparisons.end_operator();
         if !self.snapshots_on_volumes {
@@ -77,7 +78,7 @@ impl Model {
         }
     }
 
-    /// As if a person came back to an upgrade after a day.
+    /// Ages the snapshots by a day, as if an upgrade were resumed the next day.
     pub fn age_snapshots(&mut self) {
         for one in &mut self.snapshots {
             if let Keep::Taken { at } = &mut one.state {
@@ -87,7 +88,7 @@ impl Model {
         }
     }
 
-    /// What the plan is shown: one for each version, a whole one before others.
+    /// Returns the snapshots that the planner observes: one for each version, preferring a complete snapshot.
     pub fn shown_snapshots(&self) -> Vec<Snapshot> {
         let rank = |one: &&Kept| match one.state {
             Keep::Taken { at } => (0, -at),
@@ -103,7 +104,7 @@ impl Model {
         Minor::ALL.into_iter().filter_map(|to| Some(Snapshot { to, state: shown(best(to)?) })).collect()
     }
 
-    /// Whether a whole one is kept that was taken within the hour.
+    /// Returns whether a complete snapshot from the last hour exists.
     pub fn snapshot_kept(&self, to: Minor) -> bool {
         let fresh = |one: &Kept| matches!(one.state, Keep::Taken { at } if self.now - at < 3_600_000);
         self.snapshots.iter().any(|one| one.to == to && fresh(one))

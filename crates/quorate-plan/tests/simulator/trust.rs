@@ -1,4 +1,4 @@
-//! What must hold of schemes, authorities and certificates, judged by the truth.
+//! The invariants of URL schemes, CAs and certificates, checked against the true state.
 
 use jiff::Timestamp;
 use quorate_plan::{
@@ -15,7 +15,7 @@ use crate::{
     model::{Model, Place, at},
 };
 
-/// Whatever is moved or rotated: nobody is left behind by it.
+/// Checks that no TLS switch or CA rotation cuts a member off from its peers or clients.
 pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
     for entry in etcd.entries.iter().filter(|entry| entry.url != BY_HAND) {
         let deaf = members(model).find(|place| !place.transport.peer.listen.has(Scheme::of(&entry.url)));
@@ -29,7 +29,7 @@ pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
     }
     let up: Vec<_> = members(model).filter(|place| place.joined).collect();
     let valid = |place: &Place| model.hindered.excuses(place, model.now);
-    // Hardly ever: what is asked for in two ways is looked at once.
+    // Two invariants share this precondition, which is rarely true, so it is checked only once.
     if stranger(etcd, &up, valid).is_some() {
         let healthy: Vec<_> = up.iter().filter(|one| etcd.voter(one.uid) && !one.lost()).copied().collect();
         let (trusting, needed) = (trusting(etcd, &healthy, valid), quorum(etcd.voters()));
@@ -44,11 +44,11 @@ pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
     }
     let reach = |scheme| up.iter().all(|place| place.started_with.client.listen.has(scheme));
     hold(reach(Scheme::Http) || reach(Scheme::Https), "clients reach all members under one scheme", || {
-        "some listen in plain text only, some under TLS only".into()
+        "some members listen only on plaintext and others only on TLS".into()
     })
 }
 
-/// Two of these that do not talk to each other.
+/// Returns two members of `up` that cannot connect to each other.
 fn stranger<'p>(
     etcd: &Etcd,
     up: &[&'p Place],
@@ -60,9 +60,9 @@ fn stranger<'p>(
     })
 }
 
-/// How many of these all trust each other at most.
+/// Returns the size of the largest group in `up` whose members all trust each other.
 fn trusting(etcd: &Etcd, up: &[&Place], valid: impl Fn(&Place) -> bool) -> usize {
-    // For each, with whom it talks: one bit each.
+    // For each member, a bit mask of the members that it can connect to.
     let ties = |one: &Place| {
         let talks = |other: &Place| u32::from(talk_while(etcd, one, other, &valid));
         up.iter().enumerate().fold(0, |ties, (at, other)| ties | talks(other) << at)
@@ -72,7 +72,7 @@ fn trusting(etcd: &Etcd, up: &[&Place], valid: impl Fn(&Place) -> bool) -> usize
     (0..1 << up.len()).filter(friends).map(u32::count_ones).max().unwrap_or_default() as usize
 }
 
-/// An authority signs from now on.
+/// Checks that a CA may become the issuer.
 pub fn used(model: &Model, side: Side, id: &AuthorityId, all: impl Fn() -> String) -> Result<(), Violation> {
     let stranger = members(model).find(|place| {
         let channel = |transport: &Transport| transport.get(side).clone();
@@ -84,7 +84,7 @@ pub fn used(model: &Model, side: Side, id: &AuthorityId, all: impl Fn() -> Strin
     hold(known.is_some_and(|one| spread(model, one.since)), "clients get the time to fetch", all)
 }
 
-/// An authority is trusted no more.
+/// Checks that a CA may be dropped.
 pub fn dropped(
     model: &Model,
     side: Side,
@@ -100,12 +100,12 @@ pub fn dropped(
     hold(all_spread, "clients get the time to fetch", all)
 }
 
-/// Whether clients had the time that the policy gives them.
+/// Returns whether the policy's `spread` time has passed since `since`.
 fn spread(model: &Model, since: Timestamp) -> bool {
     elapsed(since, at(model.now)) >= Policy::default().spread
 }
 
-/// A side whose certificates can't be used is left as it is.
+/// Checks that a member's TLS settings stay unchanged while the corresponding certificates are unusable.
 pub fn secrets(
     model: &Model,
     index: usize,

@@ -1,7 +1,9 @@
-//! Minor versions of etcd: the version of the cluster, the form of the data, raft snapshots, and who starts on what.
+//! Models etcd minor versions: the cluster version, storage versions, raft snapshots, and which binary can
+//! start on which data.
 //!
-//! The leader compares all members every few seconds. The cluster version goes up when all can do more, and down when a
-//! downgrade is enabled; each member's data follows. Measured on 3.5.35, 3.6.16 and 3.7.3.
+//! The leader compares the versions of all members every few seconds. The cluster version rises when all
+//! members support a newer version, and drops when a downgrade is enabled. Each member's storage version
+//! follows it. Measured on 3.5.35, 3.6.16 and 3.7.3.
 
 use quorate_plan::version::Minor;
 
@@ -11,57 +13,57 @@ use crate::{
     model::{Model, Place},
 };
 
-/// The words of a 3.7 process that meets raft entries of 3.5.
+/// The panic message of a 3.7 process that reads raft entries written by 3.5.
 pub const OLD_ENTRIES: &str =
     "panic: unmarshal should never fail (proto: cannot parse invalid wire-format data)";
 
-/// After how many entries a process takes a raft snapshot, if its options do not say.
+/// The default number of entries between raft snapshots.
 const SNAPSHOT_COUNT: u64 = 10_000;
-/// How many entries it keeps behind its last raft snapshot, for members that are slow.
+/// The number of entries that are kept before the last raft snapshot, for slow followers.
 const KEPT_BEHIND: u64 = 5_000;
 
-/// What etcd has agreed on.
+/// The cluster-wide version state.
 #[derive(Default)]
 pub struct Versions {
-    /// None before the first one was decided.
+    /// The cluster version. `None` until the first version is decided.
     pub cluster: Option<Minor>,
-    /// Which entry says so.
+    /// The index of the entry that set the cluster version.
     moved: u64,
-    /// To which a downgrade is enabled.
+    /// The target version of the enabled downgrade.
     pub downgrade: Option<Minor>,
-    /// When the leader compares its members next.
+    /// When the leader next compares the members' versions.
     look_at: i64,
     /// The entries in the encoding of 3.5, by term and index.
     old_entries: Vec<(u64, u64)>,
 }
 
-/// What the data and the process of a member know of versions.
+/// The version state of a member's data and process.
 #[derive(Clone, Default)]
 pub struct Form {
-    /// The cluster version as far as it heard.
+    /// The cluster version that the member has applied.
     pub cluster: Option<Minor>,
-    /// The form of its database.
+    /// The storage version of the database.
     pub storage: Option<Minor>,
-    /// Up to which entry its last raft snapshot goes.
+    /// The index of the last raft snapshot.
     snapped: u64,
-    /// From which entry on its process can send entries to others.
+    /// The first entry that the process can send to other members.
     first: u64,
-    /// Whether it has one that was taken under 3.6 or later, since it ran under 3.5 last.
+    /// Whether the member has taken a raft snapshot under 3.6 or later since it last ran 3.5.
     pub snapped_under_3_6: bool,
-    /// How many its process took.
+    /// The number of raft snapshots that the process has taken.
     pub snapshots: u64,
-    /// Whether its process told the others its name.
+    /// Whether the process has published its name to the cluster.
     published: bool,
 }
 
 impl Form {
-    /// Its process ends.
+    /// Resets the state of the process when it exits.
     pub fn end(&mut self) {
         self.snapshots = 0;
         self.published = false;
     }
 
-    /// Its process begins.
+    /// Initializes the state of the process when it starts.
     pub fn begin(&mut self, minor: Minor) {
         self.first = self.snapped;
         self.storage.get_or_insert(Minor::V3_5);
@@ -71,13 +73,14 @@ impl Form {
     fn snap(&mut self, index: u64, minor: Minor) {
         self.snapped = index;
         self.snapshots += 1;
-        // Even the first snapshot drops the first entry (measured: a member that joins is sent a snapshot from then on).
+        // Even the first snapshot drops the first entry (measured: from then on, a joining member is sent a
+        // snapshot).
         self.first = self.first.max(index.saturating_sub(KEPT_BEHIND)).max(1);
         self.snapped_under_3_6 |= minor >= Minor::V3_6;
     }
 
-    /// Whether one whose log has that many entries can only be sent a raft snapshot, and takes it. The leader has applied
-    /// the entries up to `commit`.
+    /// Installs the leader's raft snapshot if a log of `entries` entries is too short to catch up otherwise,
+    /// and returns whether it did. The leader has applied the entries up to `commit`.
     pub fn receive(&mut self, entries: u64, leader: &Self, commit: u64) -> bool {
         let takes = entries < leader.first && self.snapped < leader.first;
         if takes {
@@ -99,11 +102,11 @@ impl Place {
 }
 
 impl Model {
-    /// Why a process of its version ends on the data that it finds.
+    /// Returns the error with which a member's etcd version fails on its data, if any.
     pub fn unfit(&self, place: &Place) -> Option<&'static str> {
         let minor = place.minor();
         let Form { cluster, storage, snapped, .. } = place.form;
-        let fresh = !place.folder;
+        let fresh = !place.has_data;
         let agreed = self.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
         if fresh {
             return (agreed > Some(minor)).then_some("incompatible with current running cluster");
@@ -119,7 +122,7 @@ impl Model {
         (minor == Minor::V3_7 && replays()).then_some(OLD_ENTRIES)
     }
 
-    /// What the leader and the members do about versions in a moment in which the leader serves.
+    /// Advances the version state of the leader and its followers, if the leader is serving.
     pub fn follow_versions(&mut self, etcd: &mut Etcd) {
         let Some(at) = etcd.serving(&self.places).map(|leader| leader.uid) else { return };
         let Some(at) = self.places.iter().position(|place| place.uid == at) else { return };
@@ -142,7 +145,7 @@ impl Model {
         }
     }
 
-    /// The leader has the versions of all members.
+    /// Updates the cluster version once the leader knows the versions of all members.
     fn compare(&mut self, etcd: &mut Etcd, leader: usize, lowest: Minor, highest: Minor) {
         let now = etcd.versions.cluster;
         let next = match (now, etcd.versions.downgrade) {
@@ -158,15 +161,15 @@ impl Model {
             let log = &mut self.places[leader].log;
             log.append(etcd.term, 1);
             etcd.versions.moved = log.len();
-            self.say(|| format!("etcd: the cluster version is {next}"));
+            self.trace_event(|| format!("etcd: the cluster version is {next}"));
         } else if etcd.versions.downgrade == Some(lowest) && lowest == highest {
             etcd.versions.downgrade = None;
             self.cover.hit("downgrade: ended by itself");
-            self.say(|| format!("etcd: the downgrade to {lowest} has ended"));
+            self.trace_event(|| format!("etcd: the downgrade to {lowest} has ended"));
         }
     }
 
-    /// One member that hears the leader.
+    /// Advances the version state of a member that is connected to the leader.
     fn follow(&mut self, etcd: &mut Etcd, leader: usize, index: usize) {
         let place = &mut self.places[index];
         let minor = place.minor();
@@ -210,7 +213,8 @@ impl Model {
             return Err("request timed out");
         };
         match (etcd.versions.downgrade, etcd.versions.cluster) {
-            // "cluster has a downgrade job in progress" is taken for an answer that got lost before.
+            // "cluster has a downgrade job in progress" counts as success, because an earlier response may
+            // have been lost.
             (Some(_), _) => return Ok(()),
             (None, Some(cluster)) if below(cluster) == Some(to) => etcd.versions.downgrade = Some(to),
             _ => {

@@ -1,4 +1,4 @@
-//! Mutations of what the plan is shown of versions.
+//! Mutations of the version information that the planner observes.
 
 use jiff::Timestamp;
 use quorate_plan::{
