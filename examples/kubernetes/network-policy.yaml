@@ -1,5 +1,5 @@
-# Who may reach the members of the cluster `demo` in the namespace `etcd-demo`. Certificates keep others out; this says who may
-# try at all, and is all there is where spec.tls says Disabled. It needs a network that enforces policies.
+# Restricts access to the members of the cluster `demo` in the namespace `etcd-demo`. The policy complements mutual TLS, and
+# is the only network-level protection if TLS is disabled. It requires a network plugin that enforces NetworkPolicies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -9,15 +9,19 @@ spec:
   podSelector: { matchLabels: { quorate.dev/cluster: demo } }
   policyTypes: [Ingress]
   ingress:
-    # Members among themselves: peers, and the guard of one that asks the others who is a member.
+    # The other members: peer traffic, and the guard's queries for the member list.
     - from: [{ podSelector: { matchLabels: { quorate.dev/cluster: demo } } }]
-    # The operator: clients' port, peers' port, metrics and guard.
+    # The operator, which uses the client, peer, metrics and guard ports.
     - from:
         - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: quorate-system } }
           podSelector: { matchLabels: { app.kubernetes.io/name: quorate } }
-    # Clients: Pods of this namespace with this label.
+    # The cluster's backup Pods and its change log recorder.
+    - from:
+        - podSelector: { matchLabels: { app.kubernetes.io/name: etcd-backup, app.kubernetes.io/instance: demo } }
+      ports: [{ port: 2379 }, { port: 2384 }]
+    # Clients: the Pods in this namespace that have this label.
     - from: [{ podSelector: { matchLabels: { etcd-client: "true" } } }]
-      # In plain text, and under TLS: the Service's port 2379 ends at either.
+      # The Service's port 2379 forwards to Pod port 2379 without TLS, or to Pod port 2384 with TLS.
       ports: [{ port: 2379 }, { port: 2384 }]
     # Prometheus.
     - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
