@@ -1,10 +1,10 @@
 apiVersion: v2
 name: quorate
-description: The operator that runs etcd clusters on Kubernetes
+description: A Kubernetes operator for etcd clusters
 type: application
-# Both are the version in Cargo.toml: chart and image are released together.
+# Both versions match Cargo.toml, because the chart and the image are released together.
 version: 0.1.0
 appVersion: 0.1.0
-# The oldest that Kubernetes itself still supports. From it on, Pods that run can be given other resources.
+# The oldest version that upstream Kubernetes supports, and the first that can resize running Pods by default.
 kubeVersion: ">=1.33.0-0"
 keywords: [etcd, operator]

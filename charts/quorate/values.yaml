@@ -1,172 +1,173 @@
-# The comments that begin with `# --` become the table of README.md (`make deploy`); values.schema.json refuses what is
-# not here.
+# `make deploy` generates the table in README.md from the comments that start with `# --`. values.schema.json rejects
+# unknown values.
 
-# -- How many copies of the operator run. One works; the others take over within seconds when it goes.
+# -- The number of operator replicas. One replica is the leader, and a standby takes over within seconds if it fails.
 replicas: 2
 
 image:
-  # -- The image of the operator. The Pods of members get their guard from it too, so every namespace with clusters must
-  # be able to pull it.
+  # -- The operator's image. Member Pods copy their guard from this image, so every namespace with clusters must be able
+  # to pull it.
   repository: quorate
-  # -- Its tag; without one, the appVersion of the chart.
+  # -- The image tag. Defaults to the chart's `appVersion`.
   tag: ""
-  # -- Its digest, `sha256:…`; counts instead of the tag.
+  # -- The image digest, as `sha256:…`. Takes precedence over the tag.
   digest: ""
-  # -- When the operator's own Pods pull it.
+  # -- The image pull policy of the operator's Pods.
   pullPolicy: IfNotPresent
 
-# -- Secrets to pull the operator's image with: `[{name: registry}]`. Members' Pods name theirs in `spec.podTemplate`.
+# -- Image pull Secrets for the operator's Pods, such as `[{name: registry}]`. For member Pods, use `spec.podTemplate`.
 imagePullSecrets: []
 
-# -- Instead of the chart's name in names and labels.
+# -- Overrides the chart name in object names and labels.
 nameOverride: ""
-# -- The name of all objects, instead of one made from the release's name.
+# -- Overrides the name of the release's objects, which is otherwise derived from the release name.
 fullnameOverride: ""
 
-# -- The namespaces whose EtcdClusters are looked after; none means all. With names, the operator gets a Role in each
-# instead of a ClusterRole, and the namespaces have to be there.
+# -- The namespaces in which the operator manages EtcdClusters. Empty means all namespaces. The listed namespaces must
+# exist, and the operator gets a Role in each instead of a ClusterRole.
 watchNamespaces: []
 
-# -- The domain of the Kubernetes cluster; without it, what the Pod's /etc/resolv.conf says.
+# -- The DNS domain of the Kubernetes cluster. By default, it is detected from the Pod's `/etc/resolv.conf`.
 clusterDomain: ""
 
-# -- The Lease by which replicas agree on who works. Without a name here, it is called as all objects are, and one that the
-# release has already stays.
+# -- The name of the leader election Lease. By default, an existing release keeps its Lease, and a new release uses the
+# name of its other objects.
 leaseName: ""
 
 crds:
-  # -- Install the CustomResourceDefinitions, and bring them up to date on every upgrade.
+  # -- Install the CRDs, and update them on every upgrade.
   install: true
-  # -- Keep them when the release is uninstalled. Without them, every EtcdCluster is deleted too.
+  # -- Keep the CRDs when the release is uninstalled. If false, uninstalling deletes the CRDs and every EtcdCluster.
   keep: true
 
 rbac:
-  # -- Make the roles and bindings. Without it, give the ServiceAccount the rights of this chart's `templates/rbac.yaml`.
+  # -- Create the RBAC roles and bindings. If false, grant the ServiceAccount the permissions in `templates/rbac.yaml`.
   create: true
-  # -- Let it read Nodes, PersistentVolumes and StorageClasses, which belong to no namespace. Without it, a volume that
-  # went with its node is not found out about, and volumes do not grow.
+  # -- Allow the operator to read Nodes, PersistentVolumes and StorageClasses. If false, it cannot detect volumes that
+  # were lost with their node, and does not expand volumes.
   clusterReads: true
 
 serviceAccount:
-  # -- Make the ServiceAccount.
+  # -- Create the ServiceAccount.
   create: true
-  # -- Its name; without one, that of all objects, or `default` when it is not made.
+  # -- The ServiceAccount's name. Defaults to the name of the release's objects, or to `default` if `create` is false.
   name: ""
-  # -- Annotations on it.
+  # -- Annotations for the ServiceAccount.
   annotations: {}
 
 namespace:
-  # -- Make the release's namespace too, with Pod Security *restricted*; for `helm template`. Helm itself has
-  # `--create-namespace`.
+  # -- Create the release's namespace, with the `restricted` Pod Security Standard. Use this with `helm template`. With
+  # `helm install`, use `--create-namespace` instead.
   create: false
 
 log:
-  # -- `text`, or `json` for one object a line.
+  # -- The log format: `text`, or `json` for one JSON object per line.
   format: text
-  # -- What is logged, in the form of `RUST_LOG`, for instance `debug` or `info,kube=debug`. Without it, all from info up.
+  # -- The log filter, in `RUST_LOG` syntax, such as `debug` or `info,kube=debug`. Defaults to the info level.
   level: ""
 
-# -- Further arguments of `quorate operator`, for instance `[--workers=32]`.
+# -- Additional arguments for `quorate operator`, such as `[--workers=32]`.
 extraArgs: []
-# -- Further environment variables of the container, as in a Pod.
+# -- Additional environment variables for the operator's container, in the format of a container's `env`.
 extraEnv: []
 
-# -- Requests and limits. One cluster takes 17 MiB, 300 take 39.
+# -- The operator's resource requests and limits. It uses about 17 MiB for one cluster and 39 MiB for 300 clusters.
 resources:
   requests: {cpu: 10m, memory: 32Mi}
   limits: {memory: 128Mi}
 
-# -- Labels on all objects but the definitions and the test.
+# -- Labels for all objects except the CRDs and the test Pod.
 commonLabels: {}
-# -- Annotations on all objects but the definitions and the test.
+# -- Annotations for all objects except the CRDs and the test Pod.
 commonAnnotations: {}
-# -- Labels on the operator's Pods.
+# -- Labels for the operator's Pods.
 podLabels: {}
-# -- Annotations on the operator's Pods.
+# -- Annotations for the operator's Pods.
 podAnnotations: {}
 
-# -- The priority of the operator's Pods. Some providers refuse `system-cluster-critical` outside of kube-system.
+# -- The PriorityClass of the operator's Pods. Some providers reject `system-cluster-critical` outside `kube-system`.
 priorityClassName: ""
-# -- Where they may run.
+# -- The node selector of the operator's Pods.
 nodeSelector: {}
-# -- Which taints they tolerate.
+# -- The tolerations of the operator's Pods.
 tolerations: []
-# -- Near or far from what; without it, replicas prefer different nodes.
+# -- The affinity of the operator's Pods. By default, the replicas prefer different nodes.
 affinity: {}
-# -- How they spread. A constraint without a `labelSelector` gets that of the operator's Pods.
+# -- Topology spread constraints for the operator's Pods. A constraint without a `labelSelector` selects those Pods.
 topologySpreadConstraints: []
 
-# -- What the Pods run as. On OpenShift, set `runAsUser` and `runAsGroup` to null.
+# -- The security context of the operator's Pods. On OpenShift, set `runAsUser` and `runAsGroup` to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
   runAsGroup: 65532
   seccompProfile: {type: RuntimeDefault}
-# -- What the container may do.
+# -- The security context of the operator's container.
 securityContext:
   allowPrivilegeEscalation: false
   capabilities: {drop: [ALL]}
   readOnlyRootFilesystem: true
 
 podDisruptionBudget:
-  # -- Let drains of nodes leave one replica, if there are several.
+  # -- Create a PodDisruptionBudget that keeps one replica available during node drains. Ignored with a single replica.
   enabled: true
 
 networkPolicy:
-  # -- Let nobody but `metricsFrom` reach the operator's Pods, which only serve metrics and health.
+  # -- Create a NetworkPolicy that admits only `metricsFrom` to the operator's Pods, which serve only metrics and health checks.
   enabled: false
-  # -- Who may read metrics, as `from` of a NetworkPolicy; none means everybody.
+  # -- The sources that may read the metrics, in the format of a NetworkPolicy's `from`. Empty means all sources.
   metricsFrom: []
   egress:
-    # -- Let the operator reach DNS, the API server and members, and nothing else.
+    # -- Restrict the operator's egress to DNS, the API server and the etcd members.
     enabled: false
-    # -- The ports of the API server: those of the Service and of its endpoints.
+    # -- The API server's ports. List the ports of both the `kubernetes` Service and its endpoints.
     apiServerPorts: [443, 6443]
-    # -- Further rules.
+    # -- Additional egress rules.
     extra: []
 
 metrics:
   service:
-    # -- Make a Service for the metrics on port 9180.
+    # -- Create a Service for the operator's metrics on port 9180.
     enabled: true
-    # -- Annotations on it, for instance for discovery without the Prometheus Operator.
+    # -- Annotations for the Service, for example for discovery without the Prometheus Operator.
     annotations: {}
   serviceMonitor:
-    # -- Make a ServiceMonitor; needs the Prometheus Operator, and the Service.
+    # -- Create a ServiceMonitor for the operator. Requires the Prometheus Operator and `metrics.service.enabled`.
     enabled: false
-    # -- Labels by which your Prometheus finds it.
+    # -- Labels for the ServiceMonitor, to match your Prometheus's selector.
     labels: {}
-    # -- How often, for instance `30s`; without it, what your Prometheus does.
+    # -- The scrape interval, such as `30s`. Defaults to your Prometheus's interval.
     interval: ""
-    # -- How long an answer may take.
+    # -- The scrape timeout. Defaults to your Prometheus's timeout.
     scrapeTimeout: ""
-    # -- Relabelings of targets.
+    # -- Relabeling rules for the targets.
     relabelings: []
-    # -- Relabelings of series.
+    # -- Relabeling rules for the scraped series.
     metricRelabelings: []
   podMonitor:
-    # -- Make a PodMonitor of all members, with the labels that alerts and dashboard go by; needs the Prometheus Operator.
+    # -- Create a PodMonitor for all etcd members, which adds the labels that the alerts and the dashboard need. Requires
+    # the Prometheus Operator.
     enabled: false
-    # -- Labels by which your Prometheus finds it.
+    # -- Labels for the PodMonitor, to match your Prometheus's selector.
     labels: {}
-    # -- How often, for instance `30s`; without it, what your Prometheus does.
+    # -- The scrape interval, such as `30s`. Defaults to your Prometheus's interval.
     interval: ""
   prometheusRule:
-    # -- Make a PrometheusRule of `files/rules.yaml`: the alerts.
+    # -- Create a PrometheusRule with the alerts in `files/rules.yaml`. Requires the Prometheus Operator.
     enabled: false
-    # -- Labels by which your Prometheus finds it.
+    # -- Labels for the PrometheusRule, to match your Prometheus's selector.
     labels: {}
-    # -- From which age of a cluster's newest verified backup `EtcdBackupTooOld` fires; without it, 26.
+    # -- The age of the newest verified backup, in hours, above which `EtcdBackupTooOld` fires. Defaults to 26.
     backupMaxAgeHours:
   dashboard:
-    # -- Make a ConfigMap of `files/dashboard.json`, which Grafana's sidecar finds by its label.
+    # -- Create a ConfigMap with `files/dashboard.json`, which Grafana's sidecar discovers by its label.
     enabled: false
-    # -- Labels of that ConfigMap.
+    # -- Labels for the dashboard's ConfigMap.
     labels: {grafana_dashboard: "1"}
-    # -- Annotations on it, for instance the folder.
+    # -- Annotations for the dashboard's ConfigMap, for example to select a Grafana folder.
     annotations: {}
 
 tests:
-  # -- Make the Pod of `helm test`. It asks the API server for all EtcdClusters with the operator's rights, so there is
-  # none with `watchNamespaces`.
+  # -- Create the Pod for `helm test`. The test lists EtcdClusters in all namespaces with the operator's ServiceAccount,
+  # so it is omitted if `watchNamespaces` is set.
   enabled: true

@@ -1,8 +1,9 @@
-# Tests of the alerts about clusters: `promtool test rules tests/alerts/clusters.yaml`. Each fires in one case and stays silent in another.
+# Tests for the cluster alerts. Each alert has a case in which it fires and a case in which it does not.
+# Run them with `promtool test rules tests/alerts/clusters.yaml`.
 rule_files: [../../charts/quorate/files/rules.yaml]
 evaluation_interval: 1m
 tests:
-- name: a cluster whose quorum is lost, and one that goes on with another replica of the operator
+- name: quorum is lost, and the alert keeps firing across an operator failover
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="QuorumLost", instance="a"}', values: '0 1 1 stale'}
@@ -14,18 +15,18 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: critical}
       exp_annotations:
-        summary: 'demo in prod has lost its quorum'
-        description: 'Too few members run, or hold their data, for a majority. The cluster takes no writes and gives no linearizable reads. The condition QuorumLost says which of the two it is.'
+        summary: 'etcd cluster demo in prod has lost quorum'
+        description: 'A majority of the voting members is down or has lost its data, so writes and linearizable reads fail. Check the QuorumLost condition, and do not delete any Pod or PVC.'
         runbook_url: docs/runbooks/EtcdQuorumLost.md
   - eval_time: 10m
     alertname: EtcdQuorumLost
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: critical}
       exp_annotations:
-        summary: 'demo in prod has lost its quorum'
-        description: 'Too few members run, or hold their data, for a majority. The cluster takes no writes and gives no linearizable reads. The condition QuorumLost says which of the two it is.'
+        summary: 'etcd cluster demo in prod has lost quorum'
+        description: 'A majority of the voting members is down or has lost its data, so writes and linearizable reads fail. Check the QuorumLost condition, and do not delete any Pod or PVC.'
         runbook_url: docs/runbooks/EtcdQuorumLost.md
-- name: a cluster that keeps its quorum, though a member is down
+- name: a member is down, but the cluster keeps its quorum
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="QuorumLost"}', values: '0x30'}
@@ -36,7 +37,7 @@ tests:
   - {eval_time: 20m, alertname: EtcdQuorumLost}
   - {eval_time: 9m, alertname: EtcdMemberDown}
   - {eval_time: 30m, alertname: EtcdDegraded}
-- name: no leader for as long as an election takes, and for longer
+- name: no leader during a short election, and no leader for longer
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_has_leader{etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0 1 0x10'}
@@ -49,17 +50,17 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: critical}
       exp_annotations:
-        summary: 'demo in prod has no leader'
-        description: 'No member says who leads, and no linearizable read succeeded, for two minutes. An election takes some seconds at the most; a cluster that is still forming counts too.'
+        summary: 'etcd cluster demo in prod has no leader'
+        description: 'No member has reported a leader and the cluster has not been available for 2 minutes. Check the nodes or hosts, the network and the disks. A new cluster that has not formed also triggers this alert.'
         runbook_url: docs/runbooks/EtcdNoLeader.md
-- name: reads succeed although nobody said who leads
+- name: reads succeed although no member reported a leader
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_has_leader{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x10'}
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Available"}', values: '1x10'}
   alert_rule_test:
   - {eval_time: 10m, alertname: EtcdNoLeader}
-- name: a member that stays down
+- name: a member stays down
   interval: 1m
   input_series:
   - {series: 'quorate_member_ready{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1"}', values: '1x20'}
@@ -71,10 +72,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, etcd_member: demo-2, severity: warning}
       exp_annotations:
-        summary: 'demo-2 of demo in prod does not serve'
-        description: 'The member has not served for five minutes. The others go on as long as they are a quorum.'
+        summary: 'Member demo-2 of etcd cluster demo in prod is down'
+        description: 'The member has not been ready for 5 minutes, so the cluster tolerates one failure fewer. Run quorate status to see the cause.'
         runbook_url: docs/runbooks/EtcdMemberDown.md
-- name: a member that is missing, one of a cluster that has none, and a change of size that takes ten minutes
+- name: members are missing, a cluster has no members, and a scale-out takes ten minutes
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_size_wanted{etcd_namespace="prod", etcd_cluster="demo"}', values: '3x10 5x30'}
@@ -93,15 +94,15 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: empty, severity: warning}
       exp_annotations:
-        summary: 'empty in prod has 3 members fewer than it should'
-        description: 'For a quarter of an hour fewer members have served than the spec asks for. A change of size or a replacement takes less; it is stuck, or something it needs is missing.'
+        summary: 'etcd cluster empty in prod is missing 3 of its members'
+        description: 'Fewer members than spec.size have been ready for 15 minutes. A member is down, or a scale-out or replacement is stuck. Check the Progressing condition.'
         runbook_url: docs/runbooks/EtcdMembersMissing.md
     - exp_labels: {etcd_namespace: prod, etcd_cluster: short, severity: warning}
       exp_annotations:
-        summary: 'short in prod has 2 members fewer than it should'
-        description: 'For a quarter of an hour fewer members have served than the spec asks for. A change of size or a replacement takes less; it is stuck, or something it needs is missing.'
+        summary: 'etcd cluster short in prod is missing 2 of its members'
+        description: 'Fewer members than spec.size have been ready for 15 minutes. A member is down, or a scale-out or replacement is stuck. Check the Progressing condition.'
         runbook_url: docs/runbooks/EtcdMembersMissing.md
-- name: a leader that changes five times in a row, and one that changes twice
+- name: five leader changes in one cluster, and two in another
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_leader_changes_total{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x15 0+1x5 5x30'}
@@ -113,11 +114,11 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'demo in prod changed its leader 5 times in 15 minutes'
-        description: 'Each change of leader stops writes for a moment. Changes of members cause one each; more of them point at a slow disk, a slow network or too little processor.'
+        summary: 'etcd cluster demo in prod had 5 leader changes in 15 minutes'
+        description: 'Each election briefly blocks writes. Unless planned operations caused the changes, check for slow disks, network latency and CPU throttling.'
         runbook_url: docs/runbooks/EtcdManyLeaderChanges.md
   - {eval_time: 45m, alertname: EtcdManyLeaderChanges}
-- name: a database that nears its quota, and one without a limit
+- name: one database is near its quota, and another has no quota
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_quota_bytes{etcd_namespace="prod", etcd_cluster="demo"}', values: '2147483648x20'}
@@ -131,10 +132,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, etcd_member: demo-1, severity: warning}
       exp_annotations:
-        summary: 'The database of demo-1 in prod is at 90% of its quota'
-        description: 'At the quota etcd refuses every write until somebody makes room. Compaction without defragmentation does not make the file smaller.'
+        summary: 'The database of etcd member demo-1 in prod is at 90% of its quota'
+        description: 'etcd rejects all writes when the database reaches its quota. Increase the quota, retain less history or delete keys. The file shrinks only after defragmentation.'
         runbook_url: docs/runbooks/EtcdDatabaseNearQuota.md
-- name: a database that grows to its quota in a day, one that grows while it is small, and one that stays
+- name: one database will be full within a day, one grows but is small, and one is constant
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_quota_bytes{etcd_namespace="prod", etcd_cluster="demo"}', values: '2147483648x300'}
@@ -148,10 +149,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, etcd_member: demo-1, severity: warning}
       exp_annotations:
-        summary: 'The database of demo-1 in prod reaches its quota within a day'
-        description: 'It is more than half full, and has grown in the last four hours as fast as it takes to be full in 24 hours.'
+        summary: 'The database of etcd member demo-1 in prod is predicted to reach its quota within 24 hours'
+        description: 'The database is above 50% of its quota and, at the growth rate of the last 4 hours, will be full within 24 hours. etcd then rejects all writes.'
         runbook_url: docs/runbooks/EtcdDatabaseWillBeFull.md
-- name: a cluster that stays degraded, a spec that stays unapplied, and both of a paused cluster
+- name: a cluster stays degraded with an unapplied spec, and another cluster is paused
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Degraded"}', values: '1x100'}
@@ -166,8 +167,8 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'demo in prod is degraded'
-        description: 'Something has been wrong for a quarter of an hour: a member, an alarm of etcd, or data that differ between members. The condition Degraded says what.'
+        summary: 'etcd cluster demo in prod is degraded'
+        description: 'The Degraded condition has been True for 15 minutes, for example because of an unhealthy member, an etcd alarm or inconsistent data. Its message gives the cause.'
         runbook_url: docs/runbooks/EtcdDegraded.md
   - {eval_time: 50m, alertname: EtcdSpecNotApplied}
   - eval_time: 70m
@@ -175,11 +176,11 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'The spec of demo in prod is not applied'
-        description: 'For an hour the cluster has not been what its spec says. The condition SpecApplied says what is missing, and what to do about it.'
+        summary: 'etcd cluster demo in prod does not match its spec'
+        description: 'The spec has not been fully applied for 1 hour. The SpecApplied condition gives the reason.'
         runbook_url: docs/runbooks/EtcdSpecNotApplied.md
   - {eval_time: 90m, alertname: EtcdPausedLong}
-- name: 'certificates: one with three days left, one with thirty'
+- name: one certificate expires in three days, and another in thirty
   interval: 1m
   input_series:
   - {series: 'quorate_certificate_expiry_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '259200x120'}
@@ -191,10 +192,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'A certificate of demo in prod expires in 2d 23h 0m 0s'
-        description: 'It should have been renewed by now. Members whose certificate has expired refuse each other and their clients.'
+        summary: 'A certificate of etcd cluster demo in prod expires in 2d 23h 0m 0s'
+        description: 'A peer or client certificate has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
         runbook_url: docs/runbooks/EtcdCertificateNearExpiry.md
-- name: at risk for a while
+- name: a cluster stays at risk
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="AtRisk"}', values: '1x40'}
@@ -205,6 +206,6 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'demo in prod is heading for trouble'
-        description: 'The data will fill the quota, a disk is slow, a clock is off, or a member could not be defragmented. The condition AtRisk says which.'
+        summary: 'etcd cluster demo in prod is at risk'
+        description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a database that is filling up, a slow disk, clock skew, an expiring CA or a failed defragmentation.'
         runbook_url: docs/runbooks/EtcdAtRisk.md

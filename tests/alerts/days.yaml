@@ -1,8 +1,9 @@
-# Tests of the alerts about clusters that take a day, evaluated every ten minutes: every minute, all rules took one.
+# Tests for the cluster alerts that need a day of samples. The rules are evaluated every ten minutes, because evaluating
+# them every minute makes the test take about a minute.
 rule_files: [../../charts/quorate/files/rules.yaml]
 evaluation_interval: 10m
 tests:
-- name: a cluster that is paused for more than a day, and one that was for an hour
+- name: one cluster is paused for more than a day, and another for an hour
   interval: 10m
   input_series:
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Paused"}', values: '1x150'}
@@ -14,10 +15,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: info}
       exp_annotations:
-        summary: 'demo in prod has been paused for a day'
-        description: 'Nobody repairs a paused cluster. Take spec.paused out when the work is done.'
+        summary: 'etcd cluster demo in prod has been paused for 24 hours'
+        description: 'Quorate does not repair or back up a paused cluster. Remove spec.paused when the manual work is finished.'
         runbook_url: docs/runbooks/EtcdPausedLong.md
-- name: 'backups: one of the start of time, one of an hour ago'
+- name: one backup is more than a day old, and another is recent
   interval: 10m
   input_series:
   - {series: 'quorate_backup_last_success_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x170'}
@@ -29,10 +30,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'The last backup of demo in prod is 1d 3h 0m 0s old'
-        description: 'No backup has succeeded for too long. What was written since would be lost with the cluster.'
+        summary: 'The newest verified backup of etcd cluster demo in prod is 1d 3h 0m 0s old'
+        description: 'If the cluster is lost, writes since that backup can be lost too. Check the backup schedule and the BackedUp condition.'
         runbook_url: docs/runbooks/EtcdBackupTooOld.md
-- name: 'changes between backups: recorded, and not'
+- name: one change log is recorded, and another is not
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_condition{condition="Recording", etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0x20'}
@@ -44,10 +45,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'Changes of demo in prod are not recorded'
-        description: 'spec.backup.continuous asks for it, and for ten minutes it has not worked. If the cluster were lost now, what was written since would be lost with it.'
+        summary: 'The change log of etcd cluster demo in prod is not being recorded'
+        description: 'spec.backup.continuous is set, but the recorder has not worked for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
         runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
-- name: a backup that failed, and one after which the next went well
+- name: one backup fails, and another failure is followed by a success
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_condition{condition="BackedUp", etcd_namespace="prod", etcd_cluster="demo"}', values: '1 0x20'}
@@ -59,6 +60,6 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'The last backup of demo in prod failed'
-        description: 'It did not get into the store, or it failed its verification. The condition BackedUp says why.'
+        summary: 'The last backup of etcd cluster demo in prod failed'
+        description: 'The backup could not be written to the backup store, or failed verification. The BackedUp condition gives the cause.'
         runbook_url: docs/runbooks/EtcdBackupFailed.md

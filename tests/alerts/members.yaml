@@ -1,8 +1,9 @@
-# Tests of the alerts about members: `promtool test rules tests/alerts/members.yaml`. Each fires in one case and stays silent in another.
+# Tests for the member alerts. Each alert has a case in which it fires and a case in which it does not.
+# Run them with `promtool test rules tests/alerts/members.yaml`.
 rule_files: [../../charts/quorate/files/rules.yaml]
 evaluation_interval: 1m
 tests:
-- name: a disk that is slow for one member; an etcd that is not of Quorate is left alone
+- name: one member has a slow disk, and an etcd that Quorate does not manage is ignored
   interval: 1m
   input_series:
   - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1", le="0.256"}', values: '0+10x30'}
@@ -21,10 +22,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, etcd_member: demo-1, severity: warning}
       exp_annotations:
-        summary: 'The log of demo-1 in prod takes 1.015s to reach the disk'
-        description: 'One in a hundred writes to the log waits that long for the disk. Every write of the cluster waits for a majority of the disks, and a leader that is late loses its office.'
+        summary: 'The p99 WAL fsync latency of etcd member demo-1 in prod is 1.015s'
+        description: 'The latency has been above 500 ms for 10 minutes. Slow disks delay writes and can cause leader elections.'
         runbook_url: docs/runbooks/EtcdSlowDisk.md
-- name: a database that is slow to commit
+- name: a member has slow backend commits
   interval: 1m
   input_series:
   - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1", le="0.128"}', values: '0+10x30'}
@@ -40,10 +41,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, etcd_member: demo-1, severity: warning}
       exp_annotations:
-        summary: 'The database of demo-1 in prod takes 1.014s to commit'
-        description: 'One in a hundred commits takes that long. The disk is busy or slow, or the database is large for it.'
+        summary: 'The p99 backend commit latency of etcd member demo-1 in prod is 1.014s'
+        description: 'The latency has been above 250 ms for 10 minutes. The disk is slow or overloaded, or the commits are large.'
         runbook_url: docs/runbooks/EtcdSlowCommit.md
-- name: a slow link from one member
+- name: a member has slow round trips to its peers
   interval: 1m
   input_series:
   - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1", le="0.1024"}', values: '0+10x30'}
@@ -59,10 +60,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, etcd_member: demo-1, severity: warning}
       exp_annotations:
-        summary: 'demo-1 in prod waits 811.2ms for its peers'
-        description: 'One in a hundred round trips to a peer takes that long. Elections become likely when it nears the election timeout.'
+        summary: 'The p99 peer round-trip time of etcd member demo-1 in prod is 811.2ms'
+        description: 'The round-trip time has been above 150 ms for 10 minutes. Leader elections become likely as it approaches the election timeout.'
         runbook_url: docs/runbooks/EtcdSlowPeers.md
-- name: proposals that fail one a minute, and one that failed once
+- name: one proposal fails every minute in one cluster, and only once in another
   interval: 1m
   input_series:
   - {series: 'etcd_server_proposals_failed_total{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1"}', values: '0+1x60'}
@@ -75,10 +76,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'demo in prod dropped 15 proposals in 15 minutes'
-        description: 'Writes were lost on their way through raft, and their clients got an error. It happens in elections and without a quorum.'
+        summary: 'etcd cluster demo in prod had 15 failed proposals in 15 minutes'
+        description: 'The affected writes returned an error to their clients. Proposals fail during leader elections, without a quorum, and when the leader is overloaded.'
         runbook_url: docs/runbooks/EtcdProposalsFail.md
-- name: a tenth of the puts that fail, and reads that all succeed
+- name: 10% of the puts fail, and all reads succeed
   interval: 1m
   input_series:
   - {series: 'grpc_server_handled_total{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1", grpc_service="etcdserverpb.KV", grpc_method="Put", grpc_code="OK"}', values: '0+90x30'}
@@ -92,6 +93,6 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, grpc_service: etcdserverpb.KV, grpc_method: Put, severity: warning}
       exp_annotations:
-        summary: '10 % of Put fail in demo in prod'
-        description: 'More than one in twenty requests of this kind has failed for ten minutes.'
+        summary: '10% of Put requests to etcd cluster demo in prod are failing'
+        description: 'More than 5% of the requests for this gRPC method have failed with a server-side error for 10 minutes.'
         runbook_url: docs/runbooks/EtcdManyFailedRequests.md

@@ -1,8 +1,9 @@
-# Tests of the alerts about the operator: `promtool test rules tests/alerts/operator.yaml`. Each fires in one case and stays silent in another.
+# Tests for the operator alerts. Each alert has a case in which it fires and a case in which it does not.
+# Run them with `promtool test rules tests/alerts/operator.yaml`.
 rule_files: [../../charts/quorate/files/rules.yaml]
 evaluation_interval: 1m
 tests:
-- name: 'no replica leads: first one does, then only the other one is there and stands by'
+- name: the leader disappears, and the other replica remains a standby
   interval: 1m
   input_series:
   - {series: 'quorate_leader{instance="a"}', values: '1x5 stale'}
@@ -15,10 +16,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical}
       exp_annotations:
-        summary: 'No operator of Quorate leads'
-        description: 'For five minutes no replica has been seen that leads. Members serve on, but nobody makes Pods anew, replaces members or changes sizes.'
+        summary: 'The Quorate operator has no leader'
+        description: 'No operator replica has reported that it is the leader for 5 minutes. The members keep serving, but Pods are not recreated, members are not replaced and spec changes are not applied.'
         runbook_url: docs/runbooks/QuorateOperatorDown.md
-- name: the office goes from one replica to the other
+- name: leadership moves from one replica to the other
   interval: 1m
   input_series:
   - {series: 'quorate_leader{instance="a"}', values: '1x5 0x25'}
@@ -26,14 +27,14 @@ tests:
   alert_rule_test:
   - {eval_time: 20m, alertname: QuorateOperatorDown}
   - {eval_time: 20m, alertname: QuorateOperatorTwoLeaders}
-- name: two installations, in a namespace each
+- name: two installations run in separate namespaces
   interval: 1m
   input_series:
   - {series: 'quorate_leader{namespace="a", instance="a"}', values: '1x10'}
   - {series: 'quorate_leader{namespace="b", instance="b"}', values: '1x10'}
   alert_rule_test:
   - {eval_time: 8m, alertname: QuorateOperatorTwoLeaders}
-- name: two replicas that both lead
+- name: two replicas report that they are the leader
   interval: 1m
   input_series:
   - {series: 'quorate_leader{namespace="a", instance="a"}', values: '1x10'}
@@ -45,10 +46,10 @@ tests:
     exp_alerts:
     - exp_labels: {namespace: a, severity: critical}
       exp_annotations:
-        summary: '2 replicas of the operator say that they lead'
-        description: 'The Lease of an installation lets one replica lead. Between two looks of Prometheus it may seem otherwise for a moment, not for a minute.'
+        summary: '2 Quorate operator replicas report that they are the leader'
+        description: 'More than one replica has reported leadership for 1 minute. Operators that manage the same cluster can undo each other''s changes.'
         runbook_url: docs/runbooks/QuorateOperatorTwoLeaders.md
-- name: a cluster that nobody looks at any more, and one that is looked at
+- name: one cluster is no longer reconciled, and another is
   interval: 1m
   input_series:
   - {series: 'quorate_cluster_last_pass_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x30'}
@@ -60,10 +61,10 @@ tests:
     exp_alerts:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
-        summary: 'demo in prod has not been looked at for 20m 0s'
-        description: 'A cluster is looked at every ten seconds or so. No pass over this one has ended well for ten minutes: all else that is told of it is as old.'
+        summary: 'etcd cluster demo in prod has not been reconciled for 20m 0s'
+        description: 'Quorate normally reconciles each cluster at least once a minute. This cluster is not being repaired, and its metrics and alerts are stale. Check its status and the operator log.'
         runbook_url: docs/runbooks/QuorateNotReconciling.md
-- name: half of the passes fail
+- name: half of the reconcile passes fail
   interval: 1m
   input_series:
   - {series: 'quorate_reconciles_total{controller="clusters", result="done"}', values: '0+5x60'}
@@ -75,10 +76,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning}
       exp_annotations:
-        summary: '50% of the operator''s passes fail'
-        description: 'More than a quarter of the passes have failed for a quarter of an hour. The operator can''t reach the API server, lacks a right, or meets an object it can''t use.'
+        summary: '50% of the Quorate operator''s reconcile passes are failing'
+        description: 'More than 25% of the passes have failed for 15 minutes. Check the operator log for API server errors, missing permissions and rejected objects.'
         runbook_url: docs/runbooks/QuoratePassesFail.md
-- name: a tenth of the passes fail, and one of twenty calls
+- name: 10% of the reconcile passes and 5% of the API requests fail
   interval: 1m
   input_series:
   - {series: 'quorate_reconciles_total{controller="clusters", result="done"}', values: '0+9x60'}
@@ -88,7 +89,7 @@ tests:
   alert_rule_test:
   - {eval_time: 50m, alertname: QuoratePassesFail}
   - {eval_time: 50m, alertname: QuorateApiErrors}
-- name: half of the calls get no answer; a conflict is an answer
+- name: half of the API requests fail, and conflicts do not count as failures
   interval: 1m
   input_series:
   - {series: 'quorate_kubernetes_calls_total{verb="get", kind="pods", code="200"}', values: '0+2x60'}
@@ -102,10 +103,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning}
       exp_annotations:
-        summary: '50% of the operator''s calls to the API server fail'
-        description: 'The API server is away, overloaded or slow. Members do not need it; repairs and changes wait for it.'
+        summary: '50% of the Quorate operator''s API server requests are failing'
+        description: 'The Kubernetes API server is unreachable, overloaded or slow. The members keep serving, but repairs and changes are delayed.'
         runbook_url: docs/runbooks/QuorateApiErrors.md
-- name: clusters that wait for a worker, and members that do not
+- name: the cluster queue is slow, and the member queue is not
   interval: 1m
   input_series:
   - {series: 'quorate_queue_wait_seconds_bucket{controller="clusters", le="4"}', values: '0+10x60'}
@@ -121,6 +122,6 @@ tests:
     exp_alerts:
     - exp_labels: {controller: clusters, severity: warning}
       exp_annotations:
-        summary: 'Objects wait 7.956s for a pass of clusters'
-        description: 'One in a hundred objects waits that long after it was due. There are more clusters than the operator''s workers or its processor can look after.'
+        summary: 'The p99 queue wait of the Quorate controller clusters is 7.956s'
+        description: 'The wait for a reconcile pass has been above 5 seconds for 15 minutes. Unresponsive members are slowing the passes down, or the operator needs more workers or CPU.'
         runbook_url: docs/runbooks/QuorateQueueSlow.md

@@ -1,8 +1,9 @@
-# Tests of the alerts about the registrator: `promtool test rules tests/alerts/registrator.yaml`. Each fires in one case and stays silent in another.
+# Tests for the registrator alerts. Each alert has a case in which it fires and a case in which it does not.
+# Run them with `promtool test rules tests/alerts/registrator.yaml`.
 rule_files: [../../charts/quorate/files/rules.yaml]
 evaluation_interval: 1m
 tests:
-- name: keys that belong to others, at one host of two
+- name: one of two hosts has key conflicts
   interval: 1m
   input_series:
   - {series: 'registrator_services{instance="host1:9100", job="registrator", state="conflict"}', values: '0 2x20'}
@@ -15,10 +16,10 @@ tests:
     exp_alerts:
     - exp_labels: {instance: 'host1:9100', job: registrator, state: conflict, severity: warning}
       exp_annotations:
-        summary: '2 keys of the registrator at host1:9100 are somebody else''s'
-        description: 'Those keys hold values that this registrator did not write. It leaves them alone, so its containers can''t be found under them.'
+        summary: 'Another writer owns 2 of the keys that the registrator at host1:9100 needs'
+        description: 'The registrator does not overwrite these keys, so the affected containers are not registered. The registrator log names each key.'
         runbook_url: docs/runbooks/RegistratorConflict.md
-- name: etcd is away for a minute at one host, and for longer at the other
+- name: etcd is unreachable for a minute from one host, and for longer from another
   interval: 1m
   input_series:
   - {series: 'registrator_in_step{instance="host1:9100", job="registrator"}', values: '1 0x20'}
@@ -30,10 +31,10 @@ tests:
     exp_alerts:
     - exp_labels: {instance: 'host1:9100', job: registrator, severity: critical}
       exp_annotations:
-        summary: 'The registrator at host1:9100 can''t write what it should to etcd'
-        description: 'For two minutes not every key of this host has been in etcd as it should. When etcd can''t be reached for longer than the lease lives, all of them are gone.'
+        summary: 'The registrator at host1:9100 cannot sync its keys to etcd'
+        description: 'The keys of this host have been out of sync for 2 minutes. If etcd is unreachable for longer than the lease TTL, all of them expire.'
         runbook_url: docs/runbooks/RegistratorNotWriting.md
-- name: full looks that stop, and that go on
+- name: full syncs stop on one host, and continue on another
   interval: 1m
   input_series:
   - {series: 'registrator_last_full_pass_timestamp_seconds{instance="host1:9100", job="registrator"}', values: '0x30'}
@@ -45,10 +46,10 @@ tests:
     exp_alerts:
     - exp_labels: {instance: 'host1:9100', job: registrator, severity: warning}
       exp_annotations:
-        summary: 'The registrator at host1:9100 has not looked at all containers for 20m 0s'
-        description: 'A full look happens every minute unless -resync says otherwise. Events may still be heard; what they missed stays wrong.'
+        summary: 'The registrator at host1:9100 has not completed a full sync for 20m 0s'
+        description: 'A full sync runs every 60 seconds unless -resync changes the interval. Without it, the keys are not corrected after a missed Docker event. Check the Docker daemon.'
         runbook_url: docs/runbooks/RegistratorNotLooking.md
-- name: an engine that answers nothing, and one that was restarted
+- name: one Docker daemon keeps failing, and another was restarted once
   interval: 1m
   input_series:
   - {series: 'registrator_docker_errors_total{instance="host1:9100", job="registrator"}', values: '0+3x40'}
@@ -60,10 +61,10 @@ tests:
     exp_alerts:
     - exp_labels: {instance: 'host1:9100', job: registrator, severity: warning}
       exp_annotations:
-        summary: 'The engine at host1:9100 leaves questions of the registrator unanswered'
-        description: 'More than five questions to the Docker engine failed in ten minutes. New containers may be missing in etcd, and ended ones may still be there.'
+        summary: 'Docker API requests from the registrator at host1:9100 are failing'
+        description: 'More than 5 requests failed in 10 minutes. New containers may be missing from etcd, and stopped containers may remain registered.'
         runbook_url: docs/runbooks/RegistratorDockerErrors.md
-- name: two registrators for one host, for long and for a moment
+- name: a duplicate registrator persists on one host, and appears briefly on another
   interval: 1m
   input_series:
   - {series: 'registrator_twins{instance="host1:9100", job="registrator"}', values: '1x20'}
@@ -75,10 +76,10 @@ tests:
     exp_alerts:
     - exp_labels: {instance: 'host1:9100', job: registrator, severity: warning}
       exp_annotations:
-        summary: 'Another registrator runs for the host of host1:9100'
-        description: 'Two registrators with one host name and one prefix share a lease, and each deletes what the other one wrote.'
+        summary: 'Another registrator uses the same host name and prefix as the registrator at host1:9100'
+        description: 'If the two registrators see different containers, they delete each other''s keys. Stop one of them, or give each a unique name with -host-name.'
         runbook_url: docs/runbooks/RegistratorTwin.md
-- name: a lease that is lost six times in half an hour, and one that was lost once
+- name: one lease is lost six times in half an hour, and another once
   interval: 1m
   input_series:
   - {series: 'registrator_leases_lost_total{instance="host1:9100", job="registrator"}', values: '0x30 0+0.2x30'}
@@ -90,6 +91,6 @@ tests:
     exp_alerts:
     - exp_labels: {instance: 'host1:9100', job: registrator, severity: warning}
       exp_annotations:
-        summary: 'The registrator at host1:9100 lost its lease 5.8 times in an hour'
-        description: 'Each time all keys of this host were gone for a moment. The lease is too short for the network, or etcd was away for longer than it.'
+        summary: 'The registrator at host1:9100 lost its lease 5.8 times in 1 hour'
+        description: 'Each time, etcd deleted all keys of this host until the registrator wrote them again. Check the connection to etcd, or increase -lease-ttl.'
         runbook_url: docs/runbooks/RegistratorLosesLease.md

@@ -1,12 +1,12 @@
-# Alerts for Quorate, its clusters and its registrator: a rule file of Prometheus. For the Prometheus Operator, the same
-# groups go below `spec` of a PrometheusRule (examples/monitoring/).
+# Prometheus alerting rules for Quorate, its etcd clusters and the registrator. For the Prometheus Operator, use this file
+# as the `spec` of a PrometheusRule. Each runbook_url is a path in the Quorate repository.
 #
-# A series of the operator changes its target when another replica leads, so the rules aggregate over targets: an alert
-# that waits does not begin anew then. The address of a page is a path in this repository.
+# The operator's series move to another scrape target when its leader changes. The rules aggregate over targets, so that
+# a failover does not reset a pending alert.
 #
-# The series quorate_… come from the operator and from `quorate up --http`; those that begin with etcd_ and grpc_ from the
-# members, with the labels etcd_namespace, etcd_cluster and etcd_member put on by the scrape configuration.
-# Each alert has a page in docs/runbooks and tests in tests/alerts, which `make lint` runs.
+# The quorate_* series come from the operator, the leading agent or `quorate up --http`. The etcd_* and grpc_* series come
+# from the members, and the scrape configuration must add the labels etcd_namespace, etcd_cluster and etcd_member to them
+# (see examples/monitoring). Each alert has a runbook in docs/runbooks, and tests in tests/alerts that `make lint` runs.
 groups:
 - name: quorate-clusters
   rules:
@@ -15,8 +15,8 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has lost its quorum'
-      description: 'Too few members run, or hold their data, for a majority. The cluster takes no writes and gives no linearizable reads. The condition QuorumLost says which of the two it is.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has lost quorum'
+      description: 'A majority of the voting members is down or has lost its data, so writes and linearizable reads fail. Check the QuorumLost condition, and do not delete any Pod or PVC.'
       runbook_url: docs/runbooks/EtcdQuorumLost.md
   - alert: EtcdNoLeader
     expr: >-
@@ -24,16 +24,16 @@ groups:
     for: 2m
     labels: {severity: critical}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has no leader'
-      description: 'No member says who leads, and no linearizable read succeeded, for two minutes. An election takes some seconds at the most; a cluster that is still forming counts too.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has no leader'
+      description: 'No member has reported a leader and the cluster has not been available for 2 minutes. Check the nodes or hosts, the network and the disks. A new cluster that has not formed also triggers this alert.'
       runbook_url: docs/runbooks/EtcdNoLeader.md
   - alert: EtcdMemberDown
     expr: max by (etcd_namespace, etcd_cluster, etcd_member) (quorate_member_ready) == 0
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_member }} of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} does not serve'
-      description: 'The member has not served for five minutes. The others go on as long as they are a quorum.'
+      summary: 'Member {{ $labels.etcd_member }} of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is down'
+      description: 'The member has not been ready for 5 minutes, so the cluster tolerates one failure fewer. Run quorate status to see the cause.'
       runbook_url: docs/runbooks/EtcdMemberDown.md
   - alert: EtcdMembersMissing
     expr: >-
@@ -41,15 +41,15 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has {{ $value }} members fewer than it should'
-      description: 'For a quarter of an hour fewer members have served than the spec asks for. A change of size or a replacement takes less; it is stuck, or something it needs is missing.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is missing {{ $value }} of its members'
+      description: 'Fewer members than spec.size have been ready for 15 minutes. A member is down, or a scale-out or replacement is stuck. Check the Progressing condition.'
       runbook_url: docs/runbooks/EtcdMembersMissing.md
   - alert: EtcdManyLeaderChanges
     expr: sum by (etcd_namespace, etcd_cluster) (increase(quorate_cluster_leader_changes_total[15m])) >= 4
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} changed its leader {{ $value | humanize }} times in 15 minutes'
-      description: 'Each change of leader stops writes for a moment. Changes of members cause one each; more of them point at a slow disk, a slow network or too little processor.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} had {{ $value | humanize }} leader changes in 15 minutes'
+      description: 'Each election briefly blocks writes. Unless planned operations caused the changes, check for slow disks, network latency and CPU throttling.'
       runbook_url: docs/runbooks/EtcdManyLeaderChanges.md
   - alert: EtcdDatabaseNearQuota
     expr: >-
@@ -57,8 +57,8 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: 'The database of {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is at {{ $value | humanizePercentage }} of its quota'
-      description: 'At the quota etcd refuses every write until somebody makes room. Compaction without defragmentation does not make the file smaller.'
+      summary: 'The database of etcd member {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is at {{ $value | humanizePercentage }} of its quota'
+      description: 'etcd rejects all writes when the database reaches its quota. Increase the quota, retain less history or delete keys. The file shrinks only after defragmentation.'
       runbook_url: docs/runbooks/EtcdDatabaseNearQuota.md
   - alert: EtcdDatabaseWillBeFull
     expr: >-
@@ -66,24 +66,24 @@ groups:
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: 'The database of {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} reaches its quota within a day'
-      description: 'It is more than half full, and has grown in the last four hours as fast as it takes to be full in 24 hours.'
+      summary: 'The database of etcd member {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is predicted to reach its quota within 24 hours'
+      description: 'The database is above 50% of its quota and, at the growth rate of the last 4 hours, will be full within 24 hours. etcd then rejects all writes.'
       runbook_url: docs/runbooks/EtcdDatabaseWillBeFull.md
   - alert: EtcdDegraded
     expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Degraded"}) == 1
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is degraded'
-      description: 'Something has been wrong for a quarter of an hour: a member, an alarm of etcd, or data that differ between members. The condition Degraded says what.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is degraded'
+      description: 'The Degraded condition has been True for 15 minutes, for example because of an unhealthy member, an etcd alarm or inconsistent data. Its message gives the cause.'
       runbook_url: docs/runbooks/EtcdDegraded.md
   - alert: EtcdAtRisk
     expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="AtRisk"}) == 1
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is heading for trouble'
-      description: 'The data will fill the quota, a disk is slow, a clock is off, or a member could not be defragmented. The condition AtRisk says which.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is at risk'
+      description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a database that is filling up, a slow disk, clock skew, an expiring CA or a failed defragmentation.'
       runbook_url: docs/runbooks/EtcdAtRisk.md
   - alert: EtcdSpecNotApplied
     expr: >-
@@ -91,16 +91,16 @@ groups:
     for: 1h
     labels: {severity: warning}
     annotations:
-      summary: 'The spec of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is not applied'
-      description: 'For an hour the cluster has not been what its spec says. The condition SpecApplied says what is missing, and what to do about it.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} does not match its spec'
+      description: 'The spec has not been fully applied for 1 hour. The SpecApplied condition gives the reason.'
       runbook_url: docs/runbooks/EtcdSpecNotApplied.md
   - alert: EtcdPausedLong
     expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Paused"}) == 1
     for: 24h
     labels: {severity: info}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has been paused for a day'
-      description: 'Nobody repairs a paused cluster. Take spec.paused out when the work is done.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has been paused for 24 hours'
+      description: 'Quorate does not repair or back up a paused cluster. Remove spec.paused when the manual work is finished.'
       runbook_url: docs/runbooks/EtcdPausedLong.md
   - alert: EtcdCertificateNearExpiry
     expr: >-
@@ -108,8 +108,8 @@ groups:
     for: 1h
     labels: {severity: warning}
     annotations:
-      summary: 'A certificate of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} expires in {{ $value | humanizeDuration }}'
-      description: 'It should have been renewed by now. Members whose certificate has expired refuse each other and their clients.'
+      summary: 'A certificate of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} expires in {{ $value | humanizeDuration }}'
+      description: 'A peer or client certificate has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
       runbook_url: docs/runbooks/EtcdCertificateNearExpiry.md
   - alert: EtcdBackupTooOld
     expr: >-
@@ -117,24 +117,24 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: 'The last backup of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }} old'
-      description: 'No backup has succeeded for too long. What was written since would be lost with the cluster.'
+      summary: 'The newest verified backup of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }} old'
+      description: 'If the cluster is lost, writes since that backup can be lost too. Check the backup schedule and the BackedUp condition.'
       runbook_url: docs/runbooks/EtcdBackupTooOld.md
   - alert: EtcdBackupFailed
     expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="BackedUp"}) == 0
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: 'The last backup of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} failed'
-      description: 'It did not get into the store, or it failed its verification. The condition BackedUp says why.'
+      summary: 'The last backup of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} failed'
+      description: 'The backup could not be written to the backup store, or failed verification. The BackedUp condition gives the cause.'
       runbook_url: docs/runbooks/EtcdBackupFailed.md
   - alert: EtcdChangesNotRecorded
     expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Recording"}) == 0
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: 'Changes of {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} are not recorded'
-      description: 'spec.backup.continuous asks for it, and for ten minutes it has not worked. If the cluster were lost now, what was written since would be lost with it.'
+      summary: 'The change log of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is not being recorded'
+      description: 'spec.backup.continuous is set, but the recorder has not worked for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
       runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
 - name: quorate-members
   rules:
@@ -144,8 +144,8 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: 'The log of {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} takes {{ $value | humanizeDuration }} to reach the disk'
-      description: 'One in a hundred writes to the log waits that long for the disk. Every write of the cluster waits for a majority of the disks, and a leader that is late loses its office.'
+      summary: 'The p99 WAL fsync latency of etcd member {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }}'
+      description: 'The latency has been above 500 ms for 10 minutes. Slow disks delay writes and can cause leader elections.'
       runbook_url: docs/runbooks/EtcdSlowDisk.md
   - alert: EtcdSlowCommit
     expr: >-
@@ -153,8 +153,8 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: 'The database of {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} takes {{ $value | humanizeDuration }} to commit'
-      description: 'One in a hundred commits takes that long. The disk is busy or slow, or the database is large for it.'
+      summary: 'The p99 backend commit latency of etcd member {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }}'
+      description: 'The latency has been above 250 ms for 10 minutes. The disk is slow or overloaded, or the commits are large.'
       runbook_url: docs/runbooks/EtcdSlowCommit.md
   - alert: EtcdSlowPeers
     expr: >-
@@ -162,8 +162,8 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} waits {{ $value | humanizeDuration }} for its peers'
-      description: 'One in a hundred round trips to a peer takes that long. Elections become likely when it nears the election timeout.'
+      summary: 'The p99 peer round-trip time of etcd member {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }}'
+      description: 'The round-trip time has been above 150 ms for 10 minutes. Leader elections become likely as it approaches the election timeout.'
       runbook_url: docs/runbooks/EtcdSlowPeers.md
   - alert: EtcdProposalsFail
     expr: >-
@@ -171,8 +171,8 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} dropped {{ $value | humanize }} proposals in 15 minutes'
-      description: 'Writes were lost on their way through raft, and their clients got an error. It happens in elections and without a quorum.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} had {{ $value | humanize }} failed proposals in 15 minutes'
+      description: 'The affected writes returned an error to their clients. Proposals fail during leader elections, without a quorum, and when the leader is overloaded.'
       runbook_url: docs/runbooks/EtcdProposalsFail.md
   - alert: EtcdManyFailedRequests
     expr: >-
@@ -180,8 +180,8 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $value | humanize }} % of {{ $labels.grpc_method }} fail in {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }}'
-      description: 'More than one in twenty requests of this kind has failed for ten minutes.'
+      summary: '{{ $value | humanize }}% of {{ $labels.grpc_method }} requests to etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} are failing'
+      description: 'More than 5% of the requests for this gRPC method have failed with a server-side error for 10 minutes.'
       runbook_url: docs/runbooks/EtcdManyFailedRequests.md
 - name: quorate-operator
   rules:
@@ -190,24 +190,24 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'No operator of Quorate leads'
-      description: 'For five minutes no replica has been seen that leads. Members serve on, but nobody makes Pods anew, replaces members or changes sizes.'
+      summary: 'The Quorate operator has no leader'
+      description: 'No operator replica has reported that it is the leader for 5 minutes. The members keep serving, but Pods are not recreated, members are not replaced and spec changes are not applied.'
       runbook_url: docs/runbooks/QuorateOperatorDown.md
   - alert: QuorateOperatorTwoLeaders
     expr: sum by (namespace, job) (quorate_leader) > 1
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: '{{ $value }} replicas of the operator say that they lead'
-      description: 'The Lease of an installation lets one replica lead. Between two looks of Prometheus it may seem otherwise for a moment, not for a minute.'
+      summary: '{{ $value }} Quorate operator replicas report that they are the leader'
+      description: 'More than one replica has reported leadership for 1 minute. Operators that manage the same cluster can undo each other''s changes.'
       runbook_url: docs/runbooks/QuorateOperatorTwoLeaders.md
   - alert: QuorateNotReconciling
     expr: time() - max by (etcd_namespace, etcd_cluster) (quorate_cluster_last_pass_timestamp_seconds) > 600
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has not been looked at for {{ $value | humanizeDuration }}'
-      description: 'A cluster is looked at every ten seconds or so. No pass over this one has ended well for ten minutes: all else that is told of it is as old.'
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} has not been reconciled for {{ $value | humanizeDuration }}'
+      description: 'Quorate normally reconciles each cluster at least once a minute. This cluster is not being repaired, and its metrics and alerts are stale. Check its status and the operator log.'
       runbook_url: docs/runbooks/QuorateNotReconciling.md
   - alert: QuoratePassesFail
     expr: >-
@@ -215,8 +215,8 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $value | humanizePercentage }} of the operator''s passes fail'
-      description: 'More than a quarter of the passes have failed for a quarter of an hour. The operator can''t reach the API server, lacks a right, or meets an object it can''t use.'
+      summary: '{{ $value | humanizePercentage }} of the Quorate operator''s reconcile passes are failing'
+      description: 'More than 25% of the passes have failed for 15 minutes. Check the operator log for API server errors, missing permissions and rejected objects.'
       runbook_url: docs/runbooks/QuoratePassesFail.md
   - alert: QuorateApiErrors
     expr: >-
@@ -224,16 +224,16 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $value | humanizePercentage }} of the operator''s calls to the API server fail'
-      description: 'The API server is away, overloaded or slow. Members do not need it; repairs and changes wait for it.'
+      summary: '{{ $value | humanizePercentage }} of the Quorate operator''s API server requests are failing'
+      description: 'The Kubernetes API server is unreachable, overloaded or slow. The members keep serving, but repairs and changes are delayed.'
       runbook_url: docs/runbooks/QuorateApiErrors.md
   - alert: QuorateQueueSlow
     expr: histogram_quantile(0.99, sum by (controller, le) (rate(quorate_queue_wait_seconds_bucket[10m]))) > 5
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: 'Objects wait {{ $value | humanizeDuration }} for a pass of {{ $labels.controller }}'
-      description: 'One in a hundred objects waits that long after it was due. There are more clusters than the operator''s workers or its processor can look after.'
+      summary: 'The p99 queue wait of the Quorate controller {{ $labels.controller }} is {{ $value | humanizeDuration }}'
+      description: 'The wait for a reconcile pass has been above 5 seconds for 15 minutes. Unresponsive members are slowing the passes down, or the operator needs more workers or CPU.'
       runbook_url: docs/runbooks/QuorateQueueSlow.md
 - name: quorate-registrator
   rules:
@@ -242,45 +242,45 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: '{{ $value }} keys of the registrator at {{ $labels.instance }} are somebody else''s'
-      description: 'Those keys hold values that this registrator did not write. It leaves them alone, so its containers can''t be found under them.'
+      summary: 'Another writer owns {{ $value }} of the keys that the registrator at {{ $labels.instance }} needs'
+      description: 'The registrator does not overwrite these keys, so the affected containers are not registered. The registrator log names each key.'
       runbook_url: docs/runbooks/RegistratorConflict.md
   - alert: RegistratorNotWriting
     expr: registrator_in_step == 0
     for: 2m
     labels: {severity: critical}
     annotations:
-      summary: 'The registrator at {{ $labels.instance }} can''t write what it should to etcd'
-      description: 'For two minutes not every key of this host has been in etcd as it should. When etcd can''t be reached for longer than the lease lives, all of them are gone.'
+      summary: 'The registrator at {{ $labels.instance }} cannot sync its keys to etcd'
+      description: 'The keys of this host have been out of sync for 2 minutes. If etcd is unreachable for longer than the lease TTL, all of them expire.'
       runbook_url: docs/runbooks/RegistratorNotWriting.md
   - alert: RegistratorNotLooking
     expr: time() - registrator_last_full_pass_timestamp_seconds > 600
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: 'The registrator at {{ $labels.instance }} has not looked at all containers for {{ $value | humanizeDuration }}'
-      description: 'A full look happens every minute unless -resync says otherwise. Events may still be heard; what they missed stays wrong.'
+      summary: 'The registrator at {{ $labels.instance }} has not completed a full sync for {{ $value | humanizeDuration }}'
+      description: 'A full sync runs every 60 seconds unless -resync changes the interval. Without it, the keys are not corrected after a missed Docker event. Check the Docker daemon.'
       runbook_url: docs/runbooks/RegistratorNotLooking.md
   - alert: RegistratorDockerErrors
     expr: increase(registrator_docker_errors_total[10m]) > 5
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: 'The engine at {{ $labels.instance }} leaves questions of the registrator unanswered'
-      description: 'More than five questions to the Docker engine failed in ten minutes. New containers may be missing in etcd, and ended ones may still be there.'
+      summary: 'Docker API requests from the registrator at {{ $labels.instance }} are failing'
+      description: 'More than 5 requests failed in 10 minutes. New containers may be missing from etcd, and stopped containers may remain registered.'
       runbook_url: docs/runbooks/RegistratorDockerErrors.md
   - alert: RegistratorTwin
     expr: registrator_twins == 1
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: 'Another registrator runs for the host of {{ $labels.instance }}'
-      description: 'Two registrators with one host name and one prefix share a lease, and each deletes what the other one wrote.'
+      summary: 'Another registrator uses the same host name and prefix as the registrator at {{ $labels.instance }}'
+      description: 'If the two registrators see different containers, they delete each other''s keys. Stop one of them, or give each a unique name with -host-name.'
       runbook_url: docs/runbooks/RegistratorTwin.md
   - alert: RegistratorLosesLease
     expr: increase(registrator_leases_lost_total[1h]) > 3
     labels: {severity: warning}
     annotations:
-      summary: 'The registrator at {{ $labels.instance }} lost its lease {{ $value | humanize }} times in an hour'
-      description: 'Each time all keys of this host were gone for a moment. The lease is too short for the network, or etcd was away for longer than it.'
+      summary: 'The registrator at {{ $labels.instance }} lost its lease {{ $value | humanize }} times in 1 hour'
+      description: 'Each time, etcd deleted all keys of this host until the registrator wrote them again. Check the connection to etcd, or increase -lease-ttl.'
       runbook_url: docs/runbooks/RegistratorLosesLease.md

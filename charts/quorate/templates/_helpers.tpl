@@ -2,7 +2,7 @@
 {{ .Values.nameOverride | default .Chart.Name | trunc 63 | trimSuffix "-" }}
 {{- end }}
 
-{{- /* The name of all objects. */ -}}
+{{- /* The base name of the release's objects. */ -}}
 {{- define "quorate.fullname" -}}
 {{- $name := include "quorate.name" . -}}
 {{- if .Values.fullnameOverride -}}
@@ -15,8 +15,8 @@
 {{- end }}
 
 {{- /*
-What cluster-wide objects are called: two releases must not share them. No namespace has a colon in its name. A release keeps what
-it has of the names of earlier versions, which did not always tell one release from another.
+The name of cluster-scoped objects, which must be unique to the release. The separator is a colon, which no namespace name can
+contain. An existing release keeps the names from earlier chart versions, although those names were not always unique.
 */ -}}
 {{- define "quorate.clusterName" -}}
 {{- $name := include "quorate.fullname" . -}}
@@ -43,7 +43,8 @@ it has of the names of earlier versions, which did not always tell one release f
 {{- end }}
 
 {{- /*
-The Lease of the release. In the first version every release had the Lease `quorate`; old and new replicas must find the same one.
+The name of the leader election Lease. The first chart version always used `quorate`. An upgrade keeps the existing name, because
+old and new replicas must use the same Lease.
 */ -}}
 {{- define "quorate.leaseName" -}}
 {{- $name := include "quorate.fullname" . -}}
@@ -71,7 +72,7 @@ The Lease of the release. In the first version every release had the Lease `quor
 {{- end -}}
 {{- end }}
 
-{{- /* What never changes in the life of a release, since selectors can't. */ -}}
+{{- /* These labels must not change during the life of a release, because selectors are immutable. */ -}}
 {{- define "quorate.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "quorate.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -85,7 +86,7 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end }}
 {{- end }}
 
-{{- /* Labels and annotations of an object; called with the root and, if there are any, `labels` and `annotations` more. */ -}}
+{{- /* An object's labels and annotations. Takes a dict with `root`, and optional additional `labels` and `annotations`. */ -}}
 {{- define "quorate.marks" -}}
 labels:
   {{- include "quorate.labels" .root | nindent 2 }}

@@ -1,6 +1,6 @@
 {{- /*
-Templates and not the chart's folder crds/: Helm installs what is there once and never brings it up to date. Uninstalling
-keeps them, for a definition takes every object of its kind along.
+The CRDs are templates, because Helm never upgrades the CRDs in a chart's crds/ directory. By default, uninstalling keeps them,
+because deleting a CRD deletes every object of its kind.
 */ -}}
 {{- if .Values.crds.install }}
 {{- $mark := "metadata:" }}

@@ -22,7 +22,7 @@ spec:
   {{- with .Values.networkPolicy.egress }}
   {{- if .enabled }}
   egress:
-  # The names of members.
+  # DNS, to resolve the members' names.
   - ports:
     - {port: 53, protocol: UDP}
     - {port: 53, protocol: TCP}
@@ -30,7 +30,7 @@ spec:
     {{- range .apiServerPorts }}
     - {port: {{ . }}, protocol: TCP}
     {{- end }}
-  # Members: clients, peers, metrics and health, the guard, peers and clients under TLS.
+  # The members' ports: client, peer, metrics and health, guard, peer TLS and client TLS.
   - to:
     - namespaceSelector: {}
       podSelector:

@@ -5,7 +5,7 @@ metadata:
   {{- include "quorate.metadata" (dict "root" .) | nindent 2 }}
 spec:
   minAvailable: 1
-  # A replica that never gets ready must not hold up the drain of its node.
+  # A replica that never becomes ready must not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

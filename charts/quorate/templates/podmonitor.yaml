@@ -1,6 +1,6 @@
 {{- with .Values.metrics.podMonitor }}
 {{- if .enabled }}
-# The members of clusters. The operator's own series come through the ServiceMonitor.
+# Scrapes the etcd members. The ServiceMonitor scrapes the operator.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -22,7 +22,7 @@ spec:
     interval: {{ . }}
     {{- end }}
     relabelings:
-    # The labels that the alerts and the dashboard go by.
+    # The alerts and the dashboard need these labels.
     - {sourceLabels: [__meta_kubernetes_namespace], targetLabel: etcd_namespace}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_cluster], targetLabel: etcd_cluster}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_member], targetLabel: etcd_member}

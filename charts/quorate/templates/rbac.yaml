@@ -1,5 +1,5 @@
 {{- /*
-What the operator does, and nothing else: tests/e2e_rights compares it with the API server's audit log.
+Only the permissions that the operator uses. tests/e2e_rights compares them with the API server's audit log.
 */ -}}
 {{- define "quorate.rules" -}}
 - apiGroups: [quorate.dev]
@@ -26,7 +26,7 @@ What the operator does, and nothing else: tests/e2e_rights compares it with the 
 - apiGroups: [quorate.dev]
   resources: [etcdmembers/status]
   verbs: [patch]
-# Where OwnerReferencesPermissionEnforcement is on, as on OpenShift: `kubectl delete --cascade=foreground` waits for what these own.
+# Required for `kubectl delete --cascade=foreground` if OwnerReferencesPermissionEnforcement is enabled, as on OpenShift.
 - apiGroups: [quorate.dev]
   resources: [etcdclusters/finalizers, etcdmembers/finalizers]
   verbs: [update]
@@ -42,11 +42,11 @@ What the operator does, and nothing else: tests/e2e_rights compares it with the 
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# By name: it lists and watches none.
+# The operator accesses Secrets by name, and cannot list or watch them.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
-# Of the mode CertManager.
+# For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]
@@ -58,7 +58,7 @@ What the operator does, and nothing else: tests/e2e_rights compares it with the 
   verbs: [create, patch]
 {{- end }}
 
-{{- /* A role and who has it. Without a namespace it is for the whole cluster. */ -}}
+{{- /* A Role and its RoleBinding, or a ClusterRole and its ClusterRoleBinding if no namespace is given. */ -}}
 {{- define "quorate.grant" }}
 {{- $kind := ternary "Role" "ClusterRole" (hasKey . "namespace") }}
 {{- $metadata := pick . "name" "namespace" }}
@@ -87,7 +87,7 @@ subjects:
 {{- end }}
 
 {{- define "quorate.readRules" -}}
-# What belongs to no namespace: is the node of a volume gone, can a storage class grow volumes.
+# Cluster-scoped reads, to detect volumes whose node is gone and StorageClasses that cannot expand volumes.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list]
@@ -100,12 +100,12 @@ subjects:
 {{- end }}
 
 {{- define "quorate.ownRules" -}}
-# By the Lease, replicas agree on who works.
+# For leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
 {{- if .Values.watchNamespaces }}
-# The election is told as an Event beside its Lease.
+# The operator records leader election Events in the namespace of its Lease.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
@@ -117,7 +117,7 @@ subjects:
 {{- $wide := include "quorate.clusterName" . }}
 {{- $rules := include "quorate.rules" . }}
 {{- range .Values.watchNamespaces }}
-{{- /* Beside the role below. */ -}}
+{{- /* In the release's namespace, avoid a name collision with the leader election Role below. */ -}}
 {{- $taken := and (eq . $.Release.Namespace) (eq $wide $name) }}
 {{- $of := ternary (printf "%s-clusters" $name) $wide $taken }}
 {{- include "quorate.grant" (dict "root" $ "name" $of "namespace" . "rules" $rules) }}

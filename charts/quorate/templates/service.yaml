@@ -4,7 +4,7 @@ kind: Service
 metadata:
   {{- include "quorate.metadata" (dict "root" . "annotations" .Values.metrics.service.annotations) | nindent 2 }}
 spec:
-  # Each replica has series of its own.
+  # The Service is headless, because each replica must be scraped separately.
   clusterIP: None
   ports:
   - name: http

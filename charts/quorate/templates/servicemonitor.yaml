@@ -1,7 +1,7 @@
 {{- with .Values.metrics.serviceMonitor }}
 {{- if .enabled }}
 {{- if not $.Values.metrics.service.enabled }}
-{{- fail "metrics.serviceMonitor.enabled needs metrics.service.enabled: a ServiceMonitor finds Pods through a Service" }}
+{{- fail "metrics.serviceMonitor.enabled requires metrics.service.enabled, because a ServiceMonitor finds Pods through a Service" }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor

@@ -1,5 +1,5 @@
 {{- if and .Values.tests.enabled (not .Values.watchNamespaces) }}
-# The definitions are served, the objects are readable with the operator's rights, and the image runs.
+# Checks that the image runs, that the CRDs are installed, and that the operator's ServiceAccount can list EtcdClusters.
 apiVersion: v1
 kind: Pod
 metadata:
