@@ -1,4 +1,4 @@
-# Three members on three Linux hosts: `quorate up -f examples/hosts.yaml`. See docs/hosts.md.
+# Three members on three Linux hosts. Run `quorate up -f examples/hosts.yaml`; see docs/getting-started/hosts.md.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata: {name: demo}

@@ -1,4 +1,4 @@
-# Five members with etcd's settings spelled out. Typed options are checked; any other flag goes through extraArgs.
+# Five members with explicit etcd options. Quorate validates the typed options. Pass other etcd flags in extraArgs.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -7,11 +7,11 @@ spec:
   version: 3.6.16
   size: 5
   etcd:
-    quotaBackendBytes: 8589934592 # 8 GiB, the most that etcd recommends
+    quotaBackendBytes: 8589934592 # 8 GiB, the maximum that etcd recommends
     autoCompactionMode: periodic
     autoCompactionRetention: "1h"
     snapshotCount: 10000
-    heartbeatInterval: 100 # milliseconds, near the round trip between members
+    heartbeatInterval: 100 # milliseconds, about the round-trip time between members
     electionTimeout: 1000 # milliseconds, ten heartbeats
     extraArgs:
       max-txn-ops: "512"

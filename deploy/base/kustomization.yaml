@@ -1,5 +1,5 @@
-# The operator alone. `kubectl apply --server-side -k crds` installs the definitions before it: deleting one deletes every
-# cluster, so they are in no manifest that people delete to take the operator away.
-# operator.yaml is generated from charts/quorate (`make deploy`); the overlays beside this folder change it.
+# The operator, without the CRDs. Install the CRDs first, with `kubectl apply --server-side -k crds`. They are separate so
+# that uninstalling the operator does not delete them, which would delete every cluster.
+# `make deploy` generates operator.yaml from charts/quorate. To customize it, use an overlay in ../overlays.
 resources:
 - operator.yaml

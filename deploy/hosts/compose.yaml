@@ -1,16 +1,16 @@
-# The agent of a host in a container. On each host, before `quorate up`:
+# Runs a host's agent in a container. Run these commands on each host before `quorate up`:
 #
 #   install -d -m 700 -o 65532 -g 65532 /var/lib/quorate && install -d /usr/local/lib/quorate/etcd
 #   docker compose up -d
 services:
   agent:
     image: quorate:dev
-    # etcd ends with its container, so it leaves as in a roll first.
+    # etcd stops with the container, so the agent first stops its member gracefully, as in a rolling restart.
     command: [host, run, --stop-member]
     stop_grace_period: 60s
     network_mode: host
     volumes:
-      # In this form a folder that is missing is an error, and is not made empty.
+      # With create_host_path: false, Docker reports a missing directory instead of creating an empty one.
       - {type: bind, source: /var/lib/quorate, target: /var/lib/quorate, bind: {create_host_path: false}}
       - {type: bind, source: /usr/local/lib/quorate/etcd, target: /usr/local/lib/quorate/etcd, read_only: true, bind: {create_host_path: false}}
     read_only: true

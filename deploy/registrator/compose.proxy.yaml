@@ -1,10 +1,10 @@
-# The registrator behind a proxy that lets through the questions it asks, and no others: whoever takes the registrator over
-# can list containers, and start none. `docker compose -f compose.proxy.yaml up -d` in this folder.
+# Runs the registrator behind a read-only Docker socket proxy. A compromised registrator can then list and inspect
+# containers, but cannot start any. Run `docker compose -f compose.proxy.yaml up -d` in this directory.
 services:
   docker-proxy:
     image: tecnativa/docker-socket-proxy
     environment:
-      # /containers/json, /containers/ID/json and /networks/ID; /events, /_ping and /version are on by default, writes are off.
+      # The registrator needs /containers/json, /containers/ID/json, /networks/ID, /events, /_ping and /version, and no writes.
       CONTAINERS: 1
       NETWORKS: 1
       EVENTS: 1

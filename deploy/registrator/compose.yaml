@@ -1,13 +1,13 @@
-# The registrator of a host, with no more rights than it needs. `docker compose up -d` in this folder.
+# Runs the registrator with least privilege. Set these variables, and run `docker compose up -d` in this directory.
 #
-# ETCD      where etcd is, and what keys begin with
-# HOST_IP   the address that others reach this host at
-# DOCKER_GID  the group of /var/run/docker.sock: stat -c %g /var/run/docker.sock
+# ETCD        the registry URI, with the etcd endpoints and the key prefix
+# HOST_IP     the address at which clients reach this host
+# DOCKER_GID  the group ID of the Docker socket: stat -c %g /var/run/docker.sock
 services:
   registrator:
     image: quorate-registrator:dev
     command: ["-ip=${HOST_IP:?}", "-listen=127.0.0.1:9100", "${ETCD:-etcd://127.0.0.1:2379/registrator}"]
-    # The host's network gives it the host's name, which is the first part of service IDs.
+    # With the host network, the container has the host's name, which is the first part of each service ID.
     network_mode: host
     volumes: ["/var/run/docker.sock:/tmp/docker.sock"]
     user: "65532:${DOCKER_GID:?}"

@@ -1,6 +1,5 @@
-# A Pod that talks to the cluster `demo` under TLS, as its clients do: it trusts ca.crt and shows
-# tls.crt, both from the Secret that the operator keeps. Mount the Secret rather than copying it: it changes when the
-# certificate is renewed.
+# A client Pod that connects to the cluster `demo` with mutual TLS. The Secret `demo-client` holds the CA certificate and
+# the client certificate and key. Mount the Secret instead of copying it, because the operator updates it on every renewal.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -11,7 +10,7 @@ spec:
     runAsNonRoot: true
     runAsUser: 65532
     runAsGroup: 65532
-    # Not root, so it reads the files through this group.
+    # The container is not root, so it reads the certificate files through this group.
     fsGroup: 65532
     seccompProfile: { type: RuntimeDefault }
   containers:
@@ -31,5 +30,5 @@ spec:
         - { name: certificates, mountPath: /certificates, readOnly: true }
   volumes:
     - name: certificates
-      # 0440: readable for the group above.
+      # 288 is mode 0440, which lets the fsGroup read the files.
       secret: { secretName: demo-client, defaultMode: 288 }

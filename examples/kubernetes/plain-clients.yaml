@@ -1,6 +1,6 @@
-# Members among themselves under TLS, clients in plain text: for programs that speak no TLS, or that reach the cluster at an
-# address which its certificates do not name, such as the port of a node. Whoever reaches port 2379 reads and writes
-# everything, so keep others away (network-policy.yaml).
+# Disables client TLS and keeps peer TLS. Use this for applications that do not support TLS, or that connect through an
+# address that is not in the certificates, such as a NodePort. Anyone who can reach port 2379 can read and write all keys,
+# so restrict access as in network-policy.yaml.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:

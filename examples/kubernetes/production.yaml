@@ -1,7 +1,7 @@
-# A cluster that others depend on. Each part is there for a reason; leave out what does not apply to you.
+# A production cluster. The comments explain each setting, so that you can omit the settings that you do not need.
 #
-# The priority of its members: some providers refuse system-cluster-critical outside of kube-system. Who may not make one
-# names another that is there (`kubectl get priorityclass`).
+# The members get their own PriorityClass, because some providers reject system-cluster-critical outside kube-system. If you
+# cannot create a PriorityClass, use an existing class (`kubectl get priorityclass`).
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata: { name: production-etcd }
@@ -12,38 +12,38 @@ kind: EtcdCluster
 metadata:
   name: production
 spec:
-  # Survives the loss of two members, or of one while another is being replaced. Every write waits for three disks.
+  # Tolerates two failed members, or one failure during a replacement. Every write waits for three disks.
   size: 5
-  # Written down, so that a newer default of Quorate changes nothing here.
+  # Pin the version, so that it does not depend on Quorate's default.
   version: 3.6.16
   storage:
     volumeClaimTemplate:
       spec:
-        # Fast, local to the node or the zone, and able to grow: etcd waits for this disk with every write.
+        # Every write waits for this disk. Use a fast, expandable class that is local to the node or the zone.
         storageClassName: fast
-        accessModes: [ReadWriteOncePod] # no second Pod can mount it, not even by mistake
-        resources: { requests: { storage: 20Gi } } # the database twice (defragmentation), log and snapshots
-  # Claims stay when the cluster is deleted. It is the default; said here because it matters.
+        accessModes: [ReadWriteOncePod] # prevents a second Pod from mounting the volume
+        resources: { requests: { storage: 20Gi } } # twice the database for defragmentation, plus the WAL and snapshots
+  # Keep the PVCs when the cluster is deleted. This is the default.
   deletionPolicy: Retain
   etcd:
-    quotaBackendBytes: 8589934592 # 8 GiB, the most that etcd recommends; the alert warns at 80 %
-    # Without compaction the history of every key is kept for ever, until the database is full.
+    quotaBackendBytes: 8589934592 # 8 GiB, the maximum that etcd recommends; EtcdDatabaseNearQuota fires at 80%
+    # Compaction discards old revisions, which would otherwise fill the database.
     autoCompactionMode: periodic
     autoCompactionRetention: "8h"
   podTemplate:
     spec:
-      # Rather others are evicted than a member.
+      # Under resource pressure, Kubernetes evicts other Pods before the members.
       priorityClassName: production-etcd
       containers:
         - name: etcd
           resources:
-            # Requests as high as what it uses: a member that waits for the processor loses elections.
+            # Request as much as etcd uses. A member that is starved of CPU misses heartbeats and causes elections.
             requests: { cpu: "2", memory: 8Gi }
-            # A limit on memory, none on the processor: throttling looks like a slow disk.
+            # Limit memory but not CPU, because CPU throttling has the same effect as a slow disk.
             limits: { memory: 8Gi }
       affinity:
         podAntiAffinity:
-          # Quorate prefers one member a node; here it is a must. A cluster of five then needs five nodes.
+          # By default, one member per node is only a preference. This rule requires it, so the cluster needs five nodes.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { quorate.dev/cluster: production } }

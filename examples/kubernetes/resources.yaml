@@ -1,4 +1,4 @@
-# Nodes of their own, and resources: members run where nothing else does.
+# Runs the members on dedicated nodes, with resource requests and limits.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -8,16 +8,16 @@ spec:
   podTemplate:
     metadata:
       annotations:
-        # Copied onto every Pod, beside the operator's own.
+        # Added to every member Pod, along with the operator's own annotations.
         example.com/owner: storage
     spec:
       nodeSelector: { node-role.kubernetes.io/etcd: "" }
       tolerations:
-        # The taint keeps others off these nodes; this lets members onto them.
+        # The taint keeps other Pods off the dedicated nodes. This toleration admits the members.
         - { key: dedicated, operator: Equal, value: etcd, effect: NoSchedule }
       containers:
         - name: etcd
           resources:
-            # Memory is about twice the database, and more with many watchers.
+            # Allow about twice the database size for memory, and more if there are many watchers.
             requests: { cpu: 500m, memory: 2Gi }
             limits: { memory: 2Gi }

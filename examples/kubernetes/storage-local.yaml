@@ -1,6 +1,6 @@
-# Local disks: the fastest, and bound to their node. When a node is gone for good, delete its Node object (or taint it
-# node.kubernetes.io/out-of-service): its member then counts as lost and is replaced on another node, by copying the data
-# from the others. Until then it is waited for. The class should bind late (WaitForFirstConsumer).
+# Local volumes are the fastest, but are bound to their node. Quorate waits for a failed node until you delete its Node
+# object or add the taint node.kubernetes.io/out-of-service. Quorate then replaces the member on another node, and the new
+# member copies the data from its peers. The StorageClass should have `volumeBindingMode: WaitForFirstConsumer`.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:

@@ -1,5 +1,5 @@
-# In memory: for tests, and for data that may be lost. A Pod that is deleted loses its data and is replaced; when a
-# majority is deleted at once, the cluster is gone.
+# In-memory storage, for tests and disposable data. A member whose Pod is deleted loses its data and is replaced. If a
+# majority of the Pods is deleted at once, the cluster permanently loses its quorum.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -9,9 +9,9 @@ spec:
   storage:
     emptyDir:
       medium: Memory
-      sizeLimit: 1Gi # counts against the memory of the container
+      sizeLimit: 1Gi # counts toward the container's memory limit
   etcd:
-    quotaBackendBytes: 268435456 # 256 MiB: database, log and snapshots have to fit into the volume
+    quotaBackendBytes: 268435456 # 256 MiB, because the database, the WAL and snapshots must all fit in the volume
   podTemplate:
     spec:
       containers:

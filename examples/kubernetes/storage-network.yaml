@@ -1,5 +1,5 @@
-# Volumes that any node of the zone reaches: a member goes on elsewhere with its data when its node is lost. Writes cost
-# more, since every one crosses the network. The class has to expand volumes if they shall ever grow.
+# A network volume can be attached to any node in its zone, so a member keeps its data when its node is lost. Writes are
+# slower, because each write crosses the network. To expand the volumes later, the StorageClass needs `allowVolumeExpansion`.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:

@@ -1,5 +1,5 @@
-# One member a zone, in three zones: the loss of a zone leaves two of three. With two zones, one of them has the majority,
-# and its loss stops the cluster, however many members there are.
+# One member in each of three availability zones, so that the cluster survives the loss of any zone. Two zones are not
+# enough for any cluster size, because losing the zone with the majority of the members causes an outage.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -7,13 +7,13 @@ metadata:
 spec:
   size: 3
   etcd:
-    # Round trips between zones take longer than within one; an election timeout is ten heartbeats.
+    # Round trips between zones take longer, so raise both values (in milliseconds). Keep the timeout at ten heartbeats.
     heartbeatInterval: 200
     electionTimeout: 2000
   podTemplate:
     spec:
       topologySpreadConstraints:
-        # Quorate spreads over zones where it can. This makes it a must: a member waits, rather than double up.
+        # By default, spreading over zones is only a preference. With this rule, a Pod stays Pending instead of sharing a zone.
         - topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: DoNotSchedule
           maxSkew: 1

@@ -1,5 +1,5 @@
-# The same as prometheus.yaml, for the Prometheus Operator: it needs the definition of PodMonitor.
-# The alerts go into a PrometheusRule whose `spec` is charts/quorate/files/rules.yaml; the dashboard into Grafana as it is.
+# Scrapes the operator and the members with the Prometheus Operator, which provides the PodMonitor CRD. For the alerts, create
+# a PrometheusRule whose `spec` is charts/quorate/files/rules.yaml. Import charts/quorate/files/dashboard.json into Grafana.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -22,7 +22,7 @@ spec:
   podMetricsEndpoints:
     - port: metrics
       relabelings:
-        # The labels that the alerts and the dashboard go by. The operator puts the same onto its own series.
+        # The alerts and the dashboard need these labels. The operator's own series already have them.
         - { sourceLabels: [__meta_kubernetes_namespace], targetLabel: etcd_namespace }
         - { sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_cluster], targetLabel: etcd_cluster }
         - { sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_member], targetLabel: etcd_member }

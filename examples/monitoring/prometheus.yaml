@@ -1,5 +1,5 @@
-# A configuration of Prometheus for the operator, the members and the registrators.
-# For the Prometheus Operator see pod-monitors.yaml beside it.
+# A Prometheus configuration that scrapes the operator, the members and the registrators.
+# If you use the Prometheus Operator, see pod-monitors.yaml instead.
 global:
   scrape_interval: 30s
 
@@ -12,7 +12,7 @@ scrape_configs:
       - { role: pod, namespaces: { names: [quorate-system] } }
     relabel_configs:
       - { source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name], regex: quorate, action: keep }
-      # One target a Pod, whatever ports it declares.
+      # Create one target for each Pod, regardless of the ports that it declares.
       - { source_labels: [__meta_kubernetes_pod_ip], regex: "(.+)", target_label: __address__, replacement: "$1:9180" }
       - { source_labels: [__meta_kubernetes_namespace], target_label: namespace }
       - { source_labels: [__meta_kubernetes_pod_name], target_label: pod }
@@ -21,15 +21,15 @@ scrape_configs:
     kubernetes_sd_configs:
       - role: pod
     relabel_configs:
-      # Members of Quorate only, and only the port of metrics.
+      # Keep only the metrics port of members that Quorate manages.
       - { source_labels: [__meta_kubernetes_pod_label_quorate_dev_cluster], regex: ".+", action: keep }
       - { source_labels: [__meta_kubernetes_pod_container_port_name], regex: metrics, action: keep }
-      # The labels that the alerts and the dashboard go by. The operator puts the same onto its own series.
+      # The alerts and the dashboard need these labels. The operator's own series already have them.
       - { source_labels: [__meta_kubernetes_namespace], target_label: etcd_namespace }
       - { source_labels: [__meta_kubernetes_pod_label_quorate_dev_cluster], target_label: etcd_cluster }
       - { source_labels: [__meta_kubernetes_pod_label_quorate_dev_member], target_label: etcd_member }
 
-  # Registrators run on hosts, with -listen=:9100.
+  # Start each host's registrator with -listen=:9100.
   - job_name: registrator
     static_configs:
       - targets: ["host1:9100", "host2:9100"]

@@ -1,16 +1,19 @@
-# Containers of this host as DNS names: the registrator writes what CoreDNS reads. With etcd at $ETCD and the address of this
-# host in $HOST_IP: `docker compose up -d` in this folder, then `docker run -d -p 8080:80 --name web nginx` and
-# `dig @127.0.0.1 -p 1053 SRV nginx.cluster.local`.
+# Gives this host's containers DNS names: the registrator writes records to etcd, and CoreDNS serves them. Set the variables
+# below, and run these commands in this directory:
 #
-# ETCD        host and port of etcd, such as 10.9.17.201:2379
-# HOST_IP     the address that others reach this host at
-# DOCKER_GID  the group of /var/run/docker.sock: stat -c %g /var/run/docker.sock
+#   docker compose up -d
+#   docker run -d -p 8080:80 --name web nginx
+#   dig @127.0.0.1 -p 1053 SRV nginx.cluster.local
+#
+# ETCD        the host and port of etcd, such as 10.9.17.201:2379
+# HOST_IP     the address at which clients reach this host
+# DOCKER_GID  the group ID of the Docker socket: stat -c %g /var/run/docker.sock
 services:
   registrator:
     image: quorate-registrator:dev
-    # The format and the path that CoreDNS' plugin etcd reads; its domain is cluster.local.
+    # The CoreDNS etcd plugin reads this format and prefix for the domain cluster.local.
     command: ["-ip=${HOST_IP:?}", "-format=skydns", "etcd://${ETCD:?}/skydns/local/cluster"]
-    # The host's network gives it the host's name, which is part of every key.
+    # With the host network, the container has the host's name, which is part of every key.
     network_mode: host
     volumes: ["/var/run/docker.sock:/tmp/docker.sock"]
     user: "65532:${DOCKER_GID:?}"

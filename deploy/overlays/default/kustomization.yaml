@@ -1,11 +1,11 @@
-# The operator for all namespaces: `kubectl apply --server-side -k crds`, then the same with this folder.
+# Installs the operator for all namespaces. Run `kubectl apply --server-side -k crds`, and then apply this directory the same way.
 resources:
 - ../../base
-# Another image:
+# To use a different image:
 # images:
 # - {name: quorate, newName: registry.example.com/quorate, newTag: 0.1.0}
-# What it becomes goes into QUORATE_IMAGE too, which members' Pods get their guard from. An overlay that says `images`
-# itself has to repeat this.
+# This replacement copies the image name to QUORATE_IMAGE, from which member Pods get their guard. An overlay that sets
+# `images` itself must repeat the replacement.
 replacements:
 - source: {kind: Deployment, name: quorate, fieldPath: "spec.template.spec.containers.[name=quorate].image"}
   targets:

@@ -1,5 +1,5 @@
-# Three replicas on three nodes, in three zones if there are that many, which other Pods don't displace. A zone may fail
-# while a node of another one is being drained.
+# Runs three high-priority operator replicas on three nodes, spread over three zones if possible. The operator then
+# survives a zone failure while a node in another zone is being drained.
 resources:
 - ../default
 - priorityclass.yaml
@@ -22,7 +22,7 @@ patches:
         topologyKey: topology.kubernetes.io/zone
         whenUnsatisfiable: ScheduleAnyway
         labelSelector: {matchLabels: {app.kubernetes.io/name: quorate, app.kubernetes.io/instance: quorate}}
-    # With one node a replica, the next one of a rollout has none until an old one is gone.
+    # Each replica needs its own node, so a rollout must remove an old Pod before it can schedule a new Pod.
     - op: add
       path: /spec/strategy
       value: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}

@@ -1,4 +1,4 @@
-# Some providers refuse system-cluster-critical outside of kube-system. This is the highest that Kubernetes leaves to others.
+# Some providers reject system-cluster-critical outside kube-system. This is the highest value for a user-defined class.
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata: {name: quorate-operator}

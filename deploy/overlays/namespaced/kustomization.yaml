@@ -1,5 +1,6 @@
-# The operator for one namespace, `default`: its rights are bound there and nowhere else. For another one, change the name
-# here and in rolebinding.yaml; for several, one RoleBinding each, and their names in QUORATE_NAMESPACES behind commas.
+# Installs the operator for the namespace `default` only, and binds its ClusterRole only there. For a different namespace,
+# change the name here and in rolebinding.yaml. For several namespaces, create a RoleBinding in each, and list the names in
+# QUORATE_NAMESPACES, separated by commas.
 resources:
 - ../default
 - rolebinding.yaml
@@ -14,7 +15,7 @@ patches:
     - op: add
       path: /spec/template/spec/containers/0/env/-
       value: {name: QUORATE_NAMESPACES, value: default}
-# The election is told as an Event beside its Lease.
+# The operator records leader election Events in the namespace of its Lease.
 - target: {kind: Role, name: quorate}
   patch: |
     - op: add
