@@ -1,15 +1,15 @@
-# The two images: one static program on nothing, with the certificates of the public authorities.
+# Builds two images. Each contains one static binary and the public CA certificates, and has no base image.
 #
 #   docker build --target quorate --tag quorate:dev .
 #   docker build --target registrator --tag quorate-registrator:dev .
 #
-# `make image` calls it so, with the arguments below. Plain instructions only: the classic builder does as well as BuildKit.
-# For the other architecture: `docker buildx build --platform linux/arm64 …`, or `--build-arg TARGETARCH=arm64`; the
-# program is cross-linked, nothing is emulated.
+# `make image` runs these commands with the build arguments below. The file works with both the classic builder and BuildKit.
+# To build for another architecture, use `docker buildx build --platform linux/arm64`, or `--build-arg TARGETARCH=arm64`.
+# The binary is cross-compiled, without emulation.
 
 ARG RUST_IMAGE=rust:1.95-bookworm
 
-# The workspace's manifests, with empty sources.
+# The workspace's Cargo manifests, with empty source files.
 FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS manifests
 WORKDIR /quorate
 COPY Cargo.toml Cargo.lock ./
@@ -28,7 +28,7 @@ RUN packages="ca-certificates gcc libc6-dev"; \
     fi; \
     apt-get update && apt-get install -y --no-install-recommends $packages && rm -rf /var/lib/apt/lists/*
 
-# The dependencies are compiled before any source is there, so this layer stays until a manifest changes.
+# Compile the dependencies before copying the source code, so that this layer stays cached until a manifest changes.
 COPY --from=manifests /quorate ./
 COPY packaging packaging
 COPY scripts/static scripts/
@@ -36,7 +36,7 @@ RUN TARGETARCH=${TARGETARCH} scripts/static quorate quorate-registrator
 
 COPY src src
 COPY crates crates
-# cargo compares times, and the sources are older than what was just compiled without them.
+# cargo compares modification times, and the source files are older than the placeholders that were just compiled.
 RUN find src crates -exec touch {} +
 ARG COMMIT
 RUN programs=$(TARGETARCH=${TARGETARCH} QUORATE_COMMIT=${COMMIT} scripts/static quorate quorate-registrator) && \
@@ -61,7 +61,7 @@ LABEL org.opencontainers.image.title="quorate" \
 COPY --from=build /image/quorate/ /
 ENV PATH=/
 WORKDIR /
-# One that a restricted namespace lets run.
+# A non-root user, as the restricted Pod Security Standard requires.
 USER 65532:65532
 ENTRYPOINT ["/quorate"]
 
@@ -78,7 +78,7 @@ LABEL org.opencontainers.image.title="quorate-registrator" \
 COPY --from=build /image/quorate-registrator/ /
 ENV PATH=/
 WORKDIR /
-# The socket of the engine is root's and of a group that has another number on every host, and who comes from
-# gliderlabs/registrator names no user: `--user 65532:$(stat -c %g /var/run/docker.sock)` is for those who do.
+# The default is root, as in gliderlabs/registrator, because the group ID of the Docker socket differs between hosts. To run
+# as a non-root user, pass `--user 65532:$(stat -c %g /var/run/docker.sock)`.
 USER 0:0
 ENTRYPOINT ["/quorate-registrator"]

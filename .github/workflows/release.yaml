@@ -1,8 +1,8 @@
-# A release, when a tag like v0.1.0 is pushed: images for both architectures, signed, with the list of what is in them and
-# where they were built, packages for machines, the chart, and the plain manifest.
+# Publishes a release when a tag such as v0.1.0 is pushed: signed images for both architectures with SBOMs and build
+# provenance, the Linux packages, the Helm chart and the plain manifests.
 #
-# It runs where the repository's variable RELEASE is `enabled`. Everything goes to the registry of the repository's owner:
-# ghcr.io/OWNER/quorate, …/quorate-registrator and …/charts/quorate. Signatures are keyless (Sigstore): nothing is secret.
+# The jobs run only if the repository variable RELEASE is `enabled`. The images and the chart are pushed to
+# ghcr.io/OWNER/quorate, ghcr.io/OWNER/quorate-registrator and ghcr.io/OWNER/charts/quorate. Signing is keyless (Sigstore).
 name: release
 on:
   push:
@@ -26,13 +26,13 @@ jobs:
         run: |
           version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml | head -n 1)
           if [ "v$version" != "$GITHUB_REF_NAME" ]; then
-            echo "the tag is $GITHUB_REF_NAME and Cargo.toml says $version" >&2
+            echo "the tag $GITHUB_REF_NAME does not match the version $version in Cargo.toml" >&2
             exit 1
           fi
-          # A registry takes lower case only.
+          # Image names must be lowercase.
           printf 'version=%s\nowner=%s\n' "$version" "${OWNER,,}" >>"$GITHUB_OUTPUT"
 
-  # Each architecture on a machine of its own kind: nothing is emulated.
+  # Each architecture is built on a native runner, without emulation.
   build:
     needs: version
     strategy:
@@ -63,13 +63,13 @@ jobs:
           for target in quorate registrator; do
             name=quorate
             [ "$target" = quorate ] || name=quorate-registrator
-            # The tag with the architecture is what the common tag is put together from.
+            # The publish job combines the per-architecture tags into a multi-architecture tag.
             docker buildx build --target "$target" --platform "linux/$ARCH" --push \
               --build-arg "VERSION=$VERSION" --build-arg "COMMIT=$GITHUB_SHA" --build-arg "SOURCE=$SOURCE" \
               --provenance=mode=max --sbom=false \
               --tag "$PREFIX/$name:$VERSION-$ARCH" .
           done
-      - name: List what is in the programs
+      - name: Generate the SBOMs
         env:
           TARGETARCH: ${{ matrix.arch }}
         run: scripts/sbom sbom
@@ -77,14 +77,14 @@ jobs:
         with:
           name: sbom-${{ matrix.arch }}
           path: sbom/
-      - name: Write the packages for machines
+      - name: Build the Linux packages
         run: |
           rustup toolchain install 1.95 --profile minimal && rustup default 1.95
           make package
       - uses: actions/upload-artifact@v4
         with:
           name: package-${{ matrix.arch }}
-          # The chart is made below, once for both.
+          # The publish job packages the chart, which is the same for both architectures.
           path: |
             target/package/*.deb
             target/package/*.tar.gz
@@ -121,7 +121,7 @@ jobs:
           pattern: package-*
           path: package
           merge-multiple: true
-      - name: Put both architectures under one tag, sign it, and attach what is in it
+      - name: Create and sign the multi-architecture images, and attach the SBOMs
         id: images
         run: |
           for name in quorate quorate-registrator; do
@@ -146,7 +146,7 @@ jobs:
           subject-name: ghcr.io/${{ needs.version.outputs.owner }}/quorate-registrator
           subject-digest: ${{ steps.images.outputs.quorate_registrator }}
           push-to-registry: true
-      - name: Publish the chart, which names the images of this registry
+      - name: Publish the chart with this registry's image name
         run: |
           helm=$(scripts/tool helm)
           cp -RL charts/quorate chart
@@ -158,7 +158,7 @@ jobs:
           cosign sign --yes "$PREFIX/charts/quorate@$digest"
           sed "s|quorate:$VERSION|$PREFIX/quorate:$VERSION|" deploy/quorate.yaml >quorate.yaml
           cp deploy/crds.yaml crds.yaml
-      - name: Make the release
+      - name: Create the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}
         run: |

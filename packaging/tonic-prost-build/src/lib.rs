@@ -1,10 +1,11 @@
-//! Gives etcd-client the code of etcd's protocol as it was generated before, so that compiling it takes no protoc.
+//! Supplies pregenerated etcd gRPC code to etcd-client, so that it compiles without `protoc`.
 //!
-//! This is what the build script of etcd-client calls of tonic-prost-build, and no more. `scripts/protocol` writes the code.
+//! This crate implements only the part of tonic-prost-build that the build script of etcd-client calls.
+//! `scripts/protocol` generates the code.
 
 use std::{env, fs, io, path::PathBuf};
 
-/// The release of etcd-client that the code belongs to.
+/// The version of etcd-client that the code was generated for.
 const RELEASE: &str = include_str!("../generated/etcd-client");
 
 const CODE: [(&str, &str); 5] = [
@@ -15,32 +16,34 @@ const CODE: [(&str, &str); 5] = [
     ("v3lockpb.rs", include_str!("../generated/v3lockpb.rs")),
 ];
 
-/// What is to be made.
+/// The code generation options.
 pub struct Builder {
     server: bool,
 }
 
-/// Begins with nothing said.
+/// Returns a builder with the default options, which include server code.
 pub fn configure() -> Builder {
     Builder { server: true }
 }
 
 impl Builder {
-    /// Whether the code of a server is wanted too, which is not here.
+    /// Sets whether to generate server code. This must be `false`, because only client code is available.
     pub fn build_server(self, server: bool) -> Self {
         Self { server }
     }
 
-    /// Writes the code to where etcd-client includes it from.
+    /// Writes the pregenerated code to `OUT_DIR`, from which etcd-client includes it.
     ///
     /// # Errors
-    /// When it is not that of this etcd-client, or can't be written.
+    /// Fails if server code is requested, if the code was generated for another version of etcd-client, or
+    /// if a file cannot be written.
     pub fn compile_protos(self, _files: &[&str], _folders: &[&str]) -> io::Result<()> {
         let variable = |name| env::var(name).map_err(io::Error::other);
         let (release, wanted) = (RELEASE.trim(), variable("CARGO_PKG_VERSION")?);
         if self.server || release != wanted {
             return Err(io::Error::other(format!(
-                "this is the code of a client by etcd-client {release}, not {wanted}: run scripts/protocol"
+                "only client code for etcd-client {release} is pregenerated, but {wanted} is being built; \
+                 run scripts/protocol"
             )));
         }
         let folder = PathBuf::from(variable("OUT_DIR")?);
