@@ -1,5 +1,6 @@
-//! A real cluster under random faults and wishes while clients write: nothing acknowledged is lost, and it ends as
-//! wanted. `QUORATE_CHAOS_SECONDS` makes it longer, `QUORATE_CHAOS_SEED` repeats its choices.
+//! Injects random faults and requests into a real cluster while clients write. No acknowledged write may be
+//! lost, and the cluster must converge to its spec. `QUORATE_CHAOS_SECONDS` sets the duration, and
+//! `QUORATE_CHAOS_SEED` reproduces a run's random choices.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,10 @@ use crate::common::{
     up::Up,
 };
 
-/// A small generator of choices; the quality of its randomness does not matter here.
-struct Dice(u64);
+/// A minimal pseudorandom number generator. Its statistical quality does not matter here.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % limit
@@ -30,7 +31,7 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// A process may end between the look and the signal.
+/// Signals a member, ignoring errors because the process may already have exited.
 fn signal(up: &Up, name: &str, signal: Signal) {
     if let Some(pid) = up.member_pid(name).and_then(rustix::process::Pid::from_raw) {
         let _ = rustix::process::kill_process(pid, signal);
@@ -38,12 +39,12 @@ fn signal(up: &Up, name: &str, signal: Signal) {
 }
 
 #[test]
-fn nothing_is_lost_whatever_happens() {
+fn random_faults_lose_no_acknowledged_write() {
     let seed = number("QUORATE_CHAOS_SEED")
         .unwrap_or_else(|| u64::from(std::time::UNIX_EPOCH.elapsed().unwrap().subsec_nanos()));
     let length = Duration::from_secs(number("QUORATE_CHAOS_SECONDS").unwrap_or(40));
-    let mut dice = Dice(seed);
-    let minor = [Minor::V3_5, Minor::V3_6, Minor::V3_7][dice.below(3)];
+    let mut rng = Rng(seed);
+    let minor = [Minor::V3_5, Minor::V3_6, Minor::V3_7][rng.below(3)];
     println!("QUORATE_CHAOS_SEED={seed}, etcd {minor}");
     let mut up = Up::start(&binary(minor), 3);
     up.wait_ready(3);
@@ -52,28 +53,28 @@ fn nothing_is_lost_whatever_happens() {
     let mut size = 3;
     while began.elapsed() < length {
         let names = up.names();
-        let name = dice.pick(&names).to_owned();
-        let what = match dice.below(8) {
+        let name = rng.pick(&names).to_owned();
+        let what = match rng.below(8) {
             0 => {
                 signal(&up, &name, Signal::KILL);
                 format!("kill {name}")
             }
             1 => {
                 signal(&up, &name, Signal::STOP);
-                std::thread::sleep(Duration::from_millis(500 + dice.below(2500) as u64));
+                std::thread::sleep(Duration::from_millis(500 + rng.below(2500) as u64));
                 signal(&up, &name, Signal::CONT);
                 format!("freeze {name} for a while")
             }
-            // Only while everything is whole: a second folder would be the data of a majority of three.
+            // Only while the cluster is healthy: two lost data directories are a majority of three.
             2 if up.status().is("Ready") => {
                 let _ = std::fs::remove_dir_all(up.member_dir(&name).join("data"));
-                up.wait("the loss to be made good", Duration::from_secs(90), |status| {
-                    !status.members.iter().any(|one| one.name == name)
+                up.wait("the member to be replaced", Duration::from_secs(90), |status| {
+                    !status.members.iter().any(|member| member.name == name)
                 });
-                format!("empty {name}")
+                format!("delete the data of {name}")
             }
             3 => {
-                size = [3, 5, 7][dice.below(3)];
+                size = [3, 5, 7][rng.below(3)];
                 up.succeed(&["scale", &size.to_string()]);
                 format!("scale to {size}")
             }
@@ -87,16 +88,16 @@ fn nothing_is_lost_whatever_happens() {
             }
             _ => {
                 up.kill();
-                std::thread::sleep(Duration::from_millis(dice.below(800) as u64));
+                std::thread::sleep(Duration::from_millis(rng.below(800) as u64));
                 up.run();
                 "kill -9 of up".to_owned()
             }
         };
         println!("{:5.1?} {what}", began.elapsed());
-        std::thread::sleep(Duration::from_millis(200 + dice.below(2500) as u64));
+        std::thread::sleep(Duration::from_millis(200 + rng.below(2500) as u64));
     }
-    println!("the faults end; wanted are {size} members");
-    up.wait("everything to be as wanted", Duration::from_secs(180), |status| {
+    println!("stopped injecting faults; the desired size is {size}");
+    up.wait("the cluster to match the spec", Duration::from_secs(180), |status| {
         status.size == size && status.ready_members == size && status.is("Ready")
     });
     let outcome = load.finish();

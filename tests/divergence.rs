@@ -1,4 +1,4 @@
-//! Members that hold different data: told with their names, and replaced where a quorum agrees.
+//! Data divergence: the status names the members, and a diverged member is replaced if a quorum agrees.
 
 use std::{fs, time::Duration};
 
@@ -16,14 +16,14 @@ use crate::common::{
 const TRUE_VALUE: &[u8] = b"this-is-what-was-written";
 const FALSE_VALUE: &[u8] = b"this-is-what-disks-break";
 
-/// Changes a value in the database file of a follower while it is down. bbolt keeps no checksum of its pages, so the
-/// member serves it as if it were true.
+/// Corrupts a value in the database file of a stopped follower, and returns the follower's name. bbolt has
+/// no page checksums, so the member does not notice.
 fn tamper(up: &mut Up) -> String {
     runtime().block_on(async {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
         client.put("truth", TRUE_VALUE, None).await.unwrap();
     });
-    // The database is written every 100 ms; the log would replay what is missing in it.
+    // Wait for the backend commit (every 100 ms). Otherwise etcd would replay the value from the WAL.
     std::thread::sleep(Duration::from_secs(1));
     let victim = up.follower();
     up.kill();
@@ -46,7 +46,7 @@ fn tamper(up: &mut Up) -> String {
     victim
 }
 
-/// One that leaves the verdict to a person.
+/// Starts a cluster that does not replace corrupt members automatically.
 fn start(minor: Minor) -> Up {
     let mut up = Up::prepare(&binary(minor), 3);
     up.write_manifest(&format!(
@@ -58,54 +58,56 @@ fn start(minor: Minor) -> Up {
     up
 }
 
-/// 3.5's own check at the start lets it pass; the comparison from outside finds it.
+/// etcd 3.5's startup check misses the corruption, but the operator's hash comparison finds it.
 #[test]
-fn a_difference_is_told_with_names_and_held_until_the_spec_lets_the_quorum_decide() {
+fn divergence_is_reported_and_repaired_only_if_the_spec_allows_it() {
     let mut up = start(Minor::V3_5);
     let names = up.names();
     let victim = tamper(&mut up);
-    let took = up.wait("the difference to be told", Duration::from_secs(60), |status| {
-        status.condition("Degraded").is_some_and(|one| one.reason == "DataDiverged")
+    let took = up.wait("the divergence to be reported", Duration::from_secs(60), |status| {
+        status.condition("Degraded").is_some_and(|condition| condition.reason == "DataDiverged")
     });
-    println!("told after {took:.1?}");
+    println!("reported after {took:.1?}");
     let message = up.status().condition("Degraded").unwrap().message.clone();
     assert!(names.iter().all(|name| message.contains(name.as_str())), "{message}");
-    // Nothing is removed, not even when fewer or more are wanted.
+    // The membership does not change, even if the desired size does.
     up.succeed(&["scale", "5"]);
     std::thread::sleep(Duration::from_secs(8));
     assert_eq!(up.names(), names);
-    let said = up.succeed(&["explain"]);
-    assert!(said.contains("the members hold different data") && !said.contains("Reserve"), "{said}");
+    let output = up.succeed(&["explain"]);
+    assert!(output.contains("the members have different data") && !output.contains("Reserve"), "{output}");
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
-    up.wait("agreement", Duration::from_secs(60), |status| status.is("Ready") && !status.is("Degraded"));
+    up.wait("recovery", Duration::from_secs(60), |status| status.is("Ready") && !status.is("Degraded"));
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
-/// From 3.6 on the member itself refuses to start on data that differs.
+/// Since etcd 3.6, a member refuses to start if its data differs from that of its peers.
 #[test]
-fn a_member_that_finds_itself_different_stays_down_until_the_spec_lets_the_quorum_decide() {
-    [Minor::V3_6, Minor::V3_7].into_iter().for_each(finds_itself_different);
+fn a_member_that_fails_its_corruption_check_is_replaced_only_if_the_spec_allows_it() {
+    [Minor::V3_6, Minor::V3_7].into_iter().for_each(fails_its_corruption_check);
 }
 
-fn finds_itself_different(minor: Minor) {
+fn fails_its_corruption_check(minor: Minor) {
     let mut up = start(minor);
     let names = up.names();
     let victim = tamper(&mut up);
-    up.wait("its last words to be told", Duration::from_secs(60), |status| {
-        status.condition("Degraded").is_some_and(|one| one.status == "True" && one.message.contains(&victim))
-            && status.members.iter().any(|one| {
-                one.name == victim && one.message.as_ref().is_some_and(|m| m.contains("times in a row"))
+    up.wait("the crash loop to be reported", Duration::from_secs(60), |status| {
+        status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.status == "True" && condition.message.contains(&victim))
+            && status.members.iter().any(|member| {
+                member.name == victim && member.message.as_ref().is_some_and(|m| m.contains("times in a row"))
             })
     });
     println!("{}", up.member(&victim).unwrap().message.unwrap());
     assert_eq!(up.names(), names);
-    assert!(up.member_dir(&victim).join("data/member/snap/db").exists(), "its data is kept");
+    assert!(up.member_dir(&victim).join("data/member/snap/db").exists(), "the member's data is kept");
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.wait_ready(3);
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
-/// All members refuse writes then, and each but for this alarm would call itself ready.
+/// With a CORRUPT alarm, all members reject writes, although they are otherwise ready.
 #[test]
 fn a_member_for_which_an_alarm_is_raised_can_be_replaced() {
     let up = Up::start(&binary(Minor::V3_6), 3);
@@ -118,11 +120,11 @@ fn a_member_for_which_an_alarm_is_raised_can_be_replaced() {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
         client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options)).await.unwrap();
     });
-    up.wait("the alarm to be told", Duration::from_secs(30), |status| {
-        let told = status.condition("Available").unwrap();
-        (&*told.status, &*told.reason) == ("False", "AlarmActive") && status.ready_members == 3
+    up.wait("the alarm to be reported", Duration::from_secs(30), |status| {
+        let available = status.condition("Available").unwrap();
+        (&*available.status, &*available.reason) == ("False", "AlarmActive") && status.ready_members == 3
     });
-    // An alarm outlives its member, unless somebody disarms it.
+    // An alarm stays active after its member is removed, so the operator must disarm it.
     up.succeed(&["replace", &victim, "--wait"]);
     runtime().block_on(async {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();

@@ -1,5 +1,5 @@
-//! The client of a member against real etcd: every call, and every row of the classifier's table that can be brought
-//! about.
+//! Tests `MemberClient` against real etcd: every call, and every row of the error classification table that
+//! can be reproduced.
 
 mod users;
 
@@ -65,8 +65,8 @@ async fn raw(etcd: &Etcd) -> Client {
     Client::connect([&etcd.client_url], None).await.unwrap()
 }
 
-/// Asks until it is not told to ask again; no failure but [`Class::RetryAfter`] is asked again.
-async fn insist<T, F>(seen: &mut Seen, limit: Duration, mut call: impl FnMut() -> F) -> Result<T, Failure>
+/// Retries a call for up to `limit` while it fails with [`Class::RetryAfter`].
+async fn retry<T, F>(seen: &mut Seen, limit: Duration, mut call: impl FnMut() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
@@ -82,25 +82,25 @@ where
     }
 }
 
-/// The call failed, in that class.
+/// Asserts that the call failed with the given class, and returns the failure.
 #[track_caller]
 fn fails_as<T>(result: Result<T, Failure>, class: Class, seen: &mut Seen) -> Failure {
-    let failure = result.err().expect("it fails");
+    let failure = result.err().expect("the call fails");
     assert_eq!(seen.note(&failure), class, "{failure}");
     failure
 }
 
-/// The start of the next second of the clock: etcd makes member IDs from URL and second.
+/// Sleeps until the next second begins. etcd derives member IDs from the peer URL and the current second.
 async fn next_second() {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap();
     sleep(Duration::from_millis(1_020) - Duration::from_nanos(u64::from(now.subsec_nanos()))).await;
 }
 
-/// Which member leads.
+/// Waits for a leader and returns its index.
 async fn leader(clients: &[MemberClient]) -> usize {
     for _ in 0..200 {
-        for (index, one) in clients.iter().enumerate() {
-            if let Ok(report) = one.report().await
+        for (index, client) in clients.iter().enumerate() {
+            if let Ok(report) = client.report().await
                 && report.leader == Some(report.id)
             {
                 return index;
@@ -111,7 +111,7 @@ async fn leader(clients: &[MemberClient]) -> usize {
     panic!("no leader within 10 s");
 }
 
-// The scenarios.
+// Scenarios.
 
 async fn membership(seen: &mut Seen) {
     let cluster = Cluster::start(&binary(seen.minor), 3, &[]);
@@ -119,7 +119,7 @@ async fn membership(seen: &mut Seen) {
     let at = leader(&clients).await;
     let (lead, follower) = (&clients[at], &clients[(at + 1) % 3]);
 
-    // What everybody says when all is well.
+    // The reports of a healthy cluster.
     let own = lead.report().await.unwrap();
     let other = follower.report().await.unwrap();
     assert!(
@@ -134,16 +134,16 @@ async fn membership(seen: &mut Seen) {
     let (cluster_id, list) = lead.members().await.unwrap();
     assert_eq!((cluster_id, list.len()), (own.cluster_id, 3));
     for member in &cluster.members {
-        let listed = list.iter().find(|one| one.name == member.name).unwrap();
+        let listed = list.iter().find(|entry| entry.name == member.name).unwrap();
         assert_eq!(listed.peer_urls, std::slice::from_ref(&member.peer_url));
     }
     let mut hearsay = follower.hearsay().await.unwrap();
     let mut list = list;
-    hearsay.sort_by_key(|one| one.id);
-    list.sort_by_key(|one| one.id);
+    hearsay.sort_by_key(|entry| entry.id);
+    list.sort_by_key(|entry| entry.id);
     assert_eq!(hearsay, list);
 
-    // As of members whose peers take only each other's certificates.
+    // The peer port is unreachable, as it is when peers accept only each other's certificates.
     let endpoint = Endpoint { peer_url: "http://127.0.0.1:1".into(), ..endpoint(&cluster.members[at]) };
     let version = MemberClient::new(endpoint, Http::new(), None).cluster_version().await.unwrap();
     assert_eq!(version, seen.minor);
@@ -155,16 +155,16 @@ async fn membership(seen: &mut Seen) {
     }
     let revision = lead.report().await.unwrap().revision;
     let mut hashes = Vec::new();
-    for one in &clients {
-        one.read_database().await.unwrap();
-        hashes.push(insist(seen, SECONDS(5), || one.hash_kv(revision)).await.unwrap());
+    for client in &clients {
+        client.read_database().await.unwrap();
+        hashes.push(retry(seen, SECONDS(5), || client.hash_kv(revision)).await.unwrap());
     }
-    assert!(hashes.iter().all(|one| *one == hashes[0] && one.0 != 0), "{hashes:?}");
+    assert!(hashes.iter().all(|hash| *hash == hashes[0] && hash.0 != 0), "{hashes:?}");
     fails_as(lead.hash_kv(revision + 99).await, Class::RetryAfter(MILLIS(200)), seen);
     kv.compact(revision, None).await.unwrap();
-    // A compaction keeps its own hash, which etcd gives for all revisions up to it as soon as it is there.
+    // A compaction stores its own hash. Once stored, etcd returns it for all revisions up to the compaction.
     match lead.hash_kv(1).await {
-        Ok((_, compacted)) => println!("etcd {}: the hash of the compaction, from {compacted}", seen.minor),
+        Ok((_, compacted)) => println!("etcd {}: got the hash of the compaction at {compacted}", seen.minor),
         Err(failure) => assert_eq!(seen.note(&failure), Class::RetryAfter(MILLIS(200))),
     }
     kv.put("key", "later", None).await.unwrap();
@@ -178,11 +178,11 @@ async fn membership(seen: &mut Seen) {
     assert_eq!(follower.report().await.unwrap().leader, Some(other.id));
     let (lead, follower) = (follower, lead);
 
-    // A learner that is only listed.
+    // A learner that is added but not started.
     let mut learner = cluster.prepare("m3");
     fails_as(lead.add_learner("foo").await, Class::Broken, seen);
-    // Links have to be 5 s old; this learner is only there to wait for that.
-    let first = insist(seen, SECONDS(15), || lead.add_learner("http://127.0.0.1:1")).await.unwrap();
+    // Peer connections must be 5 s old. This learner is added only to wait for that.
+    let first = retry(seen, SECONDS(15), || lead.add_learner("http://127.0.0.1:1")).await.unwrap();
     lead.remove(first).await.unwrap();
     next_second().await;
     let id = lead.add_learner(&learner.peer_url).await.unwrap();
@@ -198,7 +198,7 @@ async fn membership(seen: &mut Seen) {
     lead.update_peer_url(id, &learner.peer_url).await.unwrap();
     fails_as(lead.update_peer_url(MemberId(7), "http://127.0.0.1:2").await, Class::Ambiguous, seen);
 
-    // A learner that runs.
+    // A running learner.
     let mut peers: Vec<_> = cluster.members.iter().map(Etcd::peer).collect();
     peers.push(learner.peer());
     learner.start("existing", &peers, &[]);
@@ -214,7 +214,7 @@ async fn membership(seen: &mut Seen) {
         "{report:?}"
     );
     let listed = lead.hearsay().await.unwrap();
-    assert!(listed.iter().any(|one| one.id == id && one.learner));
+    assert!(listed.iter().any(|entry| entry.id == id && entry.learner));
     for result in [joined.members().await.map(drop), joined.alarms().await.map(drop)] {
         let failure = fails_as(result, Class::RetryAfter(SECONDS(1)), seen);
         let code = match seen.minor {
@@ -224,15 +224,14 @@ async fn membership(seen: &mut Seen) {
         assert_eq!(failure.code, Some(code), "{failure}");
     }
     fails_as(lead.move_leader(id).await, Class::Refused, seen);
-    insist(seen, SECONDS(10), || lead.promote(id)).await.unwrap();
+    retry(seen, SECONDS(10), || lead.promote(id)).await.unwrap();
     fails_as(lead.promote(id).await, Class::Done, seen);
     learner.wait_ready();
     assert!(joined.report().await.unwrap().ready);
 
-    // Its removal, under load.
-    let load: Vec<_> =
-        (0..8).map(|_| tokio::spawn(puts_until_it_breaks(learner.client_url.clone()))).collect();
-    insist(seen, SECONDS(15), || lead.remove(id)).await.unwrap();
+    // Remove the new member under load.
+    let load: Vec<_> = (0..8).map(|_| tokio::spawn(put_until_failure(learner.client_url.clone()))).collect();
+    retry(seen, SECONDS(15), || lead.remove(id)).await.unwrap();
     for task in load {
         for error in task.await.unwrap() {
             seen.note_raw(Call::Remove, &error);
@@ -244,17 +243,17 @@ async fn membership(seen: &mut Seen) {
     let (_, list) = lead.members().await.unwrap();
     assert_eq!(list.len(), 3);
 
-    // One URL added, removed and added within one second.
+    // Add, remove and add the same URL within one second.
     for _ in 0..5 {
         next_second().await;
         let id = lead.add_learner("http://127.0.0.1:1").await.unwrap();
         lead.remove(id).await.unwrap();
         match lead.add_learner("http://127.0.0.1:1").await {
             Ok(id) => lead.remove(id).await.unwrap(),
-            // A busy machine: whether it was done is read from the list.
+            // The call can time out on a busy machine. The member list shows whether it was applied.
             Err(failure) if seen.note(&failure) == Class::Ambiguous => {
                 let (_, list) = lead.members().await.unwrap();
-                for left in list.iter().filter(|one| one.learner) {
+                for left in list.iter().filter(|entry| entry.learner) {
                     lead.remove(left.id).await.unwrap();
                 }
             }
@@ -266,8 +265,8 @@ async fn membership(seen: &mut Seen) {
     }
 }
 
-/// Puts at one member until its connection breaks; what etcd said against it meanwhile.
-async fn puts_until_it_breaks(url: String) -> Vec<etcd_client::Error> {
+/// Writes to one member until it stops responding or three puts have failed, and returns the errors.
+async fn put_until_failure(url: String) -> Vec<etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
     let mut errors = Vec::new();
     let began = Instant::now();
@@ -285,16 +284,16 @@ async fn outages(seen: &mut Seen) {
     let mut cluster = Cluster::start(&binary(seen.minor), 3, &[]);
     let clients: Vec<_> = cluster.members.iter().map(client).collect();
     let at = leader(&clients).await;
-    let one = (at + 1) % 3;
+    let first = (at + 1) % 3;
     let ids = [clients[0].report().await, clients[1].report().await, clients[2].report().await];
     let ids = ids.map(|report| report.unwrap().id);
 
     // A frozen follower.
-    cluster.members[one].freeze();
-    fails_as(clients[one].report().await, Class::RetryAfter(SECONDS(1)), seen);
+    cluster.members[first].freeze();
+    fails_as(clients[first].report().await, Class::RetryAfter(SECONDS(1)), seen);
     let mut kv = raw(&cluster.members[at]).await;
     let (moved, dropped, alarms) = tokio::join!(
-        clients[at].move_leader(ids[one]),
+        clients[at].move_leader(ids[first]),
         async {
             sleep(MILLIS(300)).await;
             kv.put("key", "value", None).await
@@ -309,10 +308,10 @@ async fn outages(seen: &mut Seen) {
     if let Err(failure) = alarms {
         seen.note(&failure);
     }
-    cluster.members[one].thaw();
-    recovers(&clients[one], "thawed").await;
+    cluster.members[first].thaw();
+    recovers(&clients[first], "thawed").await;
 
-    // A frozen leader: reads that were under way when the others elect a new one.
+    // A frozen leader, with reads in flight while the other members elect a new leader.
     let old = leader(&clients).await;
     let other = (old + 1) % 3;
     cluster.members[old].freeze();
@@ -330,31 +329,31 @@ async fn outages(seen: &mut Seen) {
     cluster.members[old].thaw();
     recovers(&clients[old], "thawed").await;
 
-    // A member that is killed in the middle of a call, and comes back.
+    // A member that is killed during a call and then restarted.
     let at = leader(&clients).await;
-    let (one, two) = ((at + 1) % 3, (at + 2) % 3);
-    cluster.members[one].freeze();
-    let (failure, ()) = tokio::join!(clients[one].report(), async {
+    let (first, second) = ((at + 1) % 3, (at + 2) % 3);
+    cluster.members[first].freeze();
+    let (failure, ()) = tokio::join!(clients[first].report(), async {
         sleep(MILLIS(300)).await;
-        cluster.members[one].kill();
+        cluster.members[first].kill();
     });
     fails_as(failure, Class::RetryAfter(MILLIS(500)), seen);
-    let down = clients[one].report().await;
+    let down = clients[first].report().await;
     let down = fails_as(down, Class::RetryAfter(MILLIS(500)), seen);
     assert!(down.message.contains("refused"), "{down}");
-    // The leader notices that the connection broke when it uses it.
+    // The leader notices the broken connection only when it next uses it.
     sleep(MILLIS(500)).await;
     fails_as(clients[at].add_learner("http://127.0.0.1:1").await, Class::RetryAfter(SECONDS(1)), seen);
-    cluster.members[one].restart();
-    while http_status(&format!("{}/readyz", cluster.members[one].metrics_url)) != Some(200) {
-        let _ = clients[one].report().await;
+    cluster.members[first].restart();
+    while http_status(&format!("{}/readyz", cluster.members[first].metrics_url)) != Some(200) {
+        let _ = clients[first].report().await;
         sleep(MILLIS(20)).await;
     }
-    recovers(&clients[one], "restarted").await;
+    recovers(&clients[first], "restarted").await;
 
     // No quorum.
-    cluster.members[one].kill();
-    cluster.members[two].kill();
+    cluster.members[first].kill();
+    cluster.members[second].kill();
     let alone = &clients[at];
     let alarms_early = tokio::spawn(slow_alarms(cluster.members[at].client_url.clone()));
     let early = tokio::spawn(slow_put(cluster.members[at].client_url.clone()));
@@ -373,7 +372,7 @@ async fn outages(seen: &mut Seen) {
     assert_eq!(refused.message, "unhealthy cluster");
     let url = cluster.members[at].client_url.clone();
     let (removed, put, promoted, alarms, early, alarms_early) = tokio::join!(
-        alone.remove(ids[one]),
+        alone.remove(ids[first]),
         slow_put(url.clone()),
         async {
             let mut client = Client::connect([&url], None).await.unwrap();
@@ -393,8 +392,8 @@ async fn outages(seen: &mut Seen) {
         assert_eq!(seen.note_raw(Call::Alarms, &alarms.unwrap_err()), Class::RetryAfter(SECONDS(1)));
     }
 
-    // A change whose member dies meanwhile, and a member that starts without a quorum.
-    let (broken, ()) = tokio::join!(alone.remove(ids[one]), async {
+    // A member that is killed during a membership change, and then restarted without quorum.
+    let (broken, ()) = tokio::join!(alone.remove(ids[first]), async {
         sleep(MILLIS(300)).await;
         cluster.members[at].kill();
     });
@@ -407,30 +406,30 @@ async fn outages(seen: &mut Seen) {
     let silent = alone.report().await.unwrap_err();
     println!("etcd {}: started without a quorum: {silent}", seen.minor);
     assert_eq!(alone.hearsay().await.unwrap().len(), 3);
-    cluster.members[one].restart();
-    cluster.members[one].wait_ready();
-    recovers(alone, "back with a quorum").await;
+    cluster.members[first].restart();
+    cluster.members[first].wait_ready();
+    recovers(alone, "quorum restored").await;
 }
 
-/// The member answers again, at once where the machine has time: what it took is printed.
+/// Waits until the member responds again, and prints how long that took.
 async fn recovers(client: &MemberClient, what: &str) {
     let began = Instant::now();
     let mut tries = 0;
     while let Err(failure) = client.report().await {
         tries += 1;
-        assert!(began.elapsed() < HANG_TIMEOUT, "{what}, and after {tries} tries: {failure}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "{what}: still failing after {tries} attempts: {failure}");
         sleep(MILLIS(50)).await;
     }
-    println!("{what}: answers after {:?}, {tries} failed tries", began.elapsed());
+    println!("{what}: responded after {:?} and {tries} failed attempts", began.elapsed());
 }
 
-/// A put with more patience than a client of the product has.
+/// Puts a key, with a longer timeout than `MemberClient` uses.
 async fn slow_put(url: String) -> Result<(), etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
     tokio::time::timeout(HANG_TIMEOUT, client.put("key", "value", None)).await.unwrap().map(drop)
 }
 
-/// The same for reading the alarms, which goes through raft too.
+/// Lists the alarms, which also goes through raft, with a longer timeout than `MemberClient` uses.
 async fn slow_alarms(url: String) -> Result<(), etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
     let call = client.alarm(AlarmAction::Get, AlarmType::None, None);

@@ -1,4 +1,4 @@
-//! The client of a member when what answers is no etcd, or nothing answers at all.
+//! Tests `MemberClient` against servers that are not etcd or do not respond.
 
 use std::{
     future::Future,
@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::common::{MILLIS, SECONDS};
 
-/// A server on a free port that does `serve` with every connection, and a client of it.
+/// Starts a server on a free port that handles every connection with `serve`, and returns a client for it.
 async fn impostor<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> MemberClient
 where
     F: Future<Output = ()> + Send + 'static,
@@ -37,7 +37,7 @@ where
 async fn timed_out<T>(call: Call, future: impl Future<Output = Result<T, Failure>>) -> Failure {
     let began = Instant::now();
     let failure = future.await.err().expect("the call fails");
-    assert!(failure.message.starts_with("no answer within"), "{failure}");
+    assert!(failure.message.starts_with("no response within"), "{failure}");
     assert!(began.elapsed().abs_diff(call.deadline()) <= MILLIS(1), "{call:?}: {:?}", began.elapsed());
     failure
 }
@@ -57,7 +57,7 @@ async fn a_server_that_accepts_and_never_answers() {
 }
 
 #[tokio::test]
-async fn a_server_that_speaks_something_else() {
+async fn a_server_that_speaks_another_protocol() {
     let client = impostor(|mut stream| async move {
         let _ =
             stream.write_all(b"220 mail.example ready, and a good evening to you, whoever you are\r\n").await;
@@ -67,7 +67,7 @@ async fn a_server_that_speaks_something_else() {
     let read = client.report().await.unwrap_err();
     println!("{read}");
     assert_eq!(read.class, Class::Broken, "{read}");
-    assert!(read.to_string().contains("another program on this port"), "{read}");
+    assert!(read.to_string().contains("another process is listening on this port"), "{read}");
     let change = client.remove(MemberId(1)).await.unwrap_err();
     assert_eq!(change.class, Class::Ambiguous, "{change}");
     let hearsay = client.hearsay().await.unwrap_err();
@@ -76,7 +76,7 @@ async fn a_server_that_speaks_something_else() {
 }
 
 #[tokio::test]
-async fn a_server_that_speaks_http_and_is_no_etcd() {
+async fn an_http_server_that_is_not_etcd() {
     let reply = b"HTTP/1.1 200 OK\r\nContent-Length: 13\r\n\r\n{\"no\": \"etcd\"";
     let client = impostor(move |mut stream| async move {
         let mut request = [0; 1024];
@@ -92,7 +92,7 @@ async fn a_server_that_speaks_http_and_is_no_etcd() {
 }
 
 #[tokio::test]
-async fn an_answer_without_an_end_is_cut_off() {
+async fn an_endless_response_is_cut_off() {
     let client = impostor(move |mut stream| async move {
         let _ = stream.read(&mut [0; 1024]).await;
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await;
@@ -104,11 +104,11 @@ async fn an_answer_without_an_end_is_cut_off() {
 }
 
 #[tokio::test]
-async fn nobody_at_the_port_and_no_port_at_all() {
+async fn a_closed_port_and_unusable_urls() {
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let told = seen.clone();
+    let recorded = seen.clone();
     let observer: Observer =
-        Arc::new(move |call, _, class| told.lock().unwrap().push((call, class.copied())));
+        Arc::new(move |call, _, class| recorded.lock().unwrap().push((call, class.copied())));
     for (url, class) in [
         (format!("http://127.0.0.1:{}", crate::common::ports::free_port()), Class::RetryAfter(MILLIS(500))),
         ("http://no such host".to_owned(), Class::Broken),
@@ -123,7 +123,7 @@ async fn nobody_at_the_port_and_no_port_at_all() {
     }
 }
 
-/// The futures can be spawned on a runtime of many threads.
+/// The futures are `Send`, so they can be spawned on a multi-threaded runtime.
 #[test]
 fn calls_can_be_sent_between_threads() {
     fn send<T: Send>(_: &T) {}

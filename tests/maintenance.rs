@@ -1,4 +1,4 @@
-//! A database that is fragmented or full, and a cluster that sleeps.
+//! Fragmented and full databases, and hibernation (`spec.asleep`).
 
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
@@ -30,15 +30,16 @@ fn start(minor: Minor, fields: &str) -> Up {
     up
 }
 
-fn ask<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
+fn with_client<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
     runtime().block_on(async {
         work(connect_with(&endpoints(&up.dir())[0], &up.dir().join("tls")).await.unwrap()).await
     })
 }
 
-/// Writes until etcd refuses, and gives the last revision. Larger values would leave a tenth of the file free.
+/// Writes until the quota is exceeded, and returns the last revision. Larger values would leave a tenth of
+/// the file free.
 fn fill(up: &Up, key: fn(usize) -> String) -> i64 {
-    let revision = ask(up, async |mut client| {
+    let revision = with_client(up, async |mut client| {
         for n in 0..1000 {
             if client
                 .put(key(n), vec![7; 40_000], None)
@@ -51,42 +52,45 @@ fn fill(up: &Up, key: fn(usize) -> String) -> i64 {
         client.get("none", None).await.unwrap().header().unwrap().revision()
     });
     up.wait("the alarm", LIMIT, |status| {
-        status.condition("Degraded").is_some_and(|one| one.reason == "AlarmActive")
+        status.condition("Degraded").is_some_and(|condition| condition.reason == "AlarmActive")
     });
     revision
 }
 
 fn wait_for_writes(up: &Up) {
-    up.wait("the alarm to end", LIMIT, |status| status.is("Ready") && !status.is("Degraded"));
-    ask(up, async |mut client| client.put("again", "yes", None).await.unwrap());
+    up.wait("the alarm to be disarmed", LIMIT, |status| status.is("Ready") && !status.is("Degraded"));
+    with_client(up, async |mut client| client.put("again", "yes", None).await.unwrap());
 }
 
-crate::test_each_version!(a_database_that_history_fills_takes_writes_again_by_itself);
+crate::test_each_version!(a_database_full_of_history_recovers_automatically);
 
-fn a_database_that_history_fills_takes_writes_again_by_itself(minor: Minor) {
+fn a_database_full_of_history_recovers_automatically(minor: Minor) {
     let fields = format!(
         "auth: {{mode: Enabled}}, etcd: {{{SMALL}, autoCompactionMode: revision, autoCompactionRetention: '10'}}"
     );
     let mut up = start(minor, &fields);
     let revision = fill(&up, |_| "same".into());
-    up.wait("one to be done", LIMIT, |status| {
-        status.members.iter().filter_map(|one| one.db_size).any(|size| size < 8 << 20)
+    up.wait("one member to be defragmented", LIMIT, |status| {
+        status.members.iter().filter_map(|member| member.db_size).any(|size| size < 8 << 20)
     });
     up.kill();
     up.run();
     wait_for_writes(&up);
     let oldest = etcd_client::GetOptions::new().with_revision(revision - 10);
-    assert_eq!(ask(&up, async |mut client| client.get("same", Some(oldest)).await.unwrap().count()), 1);
+    assert_eq!(
+        with_client(&up, async |mut client| client.get("same", Some(oldest)).await.unwrap().count()),
+        1
+    );
 }
 
 #[test]
-fn what_fills_a_database_is_told_and_not_deleted() {
+fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     let up = start(Minor::V3_6, &format!("etcd: {{{SMALL}}}"));
     fill(&up, |n| format!("/{}/secret{n}", if n % 4 == 0 { "some" } else { "most" }));
-    let told = || up.status().condition("Degraded").unwrap().message.clone();
-    up.wait("the prefixes", LIMIT, |_| told().contains("values: \"/most/\" 1"));
-    assert!(!told().contains("secret"), "{}", told());
-    ask(&up, async |mut client| {
+    let message = || up.status().condition("Degraded").unwrap().message.clone();
+    up.wait("the largest prefixes", LIMIT, |_| message().contains("largest prefixes: \"/most/\" 1"));
+    assert!(!message().contains("secret"), "{}", message());
+    with_client(&up, async |mut client| {
         let deleted = client.delete("/most/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
         assert!(deleted.deleted() > 50);
         client.compact(deleted.header().unwrap().revision(), None).await.unwrap();
@@ -99,13 +103,15 @@ fn a_fragmented_database_shrinks_under_load() {
     let up = start(Minor::V3_7, "tls: {client: {mode: Disabled}}");
     let pids = || up.names().iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
     let before = pids();
-    ask(&up, async |mut client| {
+    with_client(&up, async |mut client| {
         let mut revision = 0;
         while revision < 110 {
             let put = client.put("same", vec![7; 1_000_000], None).await;
             revision = put.map_or(revision, |put| put.header().unwrap().revision());
         }
-        up.wait("the size", LIMIT, |status| status.members.iter().all(|one| one.db_size > Some(100_000_000)));
+        up.wait("the databases to grow", LIMIT, |status| {
+            status.members.iter().all(|member| member.db_size > Some(100_000_000))
+        });
         client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
         let endpoint = Endpoint {
             client_url: endpoints(&up.dir()).remove(0),
@@ -118,15 +124,16 @@ fn a_fragmented_database_shrinks_under_load() {
         assert!(syncs.slow < syncs.all, "{syncs:?}");
     });
     let load = Load::start(&up.dir(), 50);
-    up.wait("small files", LIMIT, |status| {
-        status.is("Ready") && status.members.iter().all(|one| one.db_size < Some(20_000_000))
+    up.wait("the databases to shrink", LIMIT, |status| {
+        status.is("Ready") && status.members.iter().all(|member| member.db_size < Some(20_000_000))
     });
     let outcome = load.finish();
     outcome.assert_most_acknowledged("defragmenting");
     assert_eq!((outcome.lost, pids()), (0, before));
 }
 
-/// The operator dies after each step, and no leader defragments: that would end the lease.
+/// The operator crashes after every step. The leader must never be defragmented, because that would expire
+/// the watcher's lease.
 #[test]
 fn space_is_made_by_an_operator_that_ends_after_each_step() {
     let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
@@ -148,38 +155,38 @@ fn space_is_made_by_an_operator_that_ends_after_each_step() {
     watcher.finish();
 }
 
-crate::test_each_version!(a_cluster_wakes_as_it_was);
+crate::test_each_version!(a_cluster_wakes_with_the_same_members_and_data);
 
-fn a_cluster_wakes_as_it_was(minor: Minor) {
+fn a_cluster_wakes_with_the_same_members_and_data(minor: Minor) {
     let mut up = start(minor, "");
     let names = up.names();
-    ask(&up, async |mut client| client.put("kept", "yes", None).await.unwrap());
+    with_client(&up, async |mut client| client.put("kept", "yes", None).await.unwrap());
     up.apply("asleep: true", "");
-    up.wait("sleep", LIMIT, |status| status.is("Asleep") && !status.is("Degraded"));
+    up.wait("hibernation", LIMIT, |status| status.is("Asleep") && !status.is("Degraded"));
     up.kill();
     assert_eq!(up.processes(), [0; 0]);
     up.apply("tls: {client: {extraNames: [etcd.example.org, 'fd00:0::1']}}", "");
     up.run();
     up.wait_ready(3);
     assert_eq!(up.names(), names);
-    assert_eq!(ask(&up, async |mut client| client.get("kept", None).await.unwrap().count()), 1);
-    let shown = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
-    let shown = Certificate::read(&shown).unwrap().names;
+    assert_eq!(with_client(&up, async |mut client| client.get("kept", None).await.unwrap().count()), 1);
+    let presented = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
+    let presented = Certificate::read(&presented).unwrap().names;
     assert!(
-        ["etcd.example.org", "fd00::1"].iter().all(|name| shown.iter().any(|one| one == name)),
-        "{shown:?}"
+        ["etcd.example.org", "fd00::1"].iter().all(|name| presented.iter().any(|san| san == name)),
+        "{presented:?}"
     );
 }
 
 #[test]
-fn a_cluster_wakes_when_all_its_certificates_have_run_out() {
+fn a_cluster_wakes_when_all_its_certificates_have_expired() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let billing = user("billing", "{prefix: '', may: Read}");
     up.apply("auth: {mode: Enabled}", &billing);
     up.run();
     up.wait_ready(3);
     up.apply("asleep: true", &billing);
-    up.wait("sleep", LIMIT, |status| status.is("Asleep"));
+    up.wait("hibernation", LIMIT, |status| status.is("Asleep"));
     up.kill();
     let mut files = vec![up.dir().join("tls/client.crt"), up.dir().join("users/billing/tls.crt")];
     files.extend(up.names().iter().flat_map(|name| {
@@ -202,6 +209,6 @@ fn a_cluster_wakes_when_all_its_certificates_have_run_out() {
     }
     up.apply("", &billing);
     up.run();
-    up.wait("it serves", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
+    up.wait("the cluster to wake up", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
     assert!(files.iter().all(|path| Certificate::read(&read(path)).unwrap().until > now));
 }

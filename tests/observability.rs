@@ -1,4 +1,4 @@
-//! What `up` tells about itself: metrics, health and log lines.
+//! The metrics, health endpoints and logs of `quorate up`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use crate::common::{
 
 const METRICS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Head and body of a plain GET.
+/// Sends a plain HTTP GET request, and returns the response head and body.
 fn get(address: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(METRICS_TIMEOUT)).unwrap();
@@ -31,7 +31,7 @@ fn get(address: &str, path: &str) -> (String, String) {
     (head.to_owned(), body.to_owned())
 }
 
-/// The samples of a metrics page, by name and labels; fails on what is not in the text format.
+/// Parses a metrics page into samples keyed by name and labels. Panics if the page is malformed.
 fn samples(text: &str) -> BTreeMap<String, f64> {
     assert!(text.ends_with("# EOF\n"), "{text}");
     let mut described = BTreeMap::new();
@@ -42,7 +42,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
             let (name, text) = rest.split_once(' ').unwrap();
             assert!(!text.is_empty() && ["HELP", "TYPE"].contains(&keyword), "{line}");
             let keywords: &mut BTreeSet<_> = described.entry(name.to_owned()).or_default();
-            assert!(keywords.insert(keyword.to_owned()), "twice: {line}");
+            assert!(keywords.insert(keyword.to_owned()), "duplicate: {line}");
             continue;
         }
         let (name, value) = line.rsplit_once(' ').unwrap();
@@ -50,7 +50,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
         assert!(family.starts_with("quorate_"), "{line}");
         let known = described.iter().any(|(name, keywords)| family.starts_with(name) && keywords.len() == 2);
         assert!(known, "no HELP and TYPE before {line}");
-        assert!(samples.insert(name.to_owned(), value.parse().unwrap()).is_none(), "twice: {line}");
+        assert!(samples.insert(name.to_owned(), value.parse().unwrap()).is_none(), "duplicate: {line}");
     }
     samples
 }
@@ -98,7 +98,7 @@ fn metrics_health_and_json_lines_of_a_cluster() {
     }
 
     let any = |beginning: &str| now.keys().any(|name| name.starts_with(beginning));
-    assert!(any("quorate_build_info{version=") && !any("quorate_queued"), "no operator runs here: {now:#?}");
+    assert!(any("quorate_build_info{version=") && !any("quorate_queued"), "no operator metrics: {now:#?}");
 
     let leader = up.leader();
     for name in ["quorate_member_ready", "quorate_member_db_size_bytes"] {
@@ -110,11 +110,11 @@ fn metrics_health_and_json_lines_of_a_cluster() {
     let failed = |(name, count): (&String, &f64)| {
         name.starts_with("quorate_etcd_request_errors_total{call=") && *count > 0.0
     };
-    assert!(metrics().iter().any(failed), "calls to a member that hangs are counted as failed");
+    assert!(metrics().iter().any(failed), "calls to a frozen member are counted as failed");
     up.signal_member(&leader, Signal::CONT);
     up.wait_ready(3);
 
-    // A pass that fails is counted and comes to an end all the same.
+    // A failed reconcile pass is counted, and does not fail the health check.
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
@@ -129,24 +129,31 @@ fn metrics_health_and_json_lines_of_a_cluster() {
     let steps: Vec<_> = lines.iter().filter(|line| line["step"].is_string()).collect();
     assert!(steps.iter().any(|line| line["step"] == "Start" && line["member"] == leader.as_str()), "{log}");
     for line in &steps {
-        assert!(line["span"]["name"] == "pass" && line["reason"].is_string() && line["level"].is_string());
+        assert!(
+            line["span"]["name"] == "reconcile" && line["reason"].is_string() && line["level"].is_string()
+        );
         assert!(line["timestamp"].as_str().unwrap().ends_with('Z'), "{line}");
     }
     assert!(
-        lines.iter().any(|line| line["message"] == "all members are stopped; `quorate up` starts them again")
+        lines
+            .iter()
+            .any(|line| line["message"] == "stopped all members; run `quorate up` to start them again")
     );
 }
 
 #[test]
-fn an_address_that_is_taken_or_none_is_an_error_at_the_start() {
+fn a_busy_or_invalid_http_address_fails_at_startup() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = other.local_addr().unwrap().to_string();
     let etcd = up.binary.path.display().to_string();
     let taken = command(&["up", "--etcd", &etcd, "--http", &address], Some(&up.dir()));
-    let said = String::from_utf8_lossy(&taken.stderr).into_owned();
-    assert_eq!(taken.status.code(), Some(1), "{said}");
-    assert!(said.contains(&format!("--http {address}")) && said.contains("choose another address"), "{said}");
+    let stderr = String::from_utf8_lossy(&taken.stderr).into_owned();
+    assert_eq!(taken.status.code(), Some(1), "{stderr}");
+    assert!(
+        stderr.contains(&format!("--http {address}")) && stderr.contains("choose another address"),
+        "{stderr}"
+    );
     assert!(up.processes().is_empty());
     let wrong = command(&["up", "--http", "9180"], Some(&up.dir()));
     assert_eq!(wrong.status.code(), Some(2), "{}", String::from_utf8_lossy(&wrong.stderr));

@@ -1,5 +1,5 @@
-//! Members that fail on a real cluster: restarted when their data is there, replaced when it is lost, left to people
-//! when a majority of it is.
+//! Member failures in a real cluster. A member is restarted if its data is intact, and replaced if
+//! its data is lost. If a majority has lost its data, recovery is left to the administrator.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::common::{
     up::Up,
 };
 
-/// How long a replacement may take in a test; the measured figure is printed, and its bound is in benches/one_machine/budget.rs.
-const REPLACED: Duration = Duration::from_secs(60);
+/// The timeout for a replacement. The performance limit is in benches/one_machine/budget.rs.
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn has(status: &ClusterStatus, name: &str) -> bool {
-    status.members.iter().any(|one| one.name == name)
+    status.members.iter().any(|member| member.name == name)
 }
 
 fn replaced(up: &Up, name: &str) -> Duration {
-    up.wait("the member to be replaced", REPLACED, |status| {
+    up.wait("the member to be replaced", REPLACE_TIMEOUT, |status| {
         status.is("Ready") && status.ready_members == 3 && !has(status, name)
     })
 }
 
-/// Who loses its folder, and what its process does meanwhile.
+/// Which member loses its data directory, and whether its process keeps running.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     FollowerRunning,
@@ -48,7 +48,7 @@ fn lose_data(minor: Minor, fault: Fault) {
     match fault {
         Fault::FollowerRunning | Fault::LeaderRunning => up.delete_data(&victim),
         Fault::FollowerDown | Fault::LeaderDown => {
-            // Both at once, so that it is not started on its data in between.
+            // Freeze the process first, so that it is not restarted before its data is deleted.
             up.signal_member(&victim, Signal::STOP);
             up.delete_data(&victim);
             up.signal_member(&victim, Signal::KILL);
@@ -59,10 +59,10 @@ fn lose_data(minor: Minor, fault: Fault) {
     println!("{minor} {fault:?}: replaced after {took:.1?}; {outcome}");
     assert_eq!(outcome.lost, 0, "acknowledged writes were lost");
     let after = up.status();
-    let fresh: Vec<_> = after.members.iter().filter(|one| !before.contains(&one.name)).collect();
-    assert_eq!(fresh.len(), 1, "one new member took its place: {:?}", up.names());
-    assert_ne!(fresh[0].id, id, "under another ID");
-    assert!(!up.member_dir(&victim).exists(), "what was left of its folder is gone");
+    let fresh: Vec<_> = after.members.iter().filter(|member| !before.contains(&member.name)).collect();
+    assert_eq!(fresh.len(), 1, "exactly one member is new: {:?}", up.names());
+    assert_ne!(fresh[0].id, id, "the new member has a new ID");
+    assert!(!up.member_dir(&victim).exists(), "the old member's directory is deleted");
     assert_eq!(up.processes().len(), 3);
 }
 
@@ -98,7 +98,8 @@ fn folders_deleted_on_3_7() {
     lose_data(Minor::V3_7, Fault::FollowerDown);
 }
 
-/// Two of three folders are gone: nothing is removed or wiped, and the message says what a person can do.
+/// Deletes two of three data directories. No member may be removed or wiped, and the condition must explain
+/// how to recover.
 fn majority_lost(kill: bool) {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
@@ -112,25 +113,24 @@ fn majority_lost(kill: bool) {
     up.wait("QuorumLost", Duration::from_secs(30), |status| {
         status
             .condition("QuorumLost")
-            .is_some_and(|one| one.status == "True" && one.reason == "MajorityDataLost")
+            .is_some_and(|condition| condition.status == "True" && condition.reason == "MajorityDataLost")
     });
-    // Long enough for a wrong decision to be taken.
+    // Allow time for a wrong decision.
     std::thread::sleep(Duration::from_secs(10));
     let status = up.status();
     let message = &status.condition("QuorumLost").unwrap().message;
     let advice = match kill {
-        true => ["still has", "`quorate recover`"],
-        false => ["take a copy now with `etcdctl snapshot save`", "do not stop them"],
+        true => ["to continue with the data of", "`quorate recover`"],
+        false => ["take a snapshot immediately with `etcdctl snapshot save`", "do not stop them"],
     };
-    for words in [&lost[0], &lost[1], "nothing is removed or wiped", advice[0], advice[1]] {
-        assert!(message.contains(words), "{words:?} is not in {message:?}");
+    for expected in [&lost[0], &lost[1], "no member is removed or wiped", advice[0], advice[1]] {
+        assert!(message.contains(expected), "{expected:?} is not in {message:?}");
     }
-    assert_eq!(up.names(), before, "nobody was removed or added");
+    assert_eq!(up.names(), before, "no member was removed or added");
     let survivor = before.iter().find(|name| !lost.contains(name)).unwrap();
     assert!(up.member_dir(survivor).join("data/member/snap/db").exists(), "the last copy is untouched");
     let log = up.log();
-    for step in
-        ["step=\"Remove\"", "step=\"Discard\"", "step=\"AddLearner\"", "step=\"Reserve\" member=\"demo"]
+    for step in ["step=\"Remove\"", "step=\"Discard\"", "step=\"AddLearner\"", "step=\"Reserve\" member=demo"]
     {
         let steps = log.matches(step).count();
         let expected = if step.contains("Reserve") { 3 } else { 0 };
@@ -159,12 +159,12 @@ fn two_of_three_killed_are_started_again() {
         up.signal_member(name, Signal::KILL);
     }
     let was: Vec<_> = names.iter().take(2).map(|name| up.member_pid(name)).collect();
-    up.wait("both to run again", Duration::from_secs(30), |status| {
+    up.wait("both members to restart", Duration::from_secs(30), |status| {
         status.is("Ready") && names.iter().take(2).zip(&was).all(|(name, was)| up.member_pid(name) != *was)
     });
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);
-    assert_eq!(up.names(), names, "nobody was replaced");
+    assert_eq!(up.names(), names, "no member was replaced");
     assert_eq!(up.status().cluster_id, before.cluster_id);
 }
 
@@ -175,19 +175,19 @@ fn a_member_that_ends_again_and_again_is_reported_and_not_replaced() {
     let victim = up.follower();
     let names = up.names();
     up.signal_member(&victim, Signal::STOP);
-    // The newest file of its write-ahead log is a folder: it ends at each start, and its data is there.
+    // With a directory as its newest WAL file, etcd exits on every start although its data is intact.
     let obstacle = up.member_dir(&victim).join("data/member/wal/ffffffffffffffff-ffffffffffffffff.wal");
     std::fs::create_dir(&obstacle).unwrap();
     up.signal_member(&victim, Signal::KILL);
-    up.wait("the crash loop to be told", Duration::from_secs(60), |status| {
-        status
-            .condition("Degraded")
-            .is_some_and(|one| one.status == "True" && one.message.contains("times in a row"))
+    up.wait("the crash loop to be reported", Duration::from_secs(60), |status| {
+        status.condition("Degraded").is_some_and(|condition| {
+            condition.status == "True" && condition.message.contains("times in a row")
+        })
     });
-    assert_eq!(up.names(), names, "it was not replaced");
+    assert_eq!(up.names(), names, "the member was not replaced");
     std::fs::remove_dir(&obstacle).unwrap();
     up.wait_ready(3);
-    assert_eq!(up.names(), names, "it came back on its own data");
+    assert_eq!(up.names(), names, "the member restarted with its own data");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_request_replaces_or_restarts_a_member() {
     let pid = up.member_pid(&leader);
     let text = up.succeed(&["restart", &leader, "--wait"]);
     assert!(text.contains("done"), "{text}");
-    assert_ne!(up.member_pid(&leader), pid, "it is another process");
+    assert_ne!(up.member_pid(&leader), pid, "the member has a new process");
     let leader = up.leader();
     up.succeed(&["replace", &leader, "--wait"]);
     assert!(!up.names().contains(&leader));
@@ -208,5 +208,5 @@ fn a_request_replaces_or_restarts_a_member() {
     assert_eq!(outcome.lost, 0);
     let missing = up.command(&["replace", "demo-nobody"]);
     assert_eq!(missing.status.code(), Some(4));
-    assert!(String::from_utf8_lossy(&missing.stderr).contains("there is no member demo-nobody"));
+    assert!(String::from_utf8_lossy(&missing.stderr).contains("member demo-nobody not found"));
 }

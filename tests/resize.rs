@@ -1,4 +1,5 @@
-//! A size that changes its mind in mid-change, on a real cluster: it ends right, and a quorum is there all the time.
+//! Changes the size of a real cluster while it is still scaling. The cluster must reach the last size without
+//! ever losing quorum.
 
 use std::{
     path::Path,
@@ -19,7 +20,7 @@ use crate::common::{
     up::{Up, read_status},
 };
 
-/// Samples the members from outside: whether the voters that are healthy are a quorum of all that are listed.
+/// Polls the members, and checks that the healthy voters are a quorum of the listed voters.
 struct Watch {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<(usize, Vec<String>)>,
@@ -36,13 +37,13 @@ impl Watch {
                 let voters: Vec<_> = status
                     .members
                     .iter()
-                    .filter(|one| ["leader", "voter"].contains(&one.role.as_str()))
+                    .filter(|member| ["leader", "voter"].contains(&member.role.as_str()))
                     .collect();
-                // The member's own word, not that of the status.
+                // Query the member directly instead of trusting the status.
                 let healthy = |url: &str| http_status(&format!("{url}/health")) == Some(200);
-                let count = voters.iter().filter(|one| healthy(&one.client_url)).count();
-                // A member that was promoted a moment ago may not serve yet, and one that was removed a moment ago may
-                // still be listed in the last status: look again before it counts.
+                let count = voters.iter().filter(|member| healthy(&member.client_url)).count();
+                // A newly promoted member may not be serving yet, and a removed member may still be in the
+                // last status. Count the sample only if the status has not changed meanwhile.
                 if count < quorum(voters.len()) && read_status(&dir) == status {
                     bad.push(format!("{count} of {} healthy: {status:?}", voters.len()));
                 }
@@ -93,21 +94,22 @@ fn from_3_to_7_and_to_5_in_mid_change() {
 }
 
 #[test]
-fn an_edit_of_the_file_is_seen_and_keeps_comments() {
+fn manifest_edits_are_applied_and_scale_keeps_comments() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     up.succeed(&["scale", "5"]);
     let text = std::fs::read_to_string(up.dir().join("cluster.yaml")).unwrap();
     assert!(text.starts_with("# A comment that stays.\n") && text.contains("size: 5"), "{text}");
-    let took = up.wait("the edit to be seen", HANG_TIMEOUT, |status| status.observed_generation == Some(2));
-    println!("seen after {took:.0?}");
+    let took =
+        up.wait("the edit to be observed", HANG_TIMEOUT, |status| status.observed_generation == Some(2));
+    println!("observed after {took:.0?}");
     up.wait_ready(5);
-    // An edit that is refused changes nothing, is told, and is healed by the next one.
+    // An invalid edit is reported and changes nothing. The next valid edit is applied.
     up.write_manifest("{size: 4}");
-    up.wait("the refusal", HANG_TIMEOUT, |status| {
+    up.wait("the edit to be rejected", HANG_TIMEOUT, |status| {
         status
             .condition("SpecApplied")
-            .is_some_and(|one| one.status == "False" && one.message.contains("size"))
+            .is_some_and(|condition| condition.status == "False" && condition.message.contains("size"))
     });
     assert_eq!(up.status().ready_members, 5);
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));

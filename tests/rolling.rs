@@ -1,5 +1,5 @@
-//! Rolling changes of a real cluster under load: flags, upgrades and downgrades, a program that crashes, a member that
-//! hangs, a spec that changes its mind.
+//! Rolling updates of a real cluster under load: flag changes, upgrades, downgrades, a binary that crashes, a
+//! member that hangs, and a spec that changes during the update.
 
 use std::{
     fs,
@@ -22,12 +22,12 @@ use crate::common::{
     up::Up,
 };
 
-/// How long a change may take: a busy machine needs four times as long.
+/// The timeout for a rolling update, which takes four times as long on a busy machine.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(240);
-/// A page that takes so long to the disk is one of a disk that stands still.
-const STILL: Duration = Duration::from_millis(500);
+/// The disk counts as stalled if writing one page takes longer than this.
+const DISK_STALL: Duration = Duration::from_millis(500);
 
-/// A ready cluster whose `up` knows all these programs; the first one runs.
+/// Starts a cluster with the first binary, makes the others available to `up`, and waits until it is ready.
 fn start(binaries: &[Binary], size: u8) -> Up {
     let mut up = Up::prepare(&binaries[0], size);
     up.others = binaries[1..].to_vec();
@@ -40,7 +40,7 @@ fn spec(size: u8, version: &str, etcd: &str) -> String {
     format!("{{size: {size}, version: {version}, etcd: {{{etcd}}}}}")
 }
 
-/// Whether the whole spec of this generation is applied.
+/// Returns a predicate for whether this generation of the spec is fully applied.
 fn applied(generation: i64, size: i64) -> impl Fn(&ClusterStatus) -> bool {
     move |status| {
         status.observed_generation == Some(generation) && status.updated_members == size && status.is("Ready")
@@ -51,16 +51,15 @@ fn generation(up: &Up) -> i64 {
     up.status().observed_generation.unwrap()
 }
 
-/// Edits the spec under load and waits until it is applied. Prints what it cost, and checks that it cost no more than it
-/// may.
+/// Edits the spec under load and waits until it is applied. Prints the disruption and checks its limits.
 fn change(up: &Up, what: &str, size: u8, edit: &str) -> Outcome {
     let before = up.status();
-    let wanted = generation(up) + 1;
+    let next_generation = generation(up) + 1;
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(Duration::from_secs(1));
     let watch = Watch::begin(up);
     up.write_manifest(edit);
-    let took = up.wait(what, CHANGE_TIMEOUT, applied(wanted, i64::from(size)));
+    let took = up.wait(what, CHANGE_TIMEOUT, applied(next_generation, i64::from(size)));
     let lowest = watch.lowest();
     std::thread::sleep(Duration::from_secs(1));
     let outcome = load.finish();
@@ -69,27 +68,27 @@ fn change(up: &Up, what: &str, size: u8, edit: &str) -> Outcome {
     assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
     outcome.assert_most_acknowledged(what);
     assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
-    assert!(terms <= 2, "{what}: the term went up by {terms}");
+    assert!(terms <= 2, "{what}: the term increased by {terms}");
     let all_but_one = i64::from(size) - 1;
-    // Nobody is ready while the disk stands still.
-    let told = lowest.told == all_but_one || outcome.disk > STILL;
-    assert!(told && lowest.own >= all_but_one, "{what}: one at a time, {lowest}");
-    assert_eq!(ids(&before), ids(&up.status()), "{what}: nobody was replaced");
+    // No member is ready while the disk is stalled.
+    let told = lowest.told == all_but_one || outcome.disk > DISK_STALL;
+    assert!(told && lowest.own >= all_but_one, "{what}: one member restarts at a time, {lowest}");
+    assert_eq!(ids(&before), ids(&up.status()), "{what}: no member was replaced");
     outcome
 }
 
 fn ids(status: &ClusterStatus) -> Vec<Option<String>> {
-    status.members.iter().map(|one| one.id.clone()).collect()
+    status.members.iter().map(|member| member.id.clone()).collect()
 }
 
-/// The flags of a member's process.
+/// Returns the command line of a member's process.
 fn flags(up: &Up, name: &str) -> Vec<String> {
     let line = fs::read_to_string(format!("/proc/{}/cmdline", up.member_pid(name).unwrap())).unwrap();
     line.split('\0').map(str::to_owned).collect()
 }
 
 fn has_flag(up: &Up, flag: &str) -> usize {
-    up.names().iter().filter(|name| flags(up, name).iter().any(|one| one == flag)).count()
+    up.names().iter().filter(|name| flags(up, name).iter().any(|arg| arg == flag)).count()
 }
 
 #[test]
@@ -99,12 +98,13 @@ fn a_flag_rolls_through_all_members_under_load() {
     let up = start(&[etcd], 3);
     change(&up, "snapshotCount", 3, &spec(3, &version, "snapshotCount: 5000"));
     assert_eq!(has_flag(&up, "--snapshot-count=5000"), 3);
-    // Times that don't go together with the old ones: two rounds, and no election beside the hand-overs.
+    // Timings that are incompatible with the old ones need two rounds. Only leadership transfers may cause an
+    // election.
     let before = up.status().term.unwrap();
-    let wanted = generation(&up) + 1;
+    let next_generation = generation(&up) + 1;
     let timing = "snapshotCount: 5000, heartbeatInterval: 400, electionTimeout: 4000";
     up.write_manifest(&spec(3, &version, timing));
-    let took = up.wait("the election timeout", CHANGE_TIMEOUT, applied(wanted, 3));
+    let took = up.wait("the election timeout", CHANGE_TIMEOUT, applied(next_generation, 3));
     let terms = up.status().term.unwrap() - before;
     println!("electionTimeout 1000 → 4000, heartbeatInterval 100 → 400: {took:.1?}, term +{terms}");
     assert!(terms <= 3, "{terms}");
@@ -114,53 +114,53 @@ fn a_flag_rolls_through_all_members_under_load() {
 #[test]
 fn from_3_5_to_3_7_and_back_under_load() {
     let binaries = [Minor::V3_5, Minor::V3_6, Minor::V3_7].map(binary);
-    let versions = binaries.each_ref().map(|one| one.version.to_string());
+    let versions = binaries.each_ref().map(|binary| binary.version.to_string());
     let up = start(&binaries, 3);
     let mut written = 0;
     for (from, to) in [(0, 1), (1, 2), (2, 1), (1, 0)] {
         let what = format!("{} → {}", versions[from], versions[to]);
         if to == 2 {
-            // A short log takes another way, which tests/crash.rs goes.
+            // A short raft log takes a different code path, which tests/crash.rs covers.
             let member =
                 MemberClient::new(Endpoint::at(&up.status().members[0].client_url), Http::new(), None);
             let runtime = crate::common::in_process::runtime();
             (0..4).for_each(|_| runtime.block_on(member.advance_log()).unwrap());
         }
-        let said = up.log().len();
+        let log_offset = up.log().len();
         let outcome = change(&up, &what, 3, &spec(3, &versions[to], ""));
         let status = up.status();
         assert_eq!(status.version.as_ref(), Some(&versions[to]));
         assert!(status.is("SpecApplied"), "{:?}", status.conditions);
         let minor = binaries[to].version.minor();
         let snapshot = up.dir().join(format!("snapshots/before-{minor}.db"));
-        let kept = Kept::read(&binaries[from], &snapshot);
+        let kept = SnapshotStatus::read(&binaries[from], &snapshot);
         assert!(
             kept.revision > written && kept.total_key > written,
-            "all of the {written} puts before the change are in {kept:?}"
+            "the snapshot contains all {written} puts from before the change: {kept:?}"
         );
         written += outcome.acknowledged();
-        // By etcd's own means: its data are in the older form before the first member goes down.
-        let log = up.log().split_off(said);
+        // A downgrade uses etcd's downgrade API, which converts the data before the first member stops.
+        let log = up.log().split_off(log_offset);
         let steps = |kind: &str| log.matches(&format!("step=\"{kind}\"")).count();
         let (enabled, cancelled) = (steps("EnableDowngrade"), steps("CancelDowngrade"));
         match (from, to) {
             (0, 1) => assert_eq!((enabled, cancelled), (0, 0), "{what}"),
             (1, 2) => assert!(enabled == 0 && steps("AdvanceLog") > 0, "{what}"),
-            // Asked again, it is so already.
+            // The step is idempotent and may be repeated.
             _ => assert!(enabled > 0 && cancelled == 0, "{what}: {enabled} {cancelled}"),
         }
     }
 }
 
-/// What `etcdutl` says of a snapshot that was kept.
+/// The output of `etcdutl snapshot status`.
 #[derive(Debug, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Kept {
+struct SnapshotStatus {
     revision: usize,
     total_key: usize,
 }
 
-impl Kept {
+impl SnapshotStatus {
     fn read(binary: &Binary, snapshot: &Path) -> Self {
         let output = Command::new(binary.path.with_file_name("etcdutl"))
             .args(["snapshot", "status", "--write-out=json"])
@@ -173,30 +173,30 @@ impl Kept {
 }
 
 #[test]
-fn a_version_that_cannot_be_reached_touches_nobody() {
-    let folder = tempfile::tempdir().unwrap();
-    // It says that it is of a patch release that knows too little of 3.6.
+fn an_unsupported_version_change_restarts_no_member() {
+    let dir = tempfile::tempdir().unwrap();
+    // This binary reports a patch release that is too old for an upgrade to 3.6.
     let script = format!("exec {} \"$@\"", binary(Minor::V3_5).path.display());
-    let old = program(&folder, "3.5.19", &script);
+    let old = program(&dir, "3.5.19", &script);
     let binaries = [old, binary(Minor::V3_6), binary(Minor::V3_7)];
     let mut up = start(&binaries, 3);
     let pids = |up: &Up| up.names().iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
     let was = pids(&up);
-    let refused = |up: &Up, version: &str, words: &str| {
+    let refused = |up: &Up, version: &str, expected: &str| {
         up.write_manifest(&spec(3, version, ""));
-        up.wait(words, CHANGE_TIMEOUT, |status| {
+        up.wait(expected, CHANGE_TIMEOUT, |status| {
             status
                 .condition("SpecApplied")
-                .is_some_and(|one| one.status == "False" && one.message.contains(words))
+                .is_some_and(|condition| condition.status == "False" && condition.message.contains(expected))
         });
     };
     refused(&up, &binaries[2].version.to_string(), "go through 3.6 first");
-    refused(&up, &binaries[1].version.to_string(), "at least 3.5.32");
-    refused(&up, "3.5.99", "no etcd binary of version 3.5.99 is known");
+    refused(&up, &binaries[1].version.to_string(), "requires 3.5.32 or later");
+    refused(&up, "3.5.99", "no etcd binary found for version 3.5.99");
     assert_eq!(pids(&up), was);
     up.write_manifest(&spec(3, &binaries[0].version.to_string(), ""));
     up.wait_ready(3);
-    // An edit while nobody looked: `up` does not begin with it.
+    // `up` refuses to start if the invalid edit was made while it was not running.
     up.kill();
     up.write_manifest(&spec(3, &binaries[2].version.to_string(), ""));
     up.run();
@@ -205,14 +205,14 @@ fn a_version_that_cannot_be_reached_touches_nobody() {
     assert_eq!(pids(&up), was);
 }
 
-/// A program that says it is this version and ends at once when it is started.
-fn broken(folder: &tempfile::TempDir, version: &str) -> Binary {
-    program(folder, version, "echo 'panic: not today' >&2\nexit 1")
+/// Creates a fake etcd binary that reports `version` and exits immediately when started.
+fn broken(dir: &tempfile::TempDir, version: &str) -> Binary {
+    program(dir, version, "echo 'panic: not today' >&2\nexit 1")
 }
 
-/// A program that says it is this version, and does this when it is started.
-fn program(folder: &tempfile::TempDir, version: &str, script: &str) -> Binary {
-    let path: PathBuf = folder.path().join(format!("etcd-{version}"));
+/// Creates a fake etcd binary that reports `version` and runs `script` when started.
+fn program(dir: &tempfile::TempDir, version: &str, script: &str) -> Binary {
+    let path: PathBuf = dir.path().join(format!("etcd-{version}"));
     let text = format!(
         "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'etcd Version: {version}'; exit 0; fi\n{script}\n"
     );
@@ -222,9 +222,9 @@ fn program(folder: &tempfile::TempDir, version: &str, script: &str) -> Binary {
 }
 
 #[test]
-fn a_program_that_crashes_stops_at_one_member_and_going_back_heals() {
-    let folder = tempfile::tempdir().unwrap();
-    let bad = [broken(&folder, "3.6.99"), broken(&folder, "3.7.99")];
+fn a_program_that_crashes_affects_one_member_and_can_be_rolled_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let bad = [broken(&dir, "3.6.99"), broken(&dir, "3.7.99")];
     std::thread::scope(|scope| {
         for bad in &bad {
             scope.spawn(|| stops_at_one_member(&binary(Minor::V3_6), bad));
@@ -239,46 +239,53 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     up.write_manifest(&spec(3, &bad.version.to_string(), ""));
     let took = up.wait("the upgrade to stop", CHANGE_TIMEOUT, |status| {
         let stopped = status.condition("Progressing");
-        stopped.is_some_and(|one| one.reason == "RolloutStopped" && one.message.contains("panic: not today"))
+        stopped.is_some_and(|condition| {
+            condition.reason == "RolloutStopped" && condition.message.contains("panic: not today")
+        })
     });
     std::thread::sleep(Duration::from_secs(8));
     let stuck = up.status();
     assert_eq!((stuck.ready_members, stuck.updated_members), (2, 1), "{stuck:?}");
-    assert!(stuck.is("Available") && up.succeed(&["explain"]).contains("1 of 3 members changed"));
+    assert!(stuck.is("Available") && up.succeed(&["explain"]).contains("1 of 3 members updated"));
     up.write_manifest(&spec(3, &good.version.to_string(), ""));
-    let healed = up
-        .wait("the cluster to heal", CHANGE_TIMEOUT, |status| status.is("Ready") && status.is("SpecApplied"));
+    let recovered = up.wait("the cluster to recover", CHANGE_TIMEOUT, |status| {
+        status.is("Ready") && status.is("SpecApplied")
+    });
     let lowest = watch.lowest();
     let outcome = load.finish();
-    println!("{}: stopped after {took:.1?}, healed {healed:.1?} after the edit; {outcome}", bad.version);
+    println!(
+        "{}: stopped after {took:.1?}, recovered {recovered:.1?} after the rollback; {outcome}",
+        bad.version
+    );
     assert_eq!(outcome.lost, 0);
     assert!(lowest.told >= 2 && lowest.own >= 2, "{lowest}");
 }
 
 #[test]
-fn a_member_that_hangs_is_changed_first_and_never_costs_the_quorum() {
+fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     let etcd = binary(Minor::V3_6);
     let version = etcd.version.to_string();
     let up = start(&[etcd], 5);
     let hung = up.follower();
     up.signal_member(&hung, Signal::STOP);
-    up.wait("it to be missed", CHANGE_TIMEOUT, |status| status.ready_members == 4);
+    up.wait("the member to become unready", CHANGE_TIMEOUT, |status| status.ready_members == 4);
     let pid = up.member_pid(&hung);
     let watch = Watch::begin(&up);
-    let wanted = generation(&up) + 1;
+    let next_generation = generation(&up) + 1;
     up.write_manifest(&spec(5, &version, "snapshotCount: 5000"));
-    let first = up.wait("the first change", CHANGE_TIMEOUT, |status| status.updated_members == 1);
-    assert_ne!(up.member_pid(&hung), pid, "the one that hung was the first");
-    let took = up.wait("the roll", CHANGE_TIMEOUT, applied(wanted, 5));
+    let first =
+        up.wait("the first member to be updated", CHANGE_TIMEOUT, |status| status.updated_members == 1);
+    assert_ne!(up.member_pid(&hung), pid, "the frozen member was updated first");
+    let took = up.wait("the rolling update", CHANGE_TIMEOUT, applied(next_generation, 5));
     let lowest = watch.lowest();
-    println!("five members, one hangs: first changed after {first:.1?}, all after {took:.1?}; {lowest}");
+    println!("one of five members frozen: first updated after {first:.1?}, all after {took:.1?}; {lowest}");
     assert!(lowest.told >= 3 && lowest.own >= 3, "{lowest}");
 }
 
 #[test]
-fn a_spec_that_changes_its_mind_ends_as_it_says_last() {
+fn a_spec_that_changes_during_an_update_converges_to_the_last_edit() {
     let binaries = [binary(Minor::V3_5), binary(Minor::V3_6)];
-    let [old, new] = binaries.each_ref().map(|one| one.version.to_string());
+    let [old, new] = binaries.each_ref().map(|binary| binary.version.to_string());
     let up = start(&binaries, 3);
     let load = Load::start(&up.dir(), RATE);
     let watch = Watch::begin(&up);
@@ -292,36 +299,36 @@ fn a_spec_that_changes_its_mind_ends_as_it_says_last() {
     for (number, edit) in edits.iter().enumerate() {
         up.write_manifest(edit);
         let generation = 2 + i64::try_from(number).unwrap();
-        // In the middle: one is changed, and the others are not.
-        up.wait("an edit in mid-roll", CHANGE_TIMEOUT, |status| {
+        // Make the next edit while only some of the members are updated.
+        up.wait("a partial rolling update", CHANGE_TIMEOUT, |status| {
             status.observed_generation == Some(generation) && matches!(status.updated_members, 1 | 2)
         });
     }
-    up.wait("the last word", CHANGE_TIMEOUT, applied(6, 3));
+    up.wait("the last edit to be applied", CHANGE_TIMEOUT, applied(6, 3));
     let lowest = watch.lowest();
     let outcome = load.finish();
-    println!("changed its mind: {outcome}, {lowest}");
+    println!("five edits during a rolling update: {outcome}, {lowest}");
     assert_eq!((outcome.lost, has_flag(&up, "--snapshot-count=7000")), (0, 3));
     assert_eq!(up.status().version, Some(new));
     assert!(lowest.told >= 2 && lowest.own >= 2, "{lowest}");
 }
 
 #[test]
-fn paused_stops_before_the_next_and_restarts_of_all_go_one_by_one() {
+fn pausing_halts_an_update_and_restart_all_is_rolling() {
     let etcd = binary(Minor::V3_6);
     let version = etcd.version.to_string();
     let up = start(&[etcd], 3);
     up.write_manifest(&spec(3, &version, "snapshotCount: 5000"));
-    up.wait("the first change", CHANGE_TIMEOUT, |status| status.updated_members == 1);
+    up.wait("the first member to be updated", CHANGE_TIMEOUT, |status| status.updated_members == 1);
     let paused = format!("{{size: 3, version: {version}, paused: true, etcd: {{snapshotCount: 5000}}}}");
     up.write_manifest(&paused);
     up.wait("the pause", CHANGE_TIMEOUT, |status| status.is("Paused"));
     let changed = has_flag(&up, "--snapshot-count=5000");
-    assert!(changed < 3, "there is something left that could go on");
+    assert!(changed < 3, "at least one member is not updated yet");
     std::thread::sleep(Duration::from_secs(8));
-    assert_eq!(has_flag(&up, "--snapshot-count=5000"), changed, "nothing goes on while it is paused");
+    assert_eq!(has_flag(&up, "--snapshot-count=5000"), changed, "no member is updated while paused");
     up.write_manifest(&spec(3, &version, "snapshotCount: 5000"));
-    up.wait("the rest", CHANGE_TIMEOUT, applied(4, 3));
+    up.wait("the remaining members to be updated", CHANGE_TIMEOUT, applied(4, 3));
 
     let pids = |up: &Up| up.names().iter().map(|name| up.member_pid(name).unwrap()).collect::<Vec<_>>();
     let (was, term) = (pids(&up), up.status().term.unwrap());

@@ -1,4 +1,5 @@
-//! Scaling a real cluster while clients write: nothing acknowledged is lost, nothing of a removed member stays.
+//! Scales a real cluster while clients write. No acknowledged write may be lost, and removed members must
+//! leave no process or data behind.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -34,7 +35,7 @@ fn up_and_down(minor: Minor) {
     let mut present = 3;
     for size in [5, 3, 7, 3] {
         if size < present {
-            // The youngest is the first to go, so the leader is one of those that are removed.
+            // The youngest member is removed first. Make it the leader, so that the leader is removed.
             lead_by_youngest(&up);
         }
         up.succeed(&["scale", &size.to_string()]);
@@ -50,7 +51,7 @@ fn up_and_down(minor: Minor) {
     println!("{minor}: {outcome}");
     assert_eq!(outcome.lost, 0, "acknowledged writes were lost");
     outcome.assert_most_acknowledged("scaling");
-    assert_eq!(seen.len(), 3 + 2 + 4, "every member that joined had a name of its own: {seen:?}");
+    assert_eq!(seen.len(), 3 + 2 + 4, "every new member has a unique name: {seen:?}");
     assert_eq!(up.processes().len(), 3, "the processes of removed members are gone");
     let left: BTreeSet<_> = std::fs::read_dir(up.dir().join("members"))
         .unwrap()

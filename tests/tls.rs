@@ -1,5 +1,5 @@
-//! Certificates on one machine, with real etcd: clusters that begin under TLS or move there and back, renewal, authorities
-//! that take over from others, clocks that are wrong, and everything that can be wrong with a file.
+//! TLS in local mode with real etcd: new clusters, enabling and disabling TLS, certificate renewal, CA
+//! rotation, clock skew, and damaged files.
 
 mod authentication;
 mod clock;
@@ -27,19 +27,19 @@ use crate::common::{
     up::{Up, processes_below},
 };
 
-/// How long a change of all members may take: a busy machine needs four times as long.
+/// The timeout for a rolling update, which takes four times as long on a busy machine.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(240);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 const SECURED: &str = "tls: {peer: {mode: Managed}, client: {mode: Managed}}";
-/// The spec does not speak of TLS.
-const UNSAID: &str = "";
+/// A spec without a `tls` field.
+const UNSET: &str = "";
 const PLAIN: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
 fn spec(minor: Minor, tls: &str) -> String {
     let version = binary(minor).version;
     match tls {
-        UNSAID => format!("{{size: 3, version: {version}}}"),
+        UNSET => format!("{{size: 3, version: {version}}}"),
         tls => format!("{{size: 3, version: {version}, {tls}}}"),
     }
 }
@@ -63,12 +63,13 @@ fn applied(generation: i64) -> impl Fn(&ClusterStatus) -> bool {
     }
 }
 
-/// All URLs of the members.
+/// Returns the client and peer URLs of all members.
 fn urls(up: &Up) -> Vec<String> {
-    up.status().members.into_iter().flat_map(|one| [one.client_url, one.peer_url]).collect()
+    up.status().members.into_iter().flat_map(|member| [member.client_url, member.peer_url]).collect()
 }
 
-/// What `act` brings about under load, in two rolls, is applied without a lost write, one member at a time.
+/// Runs `act` under load, and checks that the resulting rolling updates (at most two) restart one member at a
+/// time and lose no write.
 fn under_load(up: &Up, what: &str, done: impl Fn(&ClusterStatus) -> bool, act: impl FnOnce(&Up)) {
     let before = up.status();
     let load = Load::start(&up.dir(), RATE);
@@ -84,20 +85,21 @@ fn under_load(up: &Up, what: &str, done: impl Fn(&ClusterStatus) -> bool, act: i
     assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
     outcome.assert_most_acknowledged(what);
     assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
-    assert!(terms <= 2, "{what}: the term went up by {terms}");
-    assert!(lowest.told == 2 && lowest.own >= 2, "{what}: one at a time, {lowest}");
-    let ids = |status: &ClusterStatus| status.members.iter().map(|one| one.id.clone()).collect::<Vec<_>>();
-    assert_eq!(ids(&before), ids(&up.status()), "{what}: nobody was replaced");
+    assert!(terms <= 2, "{what}: the term increased by {terms}");
+    assert!(lowest.told == 2 && lowest.own >= 2, "{what}: one member restarts at a time, {lowest}");
+    let ids =
+        |status: &ClusterStatus| status.members.iter().map(|member| member.id.clone()).collect::<Vec<_>>();
+    assert_eq!(ids(&before), ids(&up.status()), "{what}: no member was replaced");
 }
 
 fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(path.as_ref()).unwrap_or_else(|error| panic!("{}: {error}", path.as_ref().display()))
 }
 
-/// The authority that signs on one side, when there is one.
+/// Loads the peer or client CA. Panics unless there is exactly one.
 fn authority(up: &Up, side: &str) -> Authority {
     let files = authority_files(up, side);
-    let [certificate] = files.as_slice() else { panic!("one authority of {side}: {files:?}") };
+    let [certificate] = files.as_slice() else { panic!("expected exactly one {side} CA: {files:?}") };
     let key = SecretKey::new(read(certificate.with_extension("key")));
     Authority::load(&read(certificate), key).unwrap()
 }
@@ -108,7 +110,8 @@ fn authority_files(up: &Up, side: &str) -> Vec<PathBuf> {
     paths.filter(|path| path.extension().is_some_and(|kind| kind == "crt")).collect()
 }
 
-/// Whether one authority signs on each side, and it is none of `before`, which are certificates of authorities.
+/// Returns a predicate for a finished CA rotation: there is one peer CA and one client CA, and neither
+/// certificate is in `before`.
 fn rotated(up: &Up, before: &[PathBuf]) -> impl Fn(&ClusterStatus) -> bool {
     move |status| {
         let other = |side: &str| {
@@ -128,10 +131,10 @@ async fn serves(client: Option<etcd_client::Client>) -> bool {
     matches!(tokio::time::timeout(SECONDS(10), client.get("a", None)).await, Ok(Ok(_)))
 }
 
-/// The files below a folder, links not followed.
-fn files_below(folder: &Path) -> Vec<PathBuf> {
+/// Lists the files in a directory recursively, without following symlinks.
+fn files_below(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap()) {
+    for entry in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap()) {
         let kind = entry.file_type().unwrap();
         if kind.is_dir() {
             found.extend(files_below(&entry.path()));

@@ -1,4 +1,4 @@
-//! Authentication and users with `quorate up`, and etcdctl as their client.
+//! Authentication and users in local mode, tested with etcdctl.
 
 use std::{
     fs,
@@ -25,32 +25,29 @@ use crate::common::{
 const LIMIT: Duration = Duration::from_secs(120);
 const ACCESS: &str = "{prefix: /billing/, may: ReadWrite}, {from: /shared/a, to: /shared/m, may: Read}";
 
-/// With nothing but the folder of a user.
-fn etcdctl(up: &Up, folder: &Path, words: &str) -> Command {
+/// Builds an etcdctl command that uses only the files in a user's directory.
+fn etcdctl(up: &Up, dir: &Path, words: &str) -> Command {
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
-    command.current_dir(folder).args(["--command-timeout=30s", "--dial-timeout=30s"]);
-    let read = |name| fs::read_to_string(folder.join(name)).unwrap();
+    command.current_dir(dir).args(["--command-timeout=30s", "--dial-timeout=30s"]);
+    let read = |name| fs::read_to_string(dir.join(name)).unwrap();
     match read("endpoints").starts_with("https") {
         true => command.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key"]),
         false => command.env("ETCDCTL_USER", format!("{}:{}", read("username"), read("password"))),
     };
-    command
-        .arg("--endpoints")
-        .arg(fs::read_to_string(folder.join("endpoints")).unwrap())
-        .args(words.split(' '));
+    command.arg("--endpoints").arg(fs::read_to_string(dir.join("endpoints")).unwrap()).args(words.split(' '));
     command
 }
 
 fn wait(up: &Up, generation: i64, reason: &str) {
     up.wait(reason, LIMIT, |status| {
-        let told = status.condition("AuthReady").is_some_and(|one| one.reason == reason);
-        told && status.observed_generation == Some(generation) && status.is("Ready")
+        let reported = status.condition("AuthReady").is_some_and(|condition| condition.reason == reason);
+        reported && status.observed_generation == Some(generation) && status.is("Ready")
     });
 }
 
-crate::test_each_version!(a_user_may_what_it_is_given_until_it_is_deleted);
+crate::test_each_version!(a_user_has_its_permissions_until_it_is_deleted);
 
-fn a_user_may_what_it_is_given_until_it_is_deleted(minor: Minor) {
+fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     let others = user("audit", "{prefix: '', may: Read}");
     let both = user("billing", ACCESS) + &others;
@@ -61,8 +58,8 @@ fn a_user_may_what_it_is_given_until_it_is_deleted(minor: Minor) {
     up.apply("auth: {mode: Enabled}", &both);
     wait(&up, 2, "Enabled");
     let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
-    let may = |up: &Up, folder: &Path, words: &str| {
-        let output = etcdctl(up, folder, words).output().unwrap();
+    let may = |up: &Up, dir: &Path, words: &str| {
+        let output = etcdctl(up, dir, words).output().unwrap();
         assert!(
             output.status.success() || String::from_utf8_lossy(&output.stderr).contains("permission denied"),
             "{output:?}"
@@ -95,7 +92,9 @@ fn a_user_may_what_it_is_given_until_it_is_deleted(minor: Minor) {
     });
     let load = Load::start(&up.dir(), 50);
     up.apply("auth: {mode: Enabled}", &(others.clone() + &user("peoples", ACCESS)));
-    up.wait("restarts", LIMIT, |status| status.operation.as_ref().is_some_and(|one| one.kind == "Restart"));
+    up.wait("restarts", LIMIT, |status| {
+        status.operation.as_ref().is_some_and(|operation| operation.kind == "Restart")
+    });
     up.kill();
     up.run();
     wait(&up, 3, "NameTaken");
@@ -103,7 +102,7 @@ fn a_user_may_what_it_is_given_until_it_is_deleted(minor: Minor) {
         let mut root = connect_with(&endpoints(&up.dir())[0], &up.dir().join("tls")).await.unwrap();
         root.put("/billing/a", "later", None).await.unwrap();
     });
-    // etcdctl does not end when its watch is refused, from 3.6 on.
+    // Since 3.6, etcdctl does not exit when its watch is rejected.
     std::thread::sleep(Duration::from_secs(2));
     watch.kill().unwrap();
     watch.wait().unwrap();
@@ -115,9 +114,9 @@ fn a_user_may_what_it_is_given_until_it_is_deleted(minor: Minor) {
     assert_eq!(load.finish().lost, 0);
 }
 
-crate::test_each_version!(in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever);
+crate::test_each_version!(without_tls_users_have_passwords_and_the_cluster_is_still_managed);
 
-fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever(minor: Minor) {
+fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     let apply = |up: &Up, mode| {
         up.apply(
@@ -125,7 +124,7 @@ fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever(mi
             &user("billing", ACCESS),
         )
     };
-    // One of them loses TLS while authentication is on.
+    // With etcd 3.6, also disable client TLS while authentication is enabled.
     let moves = minor == Minor::V3_6;
     apply(&up, if moves { "Managed" } else { "Disabled" });
     up.run();
@@ -138,12 +137,12 @@ fn in_plain_text_users_have_passwords_and_the_cluster_is_looked_after_as_ever(mi
     assert_eq!(["put /billing/a 1", "put /other 1"].map(may), [true, false]);
     let store = up.dir().join("store").display().to_string();
     assert!(up.succeed(&["backup", "--to", &store]).contains("verified  yes"));
-    for folder in [billing, up.dir().join("login")] {
-        assert!(!up.log().contains(&fs::read_to_string(folder.join("password")).unwrap()));
+    for dir in [billing, up.dir().join("login")] {
+        assert!(!up.log().contains(&fs::read_to_string(dir.join("password")).unwrap()));
     }
 }
 
-/// Kubernetes' own client, which keeps transactions, watches and leases below a prefix.
+/// kube-apiserver uses transactions, watches and leases under a key prefix.
 #[test]
 fn an_api_server_keeps_its_objects_as_a_user() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -154,19 +153,19 @@ fn an_api_server_keeps_its_objects_as_a_user() {
     up.apply("auth: {mode: Enabled}", &kubernetes);
     up.run();
     wait(&up, 1, "Enabled");
-    let (folder, port) = (up.dir().join("users/kubernetes"), free_port());
-    fs::write(folder.join("tokens"), "token,admin,1,system:masters\n").unwrap();
+    let (dir, port) = (up.dir().join("users/kubernetes"), free_port());
+    fs::write(dir.join("tokens"), "token,admin,1,system:masters\n").unwrap();
     let flags = format!(
         "--etcd-servers={} --etcd-cafile=ca.crt --etcd-certfile=tls.crt --etcd-keyfile=tls.key --etcd-compaction-interval=0 \
          --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --secure-port={port} --cert-dir=own \
          --token-auth-file=tokens --service-account-issuer=test --service-account-key-file=tls.crt \
          --service-account-signing-key-file=tls.key",
-        fs::read_to_string(folder.join("endpoints")).unwrap()
+        fs::read_to_string(dir.join("endpoints")).unwrap()
     );
     let runtime = runtime();
     let _entered = runtime.enter();
     let _server = tokio::process::Command::new(&program)
-        .current_dir(&folder)
+        .current_dir(&dir)
         .args(flags.split(' '))
         .stderr(Stdio::null())
         .kill_on_drop(true)
@@ -179,7 +178,7 @@ fn an_api_server_keeps_its_objects_as_a_user() {
         wait_until(words, || {
             std::thread::sleep(Duration::from_millis(500));
             Command::new(program.with_file_name("kubectl"))
-                .current_dir(&folder)
+                .current_dir(&dir)
                 .args(flags.split(' '))
                 .output()
                 .unwrap()
@@ -194,7 +193,7 @@ fn an_api_server_keeps_its_objects_as_a_user() {
 }
 
 #[test]
-fn an_operator_that_ends_after_each_step_gets_there_and_then_writes_nothing() {
+fn an_operator_that_ends_after_each_step_converges_and_then_writes_nothing() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     up.apply("", "");
     up.run();
@@ -222,7 +221,7 @@ fn an_operator_that_ends_after_each_step_gets_there_and_then_writes_nothing() {
         while indices.len() < 10 {
             let pass = engine.pass().await.unwrap();
             assert!(pass.outcomes.is_empty());
-            let index = pass.status.members.iter().filter_map(|one| one.raft_index).max();
+            let index = pass.status.members.iter().filter_map(|member| member.raft_index).max();
             indices.extend(index.filter(|_| pass.decision == Decision::Settled));
         }
         assert_eq!(indices[5], indices[9], "{indices:?}");
@@ -233,17 +232,20 @@ fn an_operator_that_ends_after_each_step_gets_there_and_then_writes_nothing() {
 fn bad_users_are_refused_with_the_cause() {
     let good = user("a", ACCESS);
     let more = [
-        (good.replace("demo", "other"), "there is no cluster \"other\""),
-        (good.replace("access:", "roles: [], access:"), "no field spec.roles"),
+        (
+            good.replace("demo", "other"),
+            "spec.cluster is \"other\", but the cluster in this manifest is demo",
+        ),
+        (good.replace("access:", "roles: [], access:"), "unknown field spec.roles"),
         (good.replace("EtcdUser", "EtcdUsers"), "kind: EtcdUser"),
-        (user("../a", ACCESS), "the name of a user"),
+        (user("../a", ACCESS), "a user name must be"),
         (good.repeat(2), "twice"),
     ];
     for (text, words) in refused().into_iter().chain(more) {
         let text = format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3}}\n{text}"
         );
-        let said = manifest::read(&text).unwrap_err().to_string();
-        assert!(said.contains(words), "{text}{said}");
+        let error = manifest::read(&text).unwrap_err().to_string();
+        assert!(error.contains(words), "{text}{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Alarms, downgrades and users, at a member that is alone.
+//! Alarms, downgrades and users in a single-member cluster.
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, ConnectOptions, Permission, PermissionType};
 use futures::future::join_all;
@@ -18,9 +18,9 @@ use crate::common::{
 pub async fn alarms_and_users(seen: &mut Seen) {
     let flags = ["--quota-backend-bytes=2097152", "--auth-token-ttl=2"];
     let cluster = Cluster::start(&binary(seen.minor), 1, &flags);
-    let one = client(&cluster.members[0]);
+    let member = client(&cluster.members[0]);
     let mut kv = raw(&cluster.members[0]).await;
-    let id = one.report().await.unwrap().id;
+    let id = member.report().await.unwrap().id;
 
     // Alarms.
     let full = loop {
@@ -29,7 +29,7 @@ pub async fn alarms_and_users(seen: &mut Seen) {
         }
     };
     assert_eq!(seen.note_raw(Call::AddLearner, &full), Class::Refused);
-    let report = one.report().await.unwrap();
+    let report = member.report().await.unwrap();
     assert_eq!((report.alarms, report.ready), (vec!["NOSPACE".to_owned()], true));
     let maintenance = kv.maintenance_client();
     let alarm = |action, alarm| {
@@ -40,28 +40,28 @@ pub async fn alarms_and_users(seen: &mut Seen) {
     };
     alarm(AlarmAction::Deactivate, AlarmType::Nospace).await;
     alarm(AlarmAction::Activate, AlarmType::Corrupt).await;
-    // Not a put, which the full database would refuse first.
+    // Use a delete, because a put would fail on the full database first.
     let error = kv.delete("key", None).await.unwrap_err();
     assert_eq!(seen.note_raw(Call::AddLearner, &error), Class::Broken);
-    let report = one.report().await.unwrap();
+    let report = member.report().await.unwrap();
     assert_eq!((report.alarms, report.ready), (vec!["CORRUPT".to_owned()], true));
     alarm(AlarmAction::Deactivate, AlarmType::Corrupt).await;
-    assert!(one.report().await.unwrap().alarms.is_empty());
-    kv.compact(one.report().await.unwrap().revision, None).await.unwrap();
+    assert!(member.report().await.unwrap().alarms.is_empty());
+    kv.compact(member.report().await.unwrap().revision, None).await.unwrap();
     kv.maintenance_client().defragment().await.unwrap();
 
     // Downgrades.
-    let none = one.downgrade(None).await;
+    let none = member.downgrade(None).await;
     match seen.minor {
         Minor::V3_5 => drop(fails_as(none, Class::Done, seen)),
         _ => none.unwrap(),
     }
-    fails_as(one.downgrade(Some(seen.minor)).await, Class::Refused, seen);
+    fails_as(member.downgrade(Some(seen.minor)).await, Class::Refused, seen);
     let lower = Minor::ALL.into_iter().rev().find(|other| *other < seen.minor);
     if let Some(lower) = lower {
-        one.downgrade(Some(lower)).await.unwrap();
-        fails_as(one.downgrade(Some(lower)).await, Class::Done, seen);
-        one.downgrade(None).await.unwrap();
+        member.downgrade(Some(lower)).await.unwrap();
+        fails_as(member.downgrade(Some(lower)).await, Class::Done, seen);
+        member.downgrade(None).await.unwrap();
     }
 
     // Users.
@@ -76,25 +76,29 @@ pub async fn alarms_and_users(seen: &mut Seen) {
     kv.user_grant_role("plain", "some").await.unwrap();
     let nobody = kv.user_get("nobody").await.unwrap_err();
     assert_eq!(seen.note_raw(Call::Remove, &nobody), Class::Forbidden);
-    let open = one.report().await.unwrap();
+    let open = member.report().await.unwrap();
     kv.auth_enable().await.unwrap();
-    fails_as(one.members().await, Class::Forbidden, seen);
-    fails_as(one.read_database().await, Class::Forbidden, seen);
-    fails_as(one.hash_kv(0).await, Class::Forbidden, seen);
-    assert_eq!(one.hearsay().await.unwrap().len(), 1);
-    // Put together from what it tells everybody.
-    let told = one.report().await.unwrap();
-    let known =
-        |one: &Report| (one.id, one.cluster_id, one.leader, one.version.clone(), one.revision, one.ready);
-    assert_eq!((known(&told), told.term), (known(&open), 0));
+    fails_as(member.members().await, Class::Forbidden, seen);
+    fails_as(member.read_database().await, Class::Forbidden, seen);
+    fails_as(member.hash_kv(0).await, Class::Forbidden, seen);
+    assert_eq!(member.hearsay().await.unwrap().len(), 1);
+    // Without credentials, the report is assembled from endpoints that need no authentication.
+    let anonymous = member.report().await.unwrap();
+    let known = |report: &Report| {
+        (report.id, report.cluster_id, report.leader, report.version.clone(), report.revision, report.ready)
+    };
+    assert_eq!((known(&anonymous), anonymous.term), (known(&open), 0));
     assert!(
-        told.db_size >= told.db_size_in_use && told.db_size_in_use > 0 && told.applied_index > 0,
-        "{told:?}"
+        anonymous.db_size >= anonymous.db_size_in_use
+            && anonymous.db_size_in_use > 0
+            && anonymous.applied_index > 0,
+        "{anonymous:?}"
     );
-    // Also where its peers let nobody in but each other.
-    let shut = Endpoint { peer_url: "https://127.0.0.1:1".into(), ..endpoint(&cluster.members[0]) };
-    let told = MemberClient::new(shut, Http::new(), None).report().await.unwrap();
-    assert_eq!(known(&told), known(&open));
+    // That also works if the peer port is unreachable.
+    let unreachable_peer =
+        Endpoint { peer_url: "https://127.0.0.1:1".into(), ..endpoint(&cluster.members[0]) };
+    let anonymous = MemberClient::new(unreachable_peer, Http::new(), None).report().await.unwrap();
+    assert_eq!(known(&anonymous), known(&open));
     let url = cluster.members[0].client_url.clone();
     let login = |user: &str, password: &str| {
         let options = ConnectOptions::new().with_user(user, password).with_auto_token_refresh(false);
@@ -122,13 +126,13 @@ pub async fn alarms_and_users(seen: &mut Seen) {
     assert_eq!(seen.note_raw(Call::Remove, &stale), Class::Forbidden);
     login("root", "secret").await.unwrap().auth_disable().await.unwrap();
 
-    // A voter that was added and never started leaves no quorum to remove the other.
+    // With a voter that was added but never started, etcd refuses to remove the only running voter.
     let mut kv = raw(&cluster.members[0]).await;
     kv.member_add(["http://127.0.0.1:1"], None).await.unwrap();
-    fails_as(one.remove(id).await, Class::RetryAfter(SECONDS(1)), seen);
+    fails_as(member.remove(id).await, Class::RetryAfter(SECONDS(1)), seen);
 }
 
-/// What is said of a put that a change of roles overtakes.
+/// Returns the error of a put that races with a change to the roles.
 async fn overtaken(root: &Client) -> etcd_client::Error {
     for number in 0.. {
         let mut other = root.clone();
@@ -142,5 +146,5 @@ async fn overtaken(root: &Client) -> etcd_client::Error {
             return error;
         }
     }
-    unreachable!("it takes a few changes")
+    unreachable!("a put fails after a few role changes")
 }

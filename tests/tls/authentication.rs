@@ -1,4 +1,4 @@
-//! Who is let in, and who is not.
+//! Which clients and peers etcd accepts, and how private keys are protected.
 
 use std::{
     fs,
@@ -23,22 +23,22 @@ use quorate::{
     telemetry::metrics::Metrics,
 };
 
-use super::{DAY, SECONDS, UNSAID, authority, files_below, read, runtime, serves, start, urls};
+use super::{DAY, SECONDS, UNSET, authority, files_below, read, runtime, serves, start, urls};
 use crate::common::{
     etcd::{http_status, wait_until},
     load::{connect, connect_as, connect_with},
     up::{Up, processes_below},
 };
 
-crate::test_each_version!(who_is_not_trusted_is_not_let_in);
+crate::test_each_version!(untrusted_clients_and_peers_are_rejected);
 
-fn who_is_not_trusted_is_not_let_in(minor: Minor) {
-    // A new cluster is under TLS unless its spec says otherwise.
-    let up = start(minor, UNSAID);
+fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
+    // A new cluster uses TLS by default.
+    let up = start(minor, UNSET);
     assert!(urls(&up).iter().all(|url| url.starts_with("https://")), "{:?}", urls(&up));
-    // As a person does: with the line that `up` printed.
+    // Run etcdctl with the `export` line that `up` logged, as a user would.
     let printed = || up.log().lines().find_map(|line| Some(line.split_once("export ")?.1.to_owned()));
-    wait_until("the line for etcdctl", || printed().is_some());
+    wait_until("the export line for etcdctl", || printed().is_some());
     let line = printed().unwrap();
     let etcdctl = up.binary.path.with_file_name("etcdctl");
     let script = format!("export {line}; {0} put a b && {0} endpoint health --cluster", etcdctl.display());
@@ -53,44 +53,47 @@ fn who_is_not_trusted_is_not_let_in(minor: Minor) {
     let request = Request { common_name: "client".into(), names: Vec::new() };
     let of = |authority: &Authority| authority.issue(&request, Timestamp::now(), DAY).unwrap();
     let peer = of(&authority(&up, "peer"));
-    let stranger = of(&Authority::generate("demo client authority", Timestamp::now(), DAY).unwrap());
+    let foreign = of(&Authority::generate("demo client authority", Timestamp::now(), DAY).unwrap());
     let good = of(&authority(&up, "client"));
     runtime().block_on(async {
-        let door = async |own: Option<(&str, &SecretKey)>| {
+        let accepts = async |own: Option<(&str, &SecretKey)>| {
             serves(connect_as(&url, tls_config(&ca, own).unwrap()).await).await
         };
-        assert!(serves(connect_with(&url, &tls).await).await, "the certificate for people");
-        assert!(door(Some((&good.certificate, &good.key))).await, "another one of the same authority");
-        assert!(!door(None).await, "no certificate");
-        assert!(!door(Some((&peer.certificate, &peer.key))).await, "one of the peers' authority");
+        assert!(serves(connect_with(&url, &tls).await).await, "the default client certificate");
         assert!(
-            !door(Some((&stranger.certificate, &stranger.key))).await,
-            "one of a stranger of the same name"
+            accepts(Some((&good.certificate, &good.key))).await,
+            "another certificate from the client CA"
+        );
+        assert!(!accepts(None).await, "no certificate");
+        assert!(!accepts(Some((&peer.certificate, &peer.key))).await, "a certificate from the peer CA");
+        assert!(
+            !accepts(Some((&foreign.certificate, &foreign.key))).await,
+            "a certificate from a foreign CA with the same name"
         );
         assert!(!serves(connect(&url.replace("https", "http")).await).await, "plain text");
     });
     let peer_url = up.status().members[0].peer_url.clone();
-    only_peers_are_let_in_by_peers(
+    peer_port_accepts_only_peers(
         &peer_url,
         authority(&up, "peer").certificate(),
         &peer,
         &[
-            ("one of the clients' authority", Some(&good)),
-            ("one of a stranger", Some(&stranger)),
+            ("a certificate from the client CA", Some(&good)),
+            ("a certificate from a foreign CA", Some(&foreign)),
             ("no certificate", None),
         ],
     );
     for url in [&url, &peer_url] {
-        assert_eq!(answer_to_old_tls(url), Some(70), "TLS 1.1 at {url}: protocol_version");
+        assert_eq!(alert_for_tls_1_1(url), Some(70), "TLS 1.1 at {url}: protocol_version");
     }
     only_the_owner_reads_keys(&up);
 }
 
-crate::test_each_version!(members_are_seen_that_tell_the_operator_next_to_nothing);
+crate::test_each_version!(members_are_observed_without_credentials);
 
-/// Clients in plain text are nobody to etcd's authentication, and peers let nobody in whose certificate is for another address, as
-/// that of a member is in the hands of an operator on Kubernetes.
-fn members_are_seen_that_tell_the_operator_next_to_nothing(minor: Minor) {
+/// Without client TLS the operator has no etcd user, and peers reject a certificate that is issued for
+/// another address. On Kubernetes, that happens when the operator presents a member's certificate.
+fn members_are_observed_without_credentials(minor: Minor) {
     let up = start(minor, "tls: {peer: {mode: Managed}, client: {mode: Disabled}}");
     let authority = authority(&up, "peer");
     let request = Request { common_name: "demo".into(), names: vec!["10.0.0.1".into()] };
@@ -115,12 +118,15 @@ fn members_are_seen_that_tell_the_operator_next_to_nothing(minor: Minor) {
         let now = Timestamp::now();
         let status = plan::status::describe(&world, &plan::decide(&world, now), None, None, now);
         assert!(status.ready == "3/3" && status.is("Available") && status.leader.is_some(), "{status:?}");
-        assert_eq!(status.condition("Degraded").map(|one| one.reason.as_str()), Some("RoleMissing"));
+        assert_eq!(
+            status.condition("Degraded").map(|condition| condition.reason.as_str()),
+            Some("RoleMissing")
+        );
     });
 }
 
-/// On the port for peers, what a person asks there is answered to peers alone.
-fn only_peers_are_let_in_by_peers(url: &str, ca: &str, peer: &Issued, others: &[(&str, Option<&Issued>)]) {
+/// Checks that the peer port serves `/members` only to clients with a certificate from the peer CA.
+fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&str, Option<&Issued>)]) {
     let members = format!("{url}/members");
     runtime().block_on(async {
         let answer = async |own: Option<&Issued>| {
@@ -128,18 +134,18 @@ fn only_peers_are_let_in_by_peers(url: &str, ca: &str, peer: &Issued, others: &[
             let credentials = Credentials { peer: Some(config.into()), ..Credentials::default() };
             Http::with(credentials).get(&members, SECONDS(10)).await.map(|reply| reply.status)
         };
-        assert_eq!(answer(Some(peer)).await, Ok(200), "another one of the peers' authority");
+        assert_eq!(answer(Some(peer)).await, Ok(200), "another certificate from the peer CA");
         for (what, own) in others {
             let answer = answer(*own).await;
-            // No answer in time would say nothing: the door has to be shut.
+            // A timeout would prove nothing. The server must reject the connection.
             assert!(matches!(answer, Err(Fault::NotSent(_) | Fault::Lost(_))), "{what}: {answer:?}");
         }
     });
     assert_ne!(http_status(&members.replace("https", "http")), Some(200), "plain text");
 }
 
-/// The alert that a server answers a client with that speaks TLS 1.1 at the most.
-fn answer_to_old_tls(url: &str) -> Option<u8> {
+/// Sends a TLS 1.1 ClientHello, and returns the code of the server's alert, if any.
+fn alert_for_tls_1_1(url: &str) -> Option<u8> {
     let mut stream = TcpStream::connect(url.trim_start_matches("https://")).unwrap();
     stream.set_read_timeout(Some(SECONDS(10))).unwrap();
     let extensions: &[u8] = &[
@@ -170,41 +176,42 @@ fn keys(up: &Up) -> Vec<PathBuf> {
 
 fn only_the_owner_reads_keys(up: &Up) {
     let keys = keys(up);
-    assert_eq!(keys.len(), 2 + 1 + 3 * 2, "two authorities, people, three members on two sides: {keys:?}");
+    assert_eq!(keys.len(), 2 + 1 + 3 * 2, "two CA keys, a client key, and two keys per member: {keys:?}");
     for key in keys {
         let mode = fs::metadata(&key).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, 0o400, "{}", key.display());
     }
 }
 
-/// Whatever a cluster of five says or leaves lying around, with its log at the most detailed level.
-pub fn nobody_tells_a_key(up: &Up) {
+/// Checks that no private key appears in logs, command output, process arguments, environments or files
+/// outside `tls` and `data`. Expects five members and logging at trace level.
+pub fn assert_no_key_is_leaked(up: &Up) {
     let keys: Vec<_> = keys(up).into_iter().map(read).collect();
-    // A line of a key, since nothing that spills one would keep its line breaks apart.
+    // Search for a single line of each key, because a leak might not preserve line breaks.
     let canaries: Vec<&str> = keys.iter().filter_map(|key| key.lines().nth(1)).collect();
     assert!(canaries.len() >= 2 + 1 + 5 * 2 && canaries.iter().all(|line| line.len() > 40));
-    let mut said = vec![
+    let mut outputs = vec![
         ("the log of up".to_owned(), up.log()),
         ("quorate explain".to_owned(), up.succeed(&["explain"])),
         ("quorate status".to_owned(), up.succeed(&["status", "-o", "yaml"])),
     ];
     for pid in processes_below(&up.dir()) {
-        said.push((format!("arguments of {pid}"), read(format!("/proc/{pid}/cmdline"))));
+        outputs.push((format!("arguments of {pid}"), read(format!("/proc/{pid}/cmdline"))));
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap();
-        said.push((format!("environment of {pid}"), String::from_utf8_lossy(&environment).into_owned()));
+        outputs.push((format!("environment of {pid}"), String::from_utf8_lossy(&environment).into_owned()));
     }
     let kept = |path: &PathBuf| !path.iter().any(|part| part == "tls" || part == "data");
     for path in files_below(&up.dir()).into_iter().filter(kept) {
-        said.push((
+        outputs.push((
             path.display().to_string(),
             String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned(),
         ));
     }
-    assert!(up.log().contains("TRACE"), "it was told to tell everything");
-    for (place, text) in said {
+    assert!(up.log().contains("TRACE"), "trace logging is enabled");
+    for (place, text) in outputs {
         assert!(!text.contains("PRIVATE KEY"), "{place}");
         for canary in &canaries {
-            assert!(!text.contains(canary), "{place} holds a key");
+            assert!(!text.contains(canary), "{place} contains a key");
         }
     }
 }

@@ -1,22 +1,22 @@
-//! From plain text to TLS, to other authorities and back, while the cluster serves.
+//! Enables TLS, rotates the CAs and disables TLS again while the cluster serves clients.
 
 use quorate::plan::version::Minor;
 
 use super::{
-    CHANGE_TIMEOUT, PLAIN, SECONDS, SECURED, UNSAID, applied, processes_below, read,
-    renewal::authorities_take_over, runtime, serves, spec, start, under_load, urls,
+    CHANGE_TIMEOUT, PLAIN, SECONDS, SECURED, UNSET, applied, processes_below, read, renewal::rotate_cas,
+    runtime, serves, spec, start, under_load, urls,
 };
 use crate::common::{
     load::{connect, connect_with},
     up::Up,
 };
 
-crate::test_each_version!(to_tls_to_other_authorities_and_back_under_load);
+crate::test_each_version!(enable_tls_rotate_cas_and_disable_tls_under_load);
 
-fn to_tls_to_other_authorities_and_back_under_load(minor: Minor) {
+fn enable_tls_rotate_cas_and_disable_tls_under_load(minor: Minor) {
     let up = start(minor, PLAIN);
     assert!(urls(&up).iter().all(|url| url.starts_with("http://")), "{:?}", urls(&up));
-    stays_as_it_is(&up, minor);
+    omitting_tls_changes_nothing(&up, minor);
     for (what, tls, scheme) in
         [("plain text → TLS", SECURED, "https://"), ("TLS → plain text", PLAIN, "http://")]
     {
@@ -24,24 +24,24 @@ fn to_tls_to_other_authorities_and_back_under_load(minor: Minor) {
         under_load(&up, &format!("{minor}: {what}"), applied(next), |up| up.write_spec(&spec(minor, tls)));
         assert!(urls(&up).iter().all(|url| url.starts_with(scheme)), "{:?}", urls(&up));
         let listening = listening(&up);
-        assert_eq!(listening.len(), 3 * 3, "a port for clients, peers and metrics each: {listening:?}");
-        stays_as_it_is(&up, minor);
+        assert_eq!(listening.len(), 3 * 3, "a client, peer and metrics port per member: {listening:?}");
+        omitting_tls_changes_nothing(&up, minor);
         if tls == SECURED {
-            authorities_take_over(&up, &format!("{minor}: new authorities"));
+            rotate_cas(&up, &format!("{minor}: CA rotation"));
         }
     }
 }
 
-/// A spec that stops speaking of TLS changes nothing at a cluster that is there.
-fn stays_as_it_is(up: &Up, minor: Minor) {
+/// Checks that removing `tls` from the spec does not change an existing cluster.
+fn omitting_tls_changes_nothing(up: &Up, minor: Minor) {
     let was = (urls(up), processes_below(&up.dir()));
     let next = up.status().observed_generation.unwrap() + 1;
-    up.write_spec(&spec(minor, UNSAID));
+    up.write_spec(&spec(minor, UNSET));
     up.wait("a spec without tls", SECONDS(30), applied(next));
     assert_eq!((urls(up), processes_below(&up.dir())), was, "no process was restarted");
 }
 
-/// What the etcd processes of a cluster are told to listen on.
+/// Returns the listen URLs on the command lines of the cluster's etcd processes.
 fn listening(up: &Up) -> Vec<String> {
     let flags = processes_below(&up.dir()).into_iter().flat_map(|pid| {
         let line = read(format!("/proc/{pid}/cmdline"));
@@ -51,17 +51,17 @@ fn listening(up: &Up) -> Vec<String> {
 }
 
 #[test]
-fn plain_clients_are_kept_as_long_as_they_are_wanted() {
+fn plaintext_clients_can_be_served_alongside_tls() {
     let minor = Minor::V3_6;
     let up = start(minor, PLAIN);
     let old = up.status().members[0].client_url.clone();
     let both = "tls: {peer: {mode: Managed}, client: {mode: Managed, plaintext: true}}";
     up.write_manifest(&spec(minor, both));
-    up.wait("both", CHANGE_TIMEOUT, applied(2));
+    up.wait("both TLS and plaintext listeners", CHANGE_TIMEOUT, applied(2));
     let new = up.status().members[0].client_url.clone();
     assert!(new.starts_with("https://"), "{new}");
     runtime().block_on(async {
-        assert!(serves(connect(&old).await).await, "the plain URL of before");
+        assert!(serves(connect(&old).await).await, "the old plaintext URL still works");
         assert!(serves(connect_with(&new, &up.dir().join("tls")).await).await);
     });
 }

@@ -1,4 +1,4 @@
-//! Certificates that are made anew in time, and authorities that take over from others.
+//! Certificate renewal and CA rotation.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use crate::common::{
     up::Up,
 };
 
-/// Certificates that live for 30 s are renewed after 20 s.
+/// Returns a policy with certificates that are valid for 30 s, and are therefore renewed after 20 s.
 fn short_lived() -> Policy {
     Policy { leaf_life: SECONDS(30), ..brisk() }
 }
 
-async fn goes_on(up: &Up, done: impl FnMut(&World, &Decision) -> bool) -> World {
+async fn reconcile_until(up: &Up, done: impl FnMut(&World, &Decision) -> bool) -> World {
     drive(up, short_lived(), SECONDS(120), |_, _, _| Then::GoOn, done).await
 }
 
@@ -36,45 +36,45 @@ crate::test_each_version!(certificates_are_renewed_without_a_restart);
 
 fn certificates_are_renewed_without_a_restart(minor: Minor) {
     let (up, runtime) = (prepare(minor, SECURED), runtime());
-    let world = runtime.block_on(goes_on(&up, settled));
+    let world = runtime.block_on(reconcile_until(&up, settled));
     let pids = processes_below(&up.dir());
     let tls = up.dir().join("tls");
-    let names: Vec<_> = world.incarnations.iter().map(|one| one.name.clone()).collect();
-    let ends = || {
+    let names: Vec<_> = world.incarnations.iter().map(|member| member.name.clone()).collect();
+    let expiries = || {
         let of_member = |name: &MemberName| {
             ["peer", "client"].map(|side| up.member_dir(&name.0).join("tls").join(side).join("tls.crt"))
         };
         let paths = names.iter().flat_map(of_member).chain([tls.join("client.crt")]);
         paths.map(|path| Certificate::read(&read(path)).unwrap().until).collect::<Vec<_>>()
     };
-    let first = ends();
-    let urls: Vec<_> = world.incarnations.iter().map(|one| one.client_url.clone()).collect();
+    let first = expiries();
+    let urls: Vec<_> = world.incarnations.iter().map(|member| member.client_url.clone()).collect();
     let load = Load::secured(Arc::new(move || urls.clone()), tls.clone(), RATE);
-    // Long enough that nothing of what was there at first is valid any more.
+    // Run until all of the original certificates have expired.
     let end = *first.iter().max().unwrap() + SECONDS(1);
-    runtime.block_on(goes_on(&up, |_, _| Timestamp::now() > end));
+    runtime.block_on(reconcile_until(&up, |_, _| Timestamp::now() > end));
     let outcome = load.finish();
     println!("{minor}: certificates renewed; {outcome}");
-    assert!(ends().iter().zip(&first).all(|(now, first)| now > first), "all were renewed");
+    assert!(expiries().iter().zip(&first).all(|(now, first)| now > first), "all certificates were renewed");
     assert_eq!(processes_below(&up.dir()), pids, "no process was restarted");
     assert_eq!((outcome.lost, outcome.rejected), (0, 0), "{outcome}");
 
-    // Links among peers outlive their certificates. A member that comes back needs new ones, both ways.
-    let again = &names[0];
-    requests::ask(&Folder::new(up.dir()).member(again).restart_request(), Timestamp::now()).unwrap();
-    let old = up.member_pid(&again.0);
-    let world = runtime.block_on(goes_on(&up, |world, decision| {
+    // Peer connections outlive their certificates. A restart forces new handshakes in both directions.
+    let restarted = &names[0];
+    requests::ask(&Folder::new(up.dir()).member(restarted).restart_request(), Timestamp::now()).unwrap();
+    let old = up.member_pid(&restarted.0);
+    let world = runtime.block_on(reconcile_until(&up, |world, decision| {
         settled(world, decision)
-            && up.member_pid(&again.0) != old
-            && world.incarnations.iter().all(|one| one.report.is_some())
+            && up.member_pid(&restarted.0) != old
+            && world.incarnations.iter().all(|member| member.report.is_some())
     }));
-    let url = &world.incarnations.iter().find(|one| one.name == *again).unwrap().client_url;
+    let url = &world.incarnations.iter().find(|member| member.name == *restarted).unwrap().client_url;
     let served = runtime.block_on(async { serves(connect_with(url, &tls).await).await });
-    assert!(served, "the one that was restarted has what all have written");
+    assert!(served, "the restarted member serves linearizable reads");
 }
 
-/// New authorities of both sides, under load.
-pub fn authorities_take_over(up: &Up, what: &str) {
+/// Rotates the peer and client CAs under load.
+pub fn rotate_cas(up: &Up, what: &str) {
     let before = all_authorities(up);
     under_load(up, what, rotated(up, &before), |up| {
         up.succeed(&["rotate-certificates"]);
@@ -86,7 +86,7 @@ pub fn authorities_take_over(up: &Up, what: &str) {
             let leaf = Certificate::read(&read(folder.join(side).join("tls.crt"))).unwrap();
             assert!(leaf.is_signed_by(new.facts()), "{member} {side}");
             let trusted = read(folder.join(format!("{side}-ca.crt")));
-            assert_eq!(trusted, new.certificate(), "{member} trusts the new one of {side} and no other");
+            assert_eq!(trusted, new.certificate(), "{member} trusts only the new {side} CA");
         }
     }
 }
