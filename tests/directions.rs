@@ -1,4 +1,4 @@
-//! Dependencies between the modules of each crate go one way. Cargo enforces the same between crates.
+//! Checks that the modules within each crate have no cyclic dependencies. Cargo enforces this between crates.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ const KUBERNETES: &[(&str, &[&str])] = &[
     ("render", &["error", "labels"]),
 ];
 
-/// Every path of a source that begins in this crate, as segments: those of a `use` with braces, one by one.
+/// Returns the segments of every crate-local path in a source file. A braced `use` yields one path per item.
 fn paths(source: &str, module: &[String]) -> Vec<Vec<String>> {
     let words: Vec<_> = words(source).into_iter().map(|(_, word)| word).filter(|word| word != ":").collect();
     let mut found = Vec::new();
@@ -41,7 +41,7 @@ fn paths(source: &str, module: &[String]) -> Vec<Vec<String>> {
     found
 }
 
-/// Adds the paths that continue `path`, and answers how many words they take.
+/// Adds the paths that continue `path`, and returns the number of tokens consumed.
 fn expand(words: &[String], mut path: Vec<String>, found: &mut Vec<Vec<String>>) -> usize {
     let mut at = 0;
     while let Some(word) = words.get(at) {
@@ -65,8 +65,8 @@ fn expand(words: &[String], mut path: Vec<String>, found: &mut Vec<Vec<String>>)
     at
 }
 
-/// What the parts of a folder use of each other, without their tests.
-fn arrows(root: &Path, folder: &str) -> BTreeMap<String, BTreeSet<String>> {
+/// Returns the dependencies between the modules in a directory, excluding tests.
+fn dependencies(root: &Path, folder: &str) -> BTreeMap<String, BTreeSet<String>> {
     let base: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let mut files = Vec::new();
     sources(&root.join(folder), &mut files);
@@ -96,16 +96,16 @@ fn the_modules_of_kubernetes_use_only_those_below_them() {
     let allowed = KUBERNETES
         .iter()
         .map(|(from, to)| (from.to_string(), to.iter().map(ToString::to_string).collect::<BTreeSet<_>>()));
-    let found = arrows(&tree::path("crates/quorate-kubernetes/src"), "");
+    let found = dependencies(&tree::path("crates/quorate-kubernetes/src"), "");
     assert_eq!(found, allowed.collect(), "the imports differ from the table in this file");
 }
 
 #[test]
-fn no_rule_asks_another() {
+fn no_rule_depends_on_another() {
     assert_eq!(
-        arrows(&tree::path("crates/quorate-plan/src"), "rules"),
+        dependencies(&tree::path("crates/quorate-plan/src"), "rules"),
         BTreeMap::new(),
-        "what several rules need belongs in the module `changes`"
+        "move code that several rules need into the module `changes`"
     );
 }
 
@@ -119,7 +119,7 @@ fn no_modules_depend_on_each_other_in_a_cycle() {
         let folders: BTreeSet<_> =
             files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
         for folder in folders {
-            let mut left = arrows(&root, folder);
+            let mut left = dependencies(&root, folder);
             // A module that uses none of the remaining modules is in no cycle.
             while let Some(free) = left.iter().find(|(_, to)| !to.iter().any(|one| left.contains_key(one))) {
                 let free = free.0.clone();
@@ -140,7 +140,7 @@ fn the_registrator_builds_without_kube() {
 }
 
 #[test]
-fn every_way_to_write_a_path_is_seen() {
+fn every_path_syntax_is_recognized() {
     let module = ["kubernetes", "cache", "watch"].map(str::to_owned);
     let seen = |source: &str| paths(source, &module).iter().map(|path| path.join("::")).collect::<Vec<_>>();
     assert_eq!(seen("use crate::{api::X, plan::{self, World}};"), ["api::X", "plan::self", "plan::World"]);

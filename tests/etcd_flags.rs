@@ -1,11 +1,11 @@
-//! The flags of a member against real etcd: that each version starts with them, and which spellings it knows.
+//! Tests a member's flags against real etcd: each version must start with them and accept the expected names.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test says by panicking that it failed"
+    reason = "tests report failure by panicking"
 )]
 
 mod common;
@@ -24,7 +24,7 @@ use quorate::{
 };
 use serde_json::Value;
 
-/// A member with every option set starts, serves, writes its log to the file it was told and rotates it.
+/// A member with every option set starts, becomes ready, logs to the configured file and rotates it.
 fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
     let binary = binary(minor);
     let folder = tempfile::tempdir().unwrap();
@@ -33,38 +33,38 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
     let log = etcd.folder.join("log").display().to_string();
     let extra = extra.iter().chain(&[("max-txn-ops", "256")]);
     let options = EtcdOptions {
-        // The least of these is too little to serve with.
+        // etcd cannot serve with the lowest values of these options.
         snapshot_count: Some(5_000),
         heartbeat_interval: Some(100),
         election_timeout: Some(1_000),
         extra_args: extra.map(|(flag, value)| (flag.to_string(), value.to_string())).collect(),
         ..every_option(End::Lowest)
     };
-    let told = Told::to(&etcd);
-    let launch = Launch { log_file: Some(&log), ..told.launch(binary.version, &options, &data) };
+    let member = SingleMember::new(&etcd);
+    let launch = Launch { log_file: Some(&log), ..member.launch(binary.version, &options, &data) };
     for flag in options.extra_args.keys() {
         assert_eq!(unknown_flag(flag, binary.version), None, "{flag}");
     }
     etcd.start_with(render(&launch));
     etcd.wait_ready();
     let log_text = || std::fs::read_to_string(&log).unwrap();
-    // Its probe may say so before it does.
-    wait_until("it says that it serves", || log_text().contains("ready to serve client requests"));
+    // The readiness probe can succeed before this line is logged.
+    wait_until("etcd logs that it is ready", || log_text().contains("ready to serve client requests"));
     let written = log_text();
     assert!(written.contains("\"initial-cluster-state\":\"new\""), "{written}");
-    // The second start says `existing`, and serves the same data.
+    // The second start uses the cluster state `existing` and the same data.
     etcd.start_with(render(&Launch { first_start: false, ..launch }));
     etcd.wait_ready();
     let text = std::fs::read_to_string(&log).unwrap();
     assert!(text.contains("\"initial-cluster-state\":\"existing\"") && text.len() > written.len());
-    // Looked for as a deed: 3.6 and later log `"initial-corrupt-check":false` also while the gate is on. A member that
-    // has no data yet has nothing to compare.
+    // Look for the check itself, because 3.6 and later log `"initial-corrupt-check":false` even with the
+    // feature gate enabled. A member without data skips the check.
     assert!(
         !written.contains("initial corruption check") && text.contains("starting initial corruption check")
     );
     println!("etcd {}: {} bytes of log; standard error: {:?}", binary.version, text.len(), etcd.output());
 
-    // A log that has reached its size is put aside at the next line.
+    // A log that has reached its size limit is rotated at the next write.
     etcd.kill();
     std::fs::File::options().write(true).open(&log).unwrap().set_len(16 << 20).unwrap();
     etcd.restart();
@@ -74,14 +74,14 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
     assert!(std::fs::metadata(&log).unwrap().len() < 1 << 20);
 }
 
-/// One end of what an option takes.
+/// One end of an option's range.
 #[derive(Clone, Copy)]
 enum End {
     Lowest,
     Highest,
 }
 
-/// Options of which each has a value of its own.
+/// Returns options in which every field is set to the given end of its range.
 fn every_option(end: End) -> EtcdOptions {
     let pick = |lowest: Value, highest: Value| match end {
         End::Lowest => lowest,
@@ -99,7 +99,7 @@ fn every_option(end: End) -> EtcdOptions {
     serde_json::from_value::<EtcdSpec>(spec.into()).unwrap().0
 }
 
-/// etcd reads the flag of every option that its version has, at both ends of what the option takes.
+/// etcd parses the flag of every option that its version supports, at both ends of the option's range.
 fn reads_every_option(minor: Minor) {
     let binary = binary(minor);
     for end in [End::Lowest, End::Highest] {
@@ -107,24 +107,24 @@ fn reads_every_option(minor: Minor) {
         for option in OPTIONS {
             let Some(flag) = option.flag_of(minor) else { continue };
             let flag = format!("--{flag}={}", (option.value)(&options).unwrap());
-            // `--version` ends the program once it has read all flags.
+            // `--version` makes etcd exit after it has parsed all flags.
             let output = Command::new(&binary.path).args([&flag, "--version"]).output().unwrap();
-            let said = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{flag} on {}: {said}", binary.version);
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "{flag} on {}: {stderr}", binary.version);
         }
     }
 }
 
-/// What a member that is alone is told beside its options.
-struct Told {
+/// The launch settings of a single-member cluster, other than its options.
+struct SingleMember {
     name: MemberName,
     admission: Admission,
     addresses: Addresses,
     certificates: Sides<Option<CertificateFiles>>,
 }
 
-impl Told {
-    fn to(etcd: &Etcd) -> Self {
+impl SingleMember {
+    fn new(etcd: &Etcd) -> Self {
         Self {
             name: MemberName(etcd.name.clone()),
             admission: Admission {
@@ -133,7 +133,7 @@ impl Told {
                 token: "demo-uid".into(),
                 id: None,
             },
-            // It is reached just where it listens.
+            // The member advertises the URLs that it listens on.
             addresses: Addresses {
                 listen_client_url: etcd.client_url.clone(),
                 listen_peer_url: etcd.peer_url.clone(),
@@ -145,7 +145,7 @@ impl Told {
         }
     }
 
-    /// Its first launch, with the log on standard error.
+    /// Returns the member's first launch, which logs to stderr.
     fn launch<'a>(&'a self, version: EtcdVersion, options: &'a EtcdOptions, data: &'a str) -> Launch<'a> {
         Launch {
             name: &self.name,
@@ -162,23 +162,23 @@ impl Told {
     }
 }
 
-/// A member starts anew with each of several options, on the same data, and serves; `look` sees it each time.
-fn starts_with_each(minor: Minor, all: &[EtcdOptions], look: impl Fn(&Etcd, &EtcdOptions, &str)) {
+/// Restarts a member on the same data with each set of options. Calls `check` whenever the member is ready.
+fn starts_with_each(minor: Minor, all: &[EtcdOptions], check: impl Fn(&Etcd, &EtcdOptions, &str)) {
     let binary = binary(minor);
     let folder = tempfile::tempdir().unwrap();
     let mut etcd = Etcd::prepare(&binary, "demo-a", folder.path());
     let data = etcd.folder.join("data").display().to_string();
-    let told = Told::to(&etcd);
+    let member = SingleMember::new(&etcd);
     for (count, options) in all.iter().enumerate() {
         let log = etcd.folder.join(format!("log-{count}")).display().to_string();
-        let launch = told.launch(binary.version, options, &data);
+        let launch = member.launch(binary.version, options, &data);
         etcd.start_with(render(&Launch { first_start: count == 0, log_file: Some(&log), ..launch }));
         etcd.wait_ready();
-        look(&etcd, options, &std::fs::read_to_string(&log).unwrap_or_default());
+        check(&etcd, options, &std::fs::read_to_string(&log).unwrap_or_default());
     }
 }
 
-/// etcd serves with every log level that the spec may have, and writes what that level says.
+/// etcd becomes ready with every log level that the spec allows, and logs at that level.
 fn serves_at_every_log_level(minor: Minor) {
     let leveled = |level: &str| EtcdOptions { log_level: Some(level.to_owned()), ..EtcdOptions::default() };
     let all: Vec<_> = LOG_LEVELS.iter().map(|level| leveled(level)).collect();
@@ -189,14 +189,14 @@ fn serves_at_every_log_level(minor: Minor) {
     });
 }
 
-/// The bounds of the largest request are taken, and hold: one above is refused by etcd, one below passes.
-fn holds_requests_to_their_size(minor: Minor) {
+/// etcd accepts both limits of `maxRequestBytes`, and rejects only requests above the configured size.
+fn enforces_the_request_size_limit(minor: Minor) {
     let bounded = |bytes: i64| EtcdOptions { max_request_bytes: Some(bytes), ..EtcdOptions::default() };
     let all =
         [bounded(MIN_REQUEST_BYTES), EtcdOptions::default(), bounded(4 << 20), bounded(MAX_REQUEST_BYTES)];
     starts_with_each(minor, &all, |etcd, options, _| {
         let limit = usize::try_from(options.max_request_bytes.unwrap_or(1_572_864)).unwrap();
-        // More takes longer than etcd gives a request.
+        // A larger request would exceed etcd's request timeout.
         let sizes = [limit - 1024, limit + 1024].map(|size| size.min(5 << 20));
         let passed = sizes.map(|size| put(etcd, size));
         let [below, above] = &passed;
@@ -204,7 +204,7 @@ fn holds_requests_to_their_size(minor: Minor) {
     });
 }
 
-/// Puts a value of some size.
+/// Puts a value of `size` bytes.
 fn put(etcd: &Etcd, size: usize) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -215,8 +215,8 @@ fn put(etcd: &Etcd, size: usize) -> Result<(), String> {
     })
 }
 
-/// A member whose spec wants no initial check makes none, also beside another feature.
-fn makes_no_initial_check_when_told_so(minor: Minor) {
+/// A member skips the initial corruption check if the spec disables it, even with another feature gate set.
+fn skips_a_disabled_initial_check(minor: Minor) {
     let checked = EtcdOptions::default();
     let gates = match minor {
         Minor::V3_5 => Default::default(),
@@ -233,24 +233,24 @@ fn makes_no_initial_check_when_told_so(minor: Minor) {
     assert_eq!(*seen.borrow(), [false, true, false, false]);
 }
 
-/// The log and what it was rotated into.
+/// Returns the names of the log file and its rotated copies.
 fn files(etcd: &Etcd) -> Vec<String> {
     let all = std::fs::read_dir(&etcd.folder).unwrap().flatten();
     all.map(|one| one.file_name().display().to_string()).filter(|name| name.starts_with("log")).collect()
 }
 
-/// What is said about each judged flag is what the program does.
-fn knows_the_spellings_we_think(minor: Minor) {
+/// `unknown_flag` reports exactly the flags that the etcd binary rejects.
+fn accepts_the_expected_flag_names(minor: Minor) {
     let binary = binary(minor);
     for flag in judged_flags() {
-        // `--version` ends the program once it has read all flags.
+        // `--version` makes etcd exit after it has parsed all flags.
         let output = Command::new(&binary.path).args([&format!("--{flag}=1"), "--version"]).output().unwrap();
         let refused = String::from_utf8_lossy(&output.stderr).contains("flag provided but not defined");
         assert_eq!(unknown_flag(flag, binary.version).is_some(), refused, "--{flag} on {}", binary.version);
     }
 }
 
-/// Every flag that one version lists in its help and another does not.
+/// `judged_flags` covers every flag that only some versions list in their help.
 #[test]
 fn no_difference_between_the_versions_is_missed() {
     let help = |minor| documented(&binary(minor));
@@ -260,7 +260,7 @@ fn no_difference_between_the_versions_is_missed() {
     let judged: BTreeSet<_> = judged_flags().map(str::to_owned).collect();
     let missed: Vec<_> = (&(&all - &everywhere) - &judged)
         .into_iter()
-        // Discovery is Quorate's own business.
+        // Quorate manages discovery itself.
         .filter(|flag| refused_flag(flag).is_none() && !flag.starts_with("discovery"))
         .collect();
     assert!(
@@ -270,7 +270,7 @@ fn no_difference_between_the_versions_is_missed() {
     );
 }
 
-/// The flags in a program's `--help`.
+/// Returns the flags in a binary's `--help`.
 fn documented(binary: &Binary) -> BTreeSet<String> {
     let output = Command::new(&binary.path).arg("--help").output().unwrap();
     let text = [output.stdout, output.stderr].concat();
@@ -293,7 +293,8 @@ fn v3_6_starts_with_everything() {
     starts_with_everything(Minor::V3_6, &[("feature-gates", "CompactHashCheck=true"), ("max-learners", "1")]);
 }
 
-/// On 3.6 both spellings are known, and Quorate's own gate stands beside the spec's old flag of another feature.
+/// etcd 3.6 accepts both spellings, so Quorate's feature gate can be combined with a deprecated flag for
+/// another feature.
 #[test]
 fn v3_6_starts_with_old_spellings() {
     starts_with_everything(
@@ -326,18 +327,18 @@ fn v3_7_reads_every_option() {
 }
 
 #[test]
-fn v3_5_knows_the_spellings_we_think() {
-    knows_the_spellings_we_think(Minor::V3_5);
+fn v3_5_accepts_the_expected_flag_names() {
+    accepts_the_expected_flag_names(Minor::V3_5);
 }
 
 #[test]
-fn v3_6_knows_the_spellings_we_think() {
-    knows_the_spellings_we_think(Minor::V3_6);
+fn v3_6_accepts_the_expected_flag_names() {
+    accepts_the_expected_flag_names(Minor::V3_6);
 }
 
 #[test]
-fn v3_7_knows_the_spellings_we_think() {
-    knows_the_spellings_we_think(Minor::V3_7);
+fn v3_7_accepts_the_expected_flag_names() {
+    accepts_the_expected_flag_names(Minor::V3_7);
 }
 
 #[test]
@@ -356,31 +357,31 @@ fn v3_7_serves_at_every_log_level() {
 }
 
 #[test]
-fn v3_5_holds_requests_to_their_size() {
-    holds_requests_to_their_size(Minor::V3_5);
+fn v3_5_enforces_the_request_size_limit() {
+    enforces_the_request_size_limit(Minor::V3_5);
 }
 
 #[test]
-fn v3_6_holds_requests_to_their_size() {
-    holds_requests_to_their_size(Minor::V3_6);
+fn v3_6_enforces_the_request_size_limit() {
+    enforces_the_request_size_limit(Minor::V3_6);
 }
 
 #[test]
-fn v3_7_holds_requests_to_their_size() {
-    holds_requests_to_their_size(Minor::V3_7);
+fn v3_7_enforces_the_request_size_limit() {
+    enforces_the_request_size_limit(Minor::V3_7);
 }
 
 #[test]
-fn v3_5_makes_no_initial_check_when_told_so() {
-    makes_no_initial_check_when_told_so(Minor::V3_5);
+fn v3_5_skips_a_disabled_initial_check() {
+    skips_a_disabled_initial_check(Minor::V3_5);
 }
 
 #[test]
-fn v3_6_makes_no_initial_check_when_told_so() {
-    makes_no_initial_check_when_told_so(Minor::V3_6);
+fn v3_6_skips_a_disabled_initial_check() {
+    skips_a_disabled_initial_check(Minor::V3_6);
 }
 
 #[test]
-fn v3_7_makes_no_initial_check_when_told_so() {
-    makes_no_initial_check_when_told_so(Minor::V3_7);
+fn v3_7_skips_a_disabled_initial_check() {
+    skips_a_disabled_initial_check(Minor::V3_7);
 }

@@ -5,7 +5,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a test says that it failed"
+    reason = "tests report failure by panicking"
 )]
 
 mod adoption;
@@ -40,15 +40,15 @@ mod scaling;
 mod tls;
 mod users;
 
-/// Cargo and the compiler say nothing of a file that nobody names.
+/// Cargo and the compiler silently ignore a test file that no target or module declares.
 #[test]
-fn every_test_file_is_in_a_program() {
+fn every_test_file_is_in_a_test_binary() {
     let (programs, modules) = (include_str!("../Cargo.toml"), include_str!("main.rs"));
     for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests")).unwrap() {
         let path = entry.unwrap().path();
         let has_tests = path.extension().is_some_and(|kind| kind == "rs") || path.join("main.rs").exists();
         let name = path.file_stem().unwrap().to_str().unwrap();
-        // By its path: where there are no tests, as in the Dockerfile, cargo takes a program without one for a mistake.
+        // A target needs an explicit path, or cargo fails without `tests/`, as in the Dockerfile.
         let named = programs.contains(&format!("path = \"tests/{name}.rs\""))
             || programs.contains(&format!("path = \"tests/{name}/main.rs\""))
             || modules.contains(&format!("mod {name};"));

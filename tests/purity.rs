@@ -1,4 +1,4 @@
-//! What decides touches nothing: no I/O, no clock, no randomness, no types of the outside. Read from the source.
+//! Scans the source of the decision logic to check that it uses no I/O, clock, randomness or client types.
 
 use std::{
     fs,
@@ -28,13 +28,13 @@ const PURE: &[&str] = &[
     "crates/quorate-registrator/src/unread.rs",
 ];
 
-/// Kubernetes' builders name Kubernetes' types; nothing else pure does.
+/// The only pure code that may use Kubernetes types, because it builds Kubernetes objects.
 const MAY_NAME_KUBERNETES: &str = "crates/quorate-kubernetes/src/render";
 
-/// Of `std`, the modules that reach out of the program, or tell the time.
+/// The modules of `std` that interact with the operating system.
 const STD: &[&str] = &["fs", "net", "process", "env", "io", "thread", "os"];
 
-/// Words that stand for an effect or a clock wherever they appear.
+/// Identifiers that indicate a side effect or a clock wherever they appear.
 const WORDS: &[&str] = &[
     "SystemTime",
     "Instant",
@@ -57,17 +57,17 @@ const WORDS: &[&str] = &[
     "include_bytes",
 ];
 
-/// Words that do so in one place only.
+/// Forbidden sequences that are matched as plain text.
 const PHRASES: &[&str] = &["Timestamp::now", "Zoned::now", "jiff::tz", "static mut", "thread_local"];
 
 const KUBERNETES: &[&str] = &["kube", "k8s_openapi"];
 
-/// The words of a source without its comments and strings, each with its line.
+/// Returns the tokens of a source file with their line numbers, without comments and strings.
 pub fn words(source: &str) -> Vec<(usize, String)> {
     let mut words = Vec::new();
     for (number, line) in source.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
-        // Every second part of a line is inside quotes; a quote inside a string does not matter for what is looked for.
+        // Every second part of a line is inside quotes. Escaped quotes are removed first.
         let code: Vec<_> = code.replace("\\\"", "").split('"').step_by(2).map(str::to_owned).collect();
         let spaced: String = code
             .join(" \" ")
@@ -82,7 +82,7 @@ pub fn words(source: &str) -> Vec<(usize, String)> {
     words
 }
 
-/// What in a source is not pure: line and word.
+/// Returns the impure tokens of a source file with their line numbers.
 fn impurities(source: &str, kubernetes: bool) -> Vec<(usize, String)> {
     let words = words(source);
     let mut found = Vec::new();
@@ -90,7 +90,7 @@ fn impurities(source: &str, kubernetes: bool) -> Vec<(usize, String)> {
     for (index, (line, word)) in words.iter().enumerate() {
         let forbidden =
             WORDS.contains(&word.as_str()) || (!kubernetes && KUBERNETES.contains(&word.as_str()));
-        // A field or method of such a name is somebody's own.
+        // A field or method with the same name is unrelated.
         if forbidden && at(index.wrapping_sub(1)) != "." {
             found.push((*line, word.clone()));
         }
@@ -109,7 +109,7 @@ fn impurities(source: &str, kubernetes: bool) -> Vec<(usize, String)> {
     found
 }
 
-/// The first segments after `std::`: one, or those of a group.
+/// Returns the first path segment after `std::`, or that of each item in a braced group.
 fn reached(rest: &[(usize, String)]) -> Vec<String> {
     let mut segments = Vec::new();
     let (mut depth, mut first) = (0, true);
@@ -143,7 +143,7 @@ pub fn sources(path: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn what_decides_touches_nothing() {
+fn decision_logic_is_pure() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut read = 0;
     let mut found = Vec::new();
@@ -164,7 +164,7 @@ fn what_decides_touches_nothing() {
 }
 
 #[test]
-fn the_scanner_finds_what_it_should() {
+fn the_scanner_finds_impure_code() {
     let bad = [
         ("use std::fs;", "std::fs"),
         ("use std::{collections::BTreeMap, fs::File};", "std::fs"),
@@ -188,7 +188,7 @@ fn the_scanner_finds_what_it_should() {
 }
 
 #[test]
-fn the_scanner_leaves_the_rest_alone() {
+fn the_scanner_accepts_pure_code() {
     let good = "//! No std::fs, no tokio here.\nuse std::{fmt, time::Duration};\nlet x = view.process; // println!\n\
                 let s = \"quorate uses tokio\";\nstruct Process { since: Timestamp }\nlet y = one.rand();\n\
                 use std::collections::BTreeMap as fs;";

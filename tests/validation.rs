@@ -1,12 +1,12 @@
-//! The rules of the resource without a server: Quorate's own check and the CEL of the definition agree on one table of
-//! cases, and on random specs. `tests/e2e.rs` asks a real API server about the same table.
+//! Checks, without an API server, that Quorate's own validation and the CEL rules of the CRD agree on a table
+//! of cases and on random specs. `tests/e2e/rules.rs` applies the same table to a real API server.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a helper of a test fails as a test does"
+    reason = "tests report failure by panicking"
 )]
 
 #[path = "common/cases/mod.rs"]
@@ -28,27 +28,27 @@ use quorate::{
 };
 use serde_json::Value;
 
-/// What was refused, in words; empty when it was accepted.
-type Complaints = Vec<String>;
+/// Validation errors. Empty if the spec was accepted.
+type Errors = Vec<String>;
 
 #[test]
-fn quorates_own_check_gives_every_verdict() {
+fn quorates_validation_gives_the_expected_verdicts() {
     judge_all(own_verdict, |_| true);
 }
 
 #[test]
-fn the_definition_gives_every_verdict() {
+fn the_crd_gives_the_expected_verdicts() {
     let definition = Definition::new();
     judge_all(|case| definition.verdict(case), |verdict| matches!(verdict, Verdict::Refused(_)));
 }
 
 #[test]
-fn every_rule_of_the_definition_refuses_some_case() {
+fn every_crd_rule_rejects_some_case() {
     let definition = Definition::new();
     let heard: BTreeSet<String> = cases::all().iter().flat_map(|case| definition.verdict(case)).collect();
     let mut messages = BTreeSet::new();
     collect_messages(&definition.schema, &mut messages);
-    // A rename is not among the cases, since a server knows objects by their names; it has a test of its own below.
+    // An API server identifies objects by name, so the table has no rename. The next test covers it.
     messages.retain(|message| !message.starts_with("metadata.name cannot be changed"));
     let silent: Vec<_> =
         messages.iter().filter(|message| !heard.iter().any(|one| one.contains(message.as_str()))).collect();
@@ -72,7 +72,7 @@ fn a_cluster_cannot_be_renamed() {
 }
 
 #[test]
-fn a_size_that_no_volume_got_can_be_taken_back() {
+fn a_volume_size_that_was_not_applied_can_be_reverted() {
     let object = |size: &str, reason: &str| {
         let text = sample("demo", &format!("{{size: 3, storage: {}}}", cases::claim(size)));
         let mut object: Value = yaml::from_str(&text).unwrap();
@@ -84,7 +84,7 @@ fn a_size_that_no_volume_got_can_be_taken_back() {
     let definition = Definition::new();
     let judge = |reason| definition.judge(&object("1Gi", reason), Some(&object("100Ti", reason)));
     assert!(judge("NotApplied").is_empty(), "{:?}", judge("NotApplied"));
-    assert!(judge("Applied").concat().contains("a volume can grow and never shrinks"));
+    assert!(judge("Applied").concat().contains("a volume cannot shrink"));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn all_problems_are_found_at_once() {
 }
 
 #[test]
-fn what_is_accepted_comes_out_in_the_words_of_the_plan() {
+fn an_accepted_spec_converts_to_the_desired_state() {
     let spec = "{size: 5, version: 3.5.35, paused: true, bootstrap: {token: t}, etcd: {quotaBackendBytes: 0, \
                 autoCompactionMode: revision, autoCompactionRetention: \"9\", snapshotCount: 7, heartbeatInterval: 50, \
                 electionTimeout: 500, maxRequestBytes: 65536, logLevel: warn, initialCorruptionCheck: false, \
@@ -137,7 +137,7 @@ proptest! {
                 after: new.clone(),
                 verdict: Verdict::Accepted,
             };
-            // An update of what could not exist has no verdict.
+            // Skip updates of a spec that could not have been created.
             if let Some(old) = old && !own_verdict(&Case { before: None, after: old.clone(), ..sample_case() }).is_empty() {
                 continue;
             }
@@ -147,7 +147,7 @@ proptest! {
     }
 }
 
-/// A spec made of parts that are right and parts that are wrong.
+/// Generates a spec from a mix of valid and invalid parts.
 fn any_spec() -> impl Strategy<Value = String> {
     let some = |texts: &[&str]| select(texts.iter().map(ToString::to_string).collect::<Vec<_>>()).boxed();
     let number = |small: Range<i64>, large: Range<i64>| {
@@ -187,15 +187,15 @@ fn any_spec() -> impl Strategy<Value = String> {
     parts.prop_map(|parts| format!("{{{}}}", parts.concat()))
 }
 
-/// Gives every case to a judge, and lists the verdicts that are not those of the table.
-fn judge_all(judge: impl Fn(&Case) -> Complaints, has_words: impl Fn(Verdict) -> bool) {
+/// Validates every case with `judge`, and panics with the results that differ from the table.
+fn judge_all(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(Verdict) -> bool) {
     let mut wrong = Vec::new();
     for case in cases::all() {
         let said = judge(&case).join("\n");
         let right = match case.verdict {
             Verdict::Accepted => said.is_empty(),
             Verdict::Refused(words) | Verdict::Malformed(words) | Verdict::Dropped(words) => {
-                !said.is_empty() && (said.contains(words) || !has_words(case.verdict))
+                !said.is_empty() && (said.contains(words) || !checks_message(case.verdict))
             }
         };
         if !right {
@@ -208,7 +208,7 @@ fn judge_all(judge: impl Fn(&Case) -> Complaints, has_words: impl Fn(Verdict) ->
     assert!(wrong.is_empty(), "{} wrong verdicts:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-fn own_verdict(case: &Case) -> Complaints {
+fn own_verdict(case: &Case) -> Errors {
     let read = |spec: &str| manifest::read(&case.manifest(spec)).map_err(|error| error.to_string());
     let new = match read(&case.after) {
         Ok(new) => new,
@@ -224,7 +224,7 @@ fn own_verdict(case: &Case) -> Complaints {
 }
 
 impl Definition {
-    fn verdict(&self, case: &Case) -> Complaints {
+    fn verdict(&self, case: &Case) -> Errors {
         let object =
             |spec: &str| yaml::from_str::<Value>(&case.manifest(spec)).map_err(|error| error.to_string());
         match object(&case.after) {

@@ -1,31 +1,31 @@
-//! What is generated is what is checked in.
+//! Checks that the files generated from the chart are up to date.
 
 use std::{fs, path::Path};
 
 use crate::common::tree::{path, read, run, said};
 
-fn files(folder: &Path, below: &Path, found: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
+    for entry in fs::read_dir(dir).unwrap() {
         let entry = entry.unwrap().path();
         match entry.is_dir() {
-            true => files(&entry, below, found),
-            false => found.push(entry.strip_prefix(below).unwrap().to_str().unwrap().to_owned()),
+            true => files(&entry, root, found),
+            false => found.push(entry.strip_prefix(root).unwrap().to_str().unwrap().to_owned()),
         }
     }
 }
 
 #[test]
-fn what_is_generated_is_what_is_checked_in() {
-    let made = tempfile::tempdir().unwrap();
-    said(&run(&path("scripts/chart"), &[made.path().to_str().unwrap()])).unwrap();
+fn generated_files_are_up_to_date() {
+    let output = tempfile::tempdir().unwrap();
+    said(&run(&path("scripts/chart"), &[output.path().to_str().unwrap()])).unwrap();
     let mut names = Vec::new();
-    files(made.path(), made.path(), &mut names);
+    files(output.path(), output.path(), &mut names);
     assert!(names.len() >= 7, "{names:?}");
     for name in &names {
-        let new = fs::read_to_string(made.path().join(name)).unwrap();
+        let new = fs::read_to_string(output.path().join(name)).unwrap();
         assert!(!new.is_empty() && read(name) == new, "{name} is out of date: run make deploy");
     }
-    // A set of values that is gone leaves no golden file behind.
+    // Every golden file must have a values file.
     let golden = fs::read_dir(path("tests/golden/chart")).unwrap().count();
     assert_eq!(golden, fs::read_dir(path("tests/chart/values")).unwrap().count());
 }

@@ -1,4 +1,4 @@
-//! `deploy/`: the manifest, and the overlays over the same objects.
+//! Tests of the manifests and Kustomize overlays in `deploy/`.
 
 use quorate::api;
 use serde_json::{Value, json};
@@ -9,15 +9,15 @@ use crate::common::{
 };
 
 #[test]
-fn the_definitions_are_those_of_the_types_in_a_file_of_their_own() {
+fn the_crds_match_the_types_and_have_their_own_file() {
     let all = objects(&read("deploy/crds.yaml"));
     assert!(all.keys().all(|(kind, ..)| kind == "CustomResourceDefinition"));
     for definition in api::crds::definitions().unwrap() {
         let name = definition.metadata.name.clone().unwrap();
         let key = ("CustomResourceDefinition".to_owned(), String::new(), name);
-        // Through text, since the definitions leave out what is empty.
-        let wanted: Value = serde_json::from_str(&serde_json::to_string(&definition).unwrap()).unwrap();
-        assert!(all[&key] == wanted, "{} is out of date: run make crds, then make deploy", key.2);
+        // Round-trip through JSON text, because serialization omits empty fields.
+        let expected: Value = serde_json::from_str(&serde_json::to_string(&definition).unwrap()).unwrap();
+        assert!(all[&key] == expected, "{} is out of date: run make crds, then make deploy", key.2);
     }
     let all = objects(&read("deploy/quorate.yaml"));
     let mut kinds: Vec<_> = all.keys().map(|(kind, ..)| kind.as_str()).collect();
@@ -36,38 +36,38 @@ fn the_definitions_are_those_of_the_types_in_a_file_of_their_own() {
     assert_eq!(kinds, expected);
 }
 
-/// What an overlay makes.
+/// Returns the objects that an overlay renders.
 fn overlay(name: &str) -> Objects {
-    let folder = path(&format!("deploy/overlays/{name}"));
-    objects(&said(&run(&kubectl::program(), &["kustomize", folder.to_str().unwrap()])).unwrap())
+    let dir = path(&format!("deploy/overlays/{name}"));
+    objects(&said(&run(&kubectl::program(), &["kustomize", dir.to_str().unwrap()])).unwrap())
 }
 
 #[test]
-fn the_default_overlay_makes_the_operator_and_takes_no_definition_along_when_it_is_deleted() {
-    let made = overlay("default");
+fn the_default_overlay_contains_the_operator_but_no_crds() {
+    let rendered = overlay("default");
     let manifest = objects(&read("deploy/quorate.yaml"));
-    assert_eq!(made.keys().collect::<Vec<_>>(), manifest.keys().collect::<Vec<_>>());
+    assert_eq!(rendered.keys().collect::<Vec<_>>(), manifest.keys().collect::<Vec<_>>());
     for (key, object) in &manifest {
-        assert!(made[key] == *object, "{key:?} differs:\n{}\n{object}", made[key]);
+        assert!(rendered[key] == *object, "{key:?} differs:\n{}\n{object}", rendered[key]);
     }
 }
 
 #[test]
-fn the_namespaced_overlay_binds_the_rights_in_one_namespace() {
-    let made = overlay("namespaced");
-    let bindings: Vec<_> = made.keys().filter(|(kind, ..)| kind.ends_with("Binding")).collect();
-    let wanted = [
+fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
+    let rendered = overlay("namespaced");
+    let bindings: Vec<_> = rendered.keys().filter(|(kind, ..)| kind.ends_with("Binding")).collect();
+    let expected = [
         ("ClusterRoleBinding", "", "quorate-reads"),
         ("RoleBinding", "default", "quorate"),
         ("RoleBinding", "quorate-system", "quorate"),
     ];
     let bindings: Vec<_> =
         bindings.iter().map(|(kind, space, name)| (kind.as_str(), space.as_str(), name.as_str())).collect();
-    assert_eq!(bindings, wanted);
-    let container = &only(&made, "Deployment")["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(bindings, expected);
+    let container = &only(&rendered, "Deployment")["spec"]["template"]["spec"]["containers"][0];
     let names = container["env"].as_array().unwrap().iter().find(|one| one["name"] == "QUORATE_NAMESPACES");
     assert_eq!(names.unwrap()["value"], "default");
-    let own = only(&made, "Role")["rules"].as_array().unwrap();
+    let own = only(&rendered, "Role")["rules"].as_array().unwrap();
     assert_eq!(
         own[1],
         json!({"apiGroups": ["events.k8s.io"], "resources": ["events"], "verbs": ["create", "patch"]})
@@ -76,17 +76,17 @@ fn the_namespaced_overlay_binds_the_rights_in_one_namespace() {
 
 #[test]
 fn the_high_availability_overlay_keeps_replicas_apart() {
-    let made = overlay("high-availability");
-    let spec = &only(&made, "Deployment")["spec"];
+    let rendered = overlay("high-availability");
+    let spec = &only(&rendered, "Deployment")["spec"];
     assert_eq!(spec["replicas"], 3);
     let pod = &spec["template"]["spec"];
-    let priority = only(&made, "PriorityClass");
+    let priority = only(&rendered, "PriorityClass");
     assert_eq!(priority["metadata"]["name"], pod["priorityClassName"]);
-    assert!(priority["value"].as_i64() <= Some(1_000_000_000), "the rest is Kubernetes' own");
+    assert!(priority["value"].as_i64() <= Some(1_000_000_000), "higher values are reserved by Kubernetes");
     let required = &pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0];
-    // A selector that fits no Pod would keep nothing apart.
+    // A selector that matches no Pod would not spread the replicas.
     for selector in [required, &pod["topologySpreadConstraints"][0]] {
         assert_eq!(selector["labelSelector"]["matchLabels"], spec["selector"]["matchLabels"]);
     }
-    assert_eq!(only(&made, "PodDisruptionBudget")["spec"]["minAvailable"], 1);
+    assert_eq!(only(&rendered, "PodDisruptionBudget")["spec"]["minAvailable"], 1);
 }

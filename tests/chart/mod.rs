@@ -1,4 +1,5 @@
-//! The chart, and what is made from it: `deploy/`, the chart's README and the golden files, which `make deploy` writes.
+//! Tests of the Helm chart and the files that `make deploy` generates from it: `deploy/`, the chart's README
+//! and the golden files.
 
 mod generated;
 mod manifests;

@@ -1,4 +1,4 @@
-//! What the chart renders where a golden file would only repeat another file.
+//! Tests of chart output for which a golden file would only duplicate another file.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -16,26 +16,26 @@ fn render(helm: &Path, values: &[&str]) -> Result<Objects, String> {
 }
 
 #[test]
-fn lint_has_nothing_to_say() {
+fn helm_lint_passes() {
     let helm = tool("helm");
     said(&run(&helm, &["lint", "--strict", "charts/quorate"])).unwrap();
 }
 
 #[test]
-fn the_definitions_are_kept_and_otherwise_those_of_the_types() {
+fn the_crds_match_the_types_and_have_the_keep_policy() {
     let helm = tool("helm");
     let all = render(&helm, &[]).unwrap();
     for definition in api::crds::definitions().unwrap() {
         let name = definition.metadata.name.clone().unwrap();
-        let mut wanted = serde_json::to_value(&definition).unwrap();
-        wanted["metadata"]["annotations"] = json!({"helm.sh/resource-policy": "keep"});
+        let mut expected = serde_json::to_value(&definition).unwrap();
+        expected["metadata"]["annotations"] = json!({"helm.sh/resource-policy": "keep"});
         let key = ("CustomResourceDefinition".to_owned(), String::new(), name);
-        assert!(all[&key] == wanted, "{}", key.2);
+        assert!(all[&key] == expected, "{}", key.2);
     }
 }
 
 #[test]
-fn alerts_and_dashboard_are_the_files_to_the_letter() {
+fn alerts_and_dashboard_match_their_source_files() {
     let helm = tool("helm");
     let on = ["metrics.prometheusRule.enabled=true", "metrics.dashboard.enabled=true"];
     let all = render(&helm, &on).unwrap();
@@ -64,7 +64,7 @@ fn releases_share_no_object_wherever_they_are_installed() {
         ("prod", "etcd"),
         ("prod", "quorate-system"),
     ];
-    // The namespace of the first is watched by its own operator, and by the others.
+    // In the second round, every release watches the namespace of the first release.
     for watched in ["null", "{quorate-system,team-a}"] {
         let mut taken = BTreeMap::new();
         for (name, namespace) in releases {
@@ -77,39 +77,39 @@ fn releases_share_no_object_wherever_they_are_installed() {
             let lease = ("Lease".to_owned(), namespace.to_owned(), lease.as_str().unwrap().to_owned());
             for object in all.into_keys().chain([lease]) {
                 let before = taken.insert(object.clone(), (name, namespace));
-                assert_eq!(before, None, "{object:?} is made by {name} in {namespace} too");
+                assert_eq!(before, None, "{object:?} is also created by release {name} in {namespace}");
             }
         }
         let role = ("ClusterRole".to_owned(), String::new(), "quorate-reads".to_owned());
-        assert_eq!(taken[&role], releases[0], "it is called as in the manifest");
+        assert_eq!(taken[&role], releases[0], "the default release uses the names in deploy/quorate.yaml");
     }
 }
 
 #[test]
-fn the_notes_tell_the_next_steps() {
+fn the_notes_list_the_next_steps() {
     let helm = tool("helm");
     let notes = |more: &[&str]| {
         let install = ["install", "demo", "charts/quorate", "--dry-run=client", "--namespace", "etcd"];
         said(&run(&helm, &[&install[..], more].concat())).unwrap()
     };
-    let told = notes(&[]);
-    for words in [
+    let output = notes(&[]);
+    for fragment in [
         "looks after EtcdClusters in all namespaces",
         "--namespace etcd rollout status deployment/demo-quorate",
         "helm test demo --namespace etcd",
         "kubectl get etcd --watch",
     ] {
-        assert!(told.contains(words), "{words}: {told}");
+        assert!(output.contains(fragment), "{fragment}: {output}");
     }
-    let told = notes(&["--set", "watchNamespaces={team-a},crds.keep=false"]);
-    for words in ["in team-a.", "kubectl apply --namespace team-a", "deletes the definitions"] {
-        assert!(told.contains(words), "{words}: {told}");
+    let output = notes(&["--set", "watchNamespaces={team-a},crds.keep=false"]);
+    for fragment in ["in team-a.", "kubectl apply --namespace team-a", "deletes the definitions"] {
+        assert!(output.contains(fragment), "{fragment}: {output}");
     }
-    assert!(!told.contains("helm test"), "{told}");
+    assert!(!output.contains("helm test"), "{output}");
 }
 
 #[test]
-fn values_that_do_not_fit_are_refused_with_their_name() {
+fn invalid_values_are_rejected_by_name() {
     let helm = tool("helm");
     let refused = [
         ("replica=3", "replica"),
@@ -128,7 +128,7 @@ fn values_that_do_not_fit_are_refused_with_their_name() {
         ("metrics.serviceMonitor.enabled=true,metrics.service.enabled=false", "metrics.service.enabled"),
     ];
     for (value, named) in refused {
-        let complaint = render(&helm, &[value]).expect_err(value);
-        assert!(complaint.contains(named), "{value}: {complaint}");
+        let error = render(&helm, &[value]).expect_err(value);
+        assert!(error.contains(named), "{value}: {error}");
     }
 }

@@ -1,28 +1,28 @@
-//! The schema of the values: every value is in it, and it lets nothing else through.
+//! Checks that the values schema covers every value and rejects unknown ones.
 
 use quorate::yaml;
 use serde_json::Value;
 
 use crate::common::tree::read;
 
-/// Compares values with the schema, both ways; a map that people fill is compared as a whole.
+/// Compares the values with the schema in both directions. Free-form maps are not compared key by key.
 fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
     let (Some(values), Some(known)) = (values.as_object(), schema["properties"].as_object()) else { return };
     if schema["additionalProperties"] != false {
-        wrong.push(format!("{at} lets unknown fields through"));
+        wrong.push(format!("{at} allows unknown fields"));
     }
     for (name, value) in values {
-        // `keep:` without a value takes the default away: then the definitions, and so all clusters, would go with the
-        // release.
+        // A null value removes the default. With `keep:` left empty, `helm uninstall` would delete the
+        // CRDs and therefore every cluster.
         let is_group = known
             .get(name)
             .is_some_and(|one| one["additionalProperties"] == false && one["required"] != Value::Null);
-        let says_something =
+        let has_default =
             value.is_boolean() || value.is_number() || value.as_str().is_some_and(|text| !text.is_empty());
         let is_required = schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == name));
-        if (is_group || says_something) != is_required {
+        if (is_group || has_default) != is_required {
             wrong.push(format!(
-                "{at}.{name}: the schema has to refuse that it is empty if its default says something"
+                "{at}.{name}: the schema must require a value if and only if its default is not empty"
             ));
         }
         match known.get(name) {
@@ -30,14 +30,14 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
             None => wrong.push(format!("{at}.{name} is not in the schema")),
         }
     }
-    // What people fill themselves has no values of its own, and `global` belongs to charts around this one.
+    // User-supplied maps have no complete defaults, and `global` belongs to parent charts.
     let filled = values.is_empty() || ["resources", "affinity"].iter().any(|one| at.ends_with(one));
     let missing = known.keys().filter(|name| !filled && *name != "global" && !values.contains_key(*name));
     wrong.extend(missing.map(|name| format!("{at}.{name} is not in values.yaml")));
 }
 
 #[test]
-fn the_schema_knows_the_values_and_no_others() {
+fn the_schema_matches_the_values() {
     let values: Value = yaml::from_str(&read("charts/quorate/values.yaml")).unwrap();
     let schema: Value = serde_json::from_str(&read("charts/quorate/values.schema.json")).unwrap();
     let mut wrong = Vec::new();
@@ -46,7 +46,7 @@ fn the_schema_knows_the_values_and_no_others() {
 }
 
 #[test]
-fn the_readme_says_what_every_value_is_for() {
+fn the_readme_describes_every_value() {
     let readme = read("charts/quorate/README.md");
     let rows: Vec<_> = readme.lines().skip_while(|line| !line.starts_with("|-----")).skip(1).collect();
     assert!(rows.len() > 40, "{}", rows.len());

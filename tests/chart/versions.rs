@@ -1,4 +1,4 @@
-//! The version stands in Cargo.toml, and everything else agrees with it.
+//! Checks that the chart, the manifests and the manual agree with the versions in Cargo.toml.
 
 use quorate::yaml;
 use serde_json::Value;
@@ -8,11 +8,11 @@ use crate::common::tree::{objects, only, read};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[test]
-fn chart_and_manifest_are_of_the_version_of_the_program() {
+fn chart_and_manifests_have_the_crate_version() {
     let chart: Value = yaml::from_str(&read("charts/quorate/Chart.yaml")).unwrap();
     assert_eq!((chart["version"].as_str(), chart["appVersion"].as_str()), (Some(VERSION), Some(VERSION)));
     let values: Value = yaml::from_str(&read("charts/quorate/values.yaml")).unwrap();
-    assert_eq!(values["image"]["tag"], "", "the image is that of the chart's version");
+    assert_eq!(values["image"]["tag"], "", "the tag must default to the chart's version");
     for manifest in ["deploy/quorate.yaml", "deploy/base/operator.yaml"] {
         let all = objects(&read(manifest));
         let container = &only(&all, "Deployment")["spec"]["template"]["spec"]["containers"][0];
@@ -25,7 +25,7 @@ fn chart_and_manifest_are_of_the_version_of_the_program() {
 }
 
 #[test]
-fn chart_manual_and_types_are_for_the_same_kubernetes() {
+fn chart_manual_and_types_agree_on_the_kubernetes_version() {
     let chart: Value = yaml::from_str(&read("charts/quorate/Chart.yaml")).unwrap();
     let oldest = chart["kubeVersion"].as_str().unwrap().strip_prefix(">=").unwrap();
     let oldest = oldest.strip_suffix(".0-0").unwrap();

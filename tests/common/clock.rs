@@ -1,35 +1,36 @@
-//! A wrong clock for `quorate up`: libfaketime, of the Debian package `faketime`, between the program and libc. etcd is a
-//! static program, which never loads it and keeps the right clock.
+//! A skewed wall clock for `quorate up`, implemented by preloading libfaketime (Debian package `faketime`).
+//! etcd is statically linked, so it never loads the library and keeps the real time.
 
 use std::{fs, path::PathBuf};
 
 use tempfile::TempDir;
 
-/// Where distributions keep the library, and its name for programs of several threads.
-const FOLDERS: [&str; 4] =
+/// The directories in which distributions install the library.
+const LIBRARY_DIRS: [&str; 4] =
     ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
+/// The multithreaded variant of the library.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
-/// A clock that can be set while those who read it run.
+/// A clock that can be changed while the processes that use it are running.
 pub struct Clock {
     library: PathBuf,
     folder: TempDir,
 }
 
 impl Clock {
-    /// A clock that shows the right time.
+    /// Locates libfaketime and returns a clock without an offset.
     pub fn find() -> Self {
         let library =
-            FOLDERS.iter().map(|folder| PathBuf::from(folder).join(LIBRARY)).find(|one| one.exists());
+            LIBRARY_DIRS.iter().map(|folder| PathBuf::from(folder).join(LIBRARY)).find(|one| one.exists());
         let library = library.expect("this test needs libfaketime (Debian: faketime)");
         let clock = Self { library, folder: tempfile::tempdir().unwrap() };
         clock.set(0);
         clock
     }
 
-    /// Sets it this many seconds ahead of the right one, or behind.
+    /// Sets the offset from the real time, in seconds.
     pub fn set(&self, offset: i64) {
-        // Whole or not at all: it may be read at any moment.
+        // Replace the file atomically, because it can be read at any time.
         let fresh = self.folder.path().join("new");
         fs::write(&fresh, format!("{offset:+}")).unwrap();
         fs::rename(fresh, self.file()).unwrap();
@@ -39,14 +40,14 @@ impl Clock {
         self.folder.path().join("offset")
     }
 
-    /// What a program has to be started with to go by it.
+    /// Returns the environment variables that make a process use this clock.
     pub fn environment(&self) -> Vec<(String, String)> {
         let set = |name: &str, value: String| (name.to_owned(), value);
         vec![
             set("LD_PRELOAD", self.library.display().to_string()),
             set("FAKETIME_TIMESTAMP_FILE", self.file().display().to_string()),
             set("FAKETIME_NO_CACHE", "1".into()),
-            // What waits for a time to pass goes by another clock, which nobody sets.
+            // Timers use the monotonic clock, which must not be skewed.
             set("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
             set("NO_FAKE_STAT", "1".into()),
         ]

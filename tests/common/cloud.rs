@@ -1,4 +1,4 @@
-//! Servers that act object stores.
+//! Local object store emulators.
 
 use std::{
     fs,
@@ -15,11 +15,11 @@ use ring::hmac;
 use super::{etcd::wait_until, ports::free_port, tree::tool};
 
 pub const LOOPBACK: &str = "127.0.0.1";
-/// The account and the key that everybody who runs Azurite has.
+/// Azurite's well-known development account and key.
 const ACCOUNT: &str = "devstoreaccount1";
 const KEY: &str = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
 
-/// A server that acts a cloud, with a bucket named `backups`. It ends with this value.
+/// An emulator with a bucket named `backups`. The process is killed on drop.
 pub struct Cloud {
     child: Child,
     pub url: String,
@@ -39,23 +39,23 @@ impl Cloud {
             .unwrap();
         let cloud = Self { child, url: format!("http://{host}:{port}") };
         let serves = || TcpStream::connect((host, port)).is_ok();
-        wait_until(&format!("{name} serves"), serves);
+        wait_until(&format!("{name} accepts connections"), serves);
         cloud
     }
 
-    /// That of Amazon and of Google.
+    /// Starts moto, which emulates Amazon S3 and Google Cloud Storage.
     pub fn moto(environment: &[(&str, &str)]) -> Self {
         let cloud = Self::start("moto_server", LOOPBACK, &["-H", LOOPBACK, "-p", "PORT"], environment);
         cloud.put("/backups", "");
         cloud
     }
 
-    /// That of Amazon for those who sign what they ask, with the buckets of a folder.
+    /// Starts versitygw, an S3 server that verifies request signatures and keeps its buckets in `folder`.
     pub fn versitygw(host: &str, folder: &Path) -> Self {
         Self::versitygw_with(host, folder, &[])
     }
 
-    /// The same under TLS, with tls.crt and tls.key of a folder.
+    /// Starts versitygw with TLS, using tls.crt and tls.key in the directory `keys`.
     pub fn versitygw_under_tls(folder: &Path, keys: &Path) -> Self {
         let [certificate, key] = [("cert", "crt"), ("key", "key")]
             .map(|(flag, kind)| format!("--{flag}={}/tls.{kind}", keys.display()));
@@ -77,7 +77,7 @@ impl Cloud {
     }
 
     pub fn azurite() -> Self {
-        // It would tell its makers who uses it.
+        // Azurite sends usage data by default.
         let flags = ["--inMemoryPersistence", "--skipApiVersionCheck", "--disableTelemetry"];
         let cloud =
             Self::start("azurite-blob", LOOPBACK, &[&["--blobPort", "PORT"], &flags[..]].concat(), &[]);
@@ -108,7 +108,8 @@ impl Cloud {
         assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
     }
 
-    /// The settings of a client. There are keys always, so that nobody asks a metadata address for some.
+    /// Returns the client settings. They always include credentials, so that no client queries a metadata
+    /// service.
     pub fn settings(&self) -> Vec<(String, String)> {
         let settings = [
             ("AWS_ENDPOINT", self.url.as_str()),

@@ -1,4 +1,4 @@
-//! The definition of EtcdCluster, applied as an API server does: types first, then rules.
+//! Validates objects against the EtcdCluster CRD as an API server does: the schema first, then the CEL rules.
 
 use kube::core::cel::{CompiledSchema, Validator, compile_schema};
 use quorate::api::crds;
@@ -6,16 +6,16 @@ use serde_json::Value;
 
 use super::schema;
 
-/// The definition, ready to judge.
+/// The CRD with its rules compiled.
 pub struct Definition {
-    /// Its schema.
+    /// The OpenAPI schema.
     pub schema: Value,
     rules: CompiledSchema,
     validator: Validator,
 }
 
 impl Definition {
-    /// The one of the source.
+    /// Generates the CRD from the API types.
     pub fn new() -> Self {
         let definition = crds::definition().unwrap();
         let schema = definition.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref();
@@ -23,7 +23,7 @@ impl Definition {
         Self { rules: compile_schema(&schema), schema, validator: Validator::new() }
     }
 
-    /// One for many questions, since generating the schema takes longer than applying it.
+    /// Returns a cached instance, because generating the schema takes longer than applying it.
     pub fn shared() -> &'static Self {
         thread_local! {
             static SHARED: &'static Definition = Box::leak(Box::new(Definition::new()));
@@ -31,7 +31,7 @@ impl Definition {
         SHARED.with(|shared| *shared)
     }
 
-    /// What a server would say of an object, and of its change; empty when it would take it.
+    /// Returns the errors that an API server would report when `new` is created, or when it replaces `old`.
     pub fn judge(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let mut known = self.schema.clone();
         for (name, kind) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {

@@ -1,4 +1,4 @@
-//! Real etcd processes: found by version, started on free ports below a temporary folder, killed when dropped.
+//! Real etcd processes that run on free ports in a temporary directory and are killed on drop.
 
 use std::{
     fs::File,
@@ -16,24 +16,24 @@ use tempfile::TempDir;
 
 use super::{HANG_TIMEOUT, ports::free_port};
 
-/// An etcd program.
+/// An etcd binary.
 #[derive(Debug, Clone)]
 pub struct Binary {
     pub path: PathBuf,
     pub version: EtcdVersion,
 }
 
-/// The etcd of a minor version: from `QUORATE_TEST_ETCD`, or from where `make test` keeps them.
+/// Returns the etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
 pub fn binary(minor: Minor) -> Binary {
     let found = binaries();
     found.iter().find(|one| one.version.minor() == minor).cloned().unwrap_or_else(|| {
         panic!(
-            "no etcd {minor} to test with (found {found:?}): `make test` fetches it, or name it in QUORATE_TEST_ETCD"
+            "no etcd {minor} binary (found {found:?}): run `make test` to fetch it, or set QUORATE_TEST_ETCD"
         )
     })
 }
 
-/// Every etcd program there is to test with.
+/// Returns all etcd binaries that are available to tests.
 pub fn binaries() -> &'static [Binary] {
     static FOUND: OnceLock<Vec<Binary>> = OnceLock::new();
     FOUND.get_or_init(|| {
@@ -65,25 +65,25 @@ fn version_of(path: &Path) -> EtcdVersion {
     let version = text.lines().next().and_then(|line| line.strip_prefix("etcd Version: "));
     version
         .and_then(|one| one.trim().parse().ok())
-        .unwrap_or_else(|| panic!("{} says {text:?}", path.display()))
+        .unwrap_or_else(|| panic!("unexpected output of {} --version: {text:?}", path.display()))
 }
 
-/// Waits for something to become true, and returns how long that took.
+/// Waits until `done` returns true, and returns the elapsed time.
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) -> Duration {
     let began = Instant::now();
     while !done() {
-        assert!(began.elapsed() < HANG_TIMEOUT, "{what}: not within {HANG_TIMEOUT:?}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "timed out after {HANG_TIMEOUT:?} waiting for: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
     began.elapsed()
 }
 
-/// The status code of a plain GET; `None` when nothing answers within a second.
+/// Returns the status code of a plain HTTP GET, or `None` if there is no response within a second.
 pub fn http_status(url: &str) -> Option<u16> {
     http_status_within(url, Duration::from_secs(1))
 }
 
-/// The status code of a plain GET; `None` when nothing answers in time.
+/// Returns the status code of a plain HTTP GET, or `None` if there is no response within `limit`.
 pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
     let (address, path) = url.strip_prefix("http://")?.split_once('/')?;
     let mut stream = TcpStream::connect_timeout(&address.parse().ok()?, limit).ok()?;
@@ -94,7 +94,7 @@ pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
     std::str::from_utf8(&head[9..]).ok()?.parse().ok()
 }
 
-/// Stops a process, and waits until it stands still: the signal is delivered a moment later, to one thread after the other.
+/// Sends SIGSTOP to a process and waits until all its threads have stopped, which happens asynchronously.
 pub fn freeze(pid: i32) {
     kill_process(Pid::from_raw(pid).expect("a process"), Signal::STOP).expect("the signal is sent");
     wait_until("all threads stop", || {
@@ -105,7 +105,7 @@ pub fn freeze(pid: i32) {
     });
 }
 
-/// One etcd process, or what is left of one that was killed.
+/// An etcd member, whose process may or may not be running.
 pub struct Etcd {
     pub name: String,
     pub folder: PathBuf,
@@ -118,10 +118,10 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// A member with free ports and a folder; nothing is started.
+    /// Allocates ports and a directory for a member without starting it.
     pub fn prepare(binary: &Binary, name: &str, parent: &Path) -> Self {
         let folder = parent.join(name);
-        std::fs::create_dir_all(&folder).expect("a folder for the member");
+        std::fs::create_dir_all(&folder).expect("the member directory is created");
         let url = || format!("http://127.0.0.1:{}", free_port());
         Self {
             name: name.to_owned(),
@@ -141,7 +141,7 @@ impl Etcd {
         self.restart();
     }
 
-    /// Starts the process as one of `peers`, with flags that suit tests, and `extra` ones.
+    /// Starts the process as one of `peers`, with the default test flags and the `extra` flags.
     pub fn start(&mut self, state: &str, peers: &[(String, String)], extra: &[&str]) {
         let list: Vec<_> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
         let mut arguments = vec![
@@ -154,16 +154,16 @@ impl Etcd {
             format!("--listen-metrics-urls={}", self.metrics_url),
             format!("--initial-cluster={}", list.join(",")),
             format!("--initial-cluster-state={state}"),
-            // A killed process loses nothing the kernel has; only a power cut would.
+            // Killing a process does not lose the page cache. Only a power failure would.
             "--unsafe-no-fsync=true".to_owned(),
-            // At etcd's own cost, a login on a busy machine outlasts its deadline.
+            // With the default bcrypt cost, authentication times out on a busy machine.
             "--bcrypt-cost=4".to_owned(),
         ];
         arguments.extend(extra.iter().map(|one| (*one).to_owned()));
         self.start_with(arguments);
     }
 
-    /// Starts it again with the flags of the last start. Its output goes to the end of `output` in its folder.
+    /// Restarts the process with its previous flags. Its output is appended to [`Etcd::output_path`].
     pub fn restart(&mut self) {
         self.kill();
         let output =
@@ -178,17 +178,17 @@ impl Etcd {
         self.child = Some(child);
     }
 
-    /// Where its output is.
+    /// Returns the path of the file that receives stdout and stderr.
     pub fn output_path(&self) -> PathBuf {
         self.folder.join("output")
     }
 
-    /// What it has written so far.
+    /// Returns the output of the process so far.
     pub fn output(&self) -> String {
         std::fs::read_to_string(self.output_path()).unwrap_or_default()
     }
 
-    /// Waits until it is ready as a voter.
+    /// Waits until the member is a ready voter.
     pub fn wait_ready(&mut self) -> Duration {
         let url = format!("{}/readyz", self.metrics_url);
         let began = Instant::now();
@@ -199,7 +199,7 @@ impl Etcd {
             let ended = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
             if ended.is_some() || began.elapsed() > HANG_TIMEOUT {
                 panic!(
-                    "{} is not ready, its process ended: {ended:?}; it wrote:\n{}",
+                    "{} did not become ready (exit status: {ended:?}); output:\n{}",
                     self.name,
                     self.output()
                 );
@@ -208,48 +208,46 @@ impl Etcd {
         }
     }
 
-    /// Waits until its process ends by itself.
+    /// Waits until the process exits on its own.
     pub fn wait_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("a process");
         let mut status = None;
-        wait_until("the process ends", || {
+        wait_until("the process exits", || {
             status = child.try_wait().ok().flatten();
             status.is_some()
         });
-        status.expect("it ended")
+        status.expect("the process has exited")
     }
 
-    /// Its process ID.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// Sends a signal to it.
     pub fn signal(&self, signal: Signal) {
         let pid = self.pid().and_then(|pid| Pid::from_raw(pid as i32)).expect("a process");
         kill_process(pid, signal).expect("the signal is sent");
     }
 
-    /// Stops it as if the machine had frozen.
+    /// Suspends the process, as if its machine had frozen.
     pub fn freeze(&self) {
         freeze(self.pid().expect("a process") as i32);
     }
 
-    /// Ends [`Etcd::freeze`].
+    /// Resumes the process after [`Etcd::freeze`].
     pub fn thaw(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// Kills it; its data stays.
+    /// Kills the process and keeps its data.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // SIGKILL ends a stopped process too.
+            // SIGKILL also terminates a stopped process.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Its entry of `--initial-cluster`.
+    /// Returns the member's entry in `--initial-cluster`.
     pub fn peer(&self) -> (String, String) {
         (self.name.clone(), self.peer_url.clone())
     }
@@ -261,7 +259,7 @@ impl Drop for Etcd {
     }
 }
 
-/// A cluster of real processes in a temporary folder.
+/// A cluster of real etcd processes in a temporary directory.
 pub struct Cluster {
     pub members: Vec<Etcd>,
     pub binary: Binary,
@@ -271,7 +269,8 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `size` members with `extra` flags and waits until all are ready.
     pub fn start(binary: &Binary, size: usize, extra: &[&str]) -> Self {
-        let folder = tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("a temporary folder");
+        let folder =
+            tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("a temporary directory");
         let names = (0..size).map(|index| format!("m{index}"));
         let mut members: Vec<_> = names.map(|name| Etcd::prepare(binary, &name, folder.path())).collect();
         let peers: Vec<_> = members.iter().map(Etcd::peer).collect();
@@ -284,7 +283,7 @@ impl Cluster {
         Self { members, binary: binary.clone(), folder }
     }
 
-    /// A further member; nothing is started.
+    /// Prepares an additional member without starting it.
     pub fn prepare(&self, name: &str) -> Etcd {
         Etcd::prepare(&self.binary, name, self.folder.path())
     }

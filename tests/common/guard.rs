@@ -1,4 +1,4 @@
-//! Real guards on loopback, each with its own folders and a real etcd; all killed when dropped.
+//! Real guards on loopback, each with its own directories and a real etcd. All processes are killed on drop.
 
 use std::{
     fs::{self, File},
@@ -27,7 +27,7 @@ pub struct Guard {
     pub assignment: Assignment,
     pub volume: PathBuf,
     pub pod: PathBuf,
-    /// The folder with its certificates.
+    /// The directory with the member's certificates.
     pub certificates: PathBuf,
     address: String,
     metrics_url: String,
@@ -36,7 +36,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// A member with free ports and a folder; nothing is started. Peers reach it by a name, and it listens on an address.
+    /// Allocates ports and directories for a member without starting it. The member advertises a host name
+    /// and listens on an IP address.
     pub fn prepare(binary: &Binary, name: &str, parent: &Path) -> Self {
         let url = || format!("http://localhost:{}", free_port());
         let (volume, pod) = (parent.join(name).join("volume"), parent.join(name).join("pod"));
@@ -52,7 +53,7 @@ impl Guard {
                 peer_url: url(),
                 second_peer_url: None,
                 client_url: url(),
-                // Nobody listens there: these members find each other by the URLs they are told.
+                // Nothing listens here. These members find each other through the URLs in their admission.
                 peers: "127.0.0.77".into(),
                 admission: None,
                 started: false,
@@ -81,19 +82,19 @@ impl Guard {
             .args([Path::new("--etcd"), &self.binary.path, Path::new("--volume"), &self.volume])
             .args([Path::new("--pod-folder"), &self.pod, Path::new("--certificates"), &self.certificates])
             .env(ASSIGNMENT, serde_json::to_string(&self.assignment).unwrap())
-            // etcd would not start beside its flag.
+            // The guard must remove this variable, because etcd does not start if it shadows a flag.
             .env("ETCD_NAME", "another")
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .spawn()
             .unwrap();
-        // One whose etcd refuses its flags may have ended before it is asked.
-        wait_until("the guard answers", || self.state().is_some() || child.try_wait().unwrap().is_some());
+        // If etcd rejects its flags, the guard can exit before the first request.
+        wait_until("the guard responds", || self.state().is_some() || child.try_wait().unwrap().is_some());
         self.child = Some(child);
     }
 
-    /// The pid of the guard.
+    /// Returns the PID of the guard.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("the guard runs").id()
     }
@@ -102,19 +103,19 @@ impl Guard {
         self.pod.with_extension("log")
     }
 
-    /// What the guard and its etcd have written.
+    /// Returns the combined output of the guard and its etcd.
     pub fn log(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// What the guard says of itself.
+    /// Returns the state that the guard reports, or `None` if it does not respond.
     pub fn state(&self) -> Option<GuardState> {
         let (status, body) = self.request("GET /state", &[], "")?;
         assert_eq!(status, 200, "{body}");
         Some(serde_json::from_str(&body).unwrap())
     }
 
-    /// Waits until the guard says that it does this.
+    /// Waits until the guard reports the given phase.
     pub fn wait_phase(&self, phase: Phase) -> GuardState {
         let mut state = None;
         let what = format!("{} to be {phase:?}", self.assignment.name);
@@ -125,17 +126,17 @@ impl Guard {
         state.unwrap()
     }
 
-    /// Whether etcd is ready as a voter.
+    /// Returns whether etcd is a ready voter.
     pub fn ready(&self) -> bool {
         http_status(&format!("{}/readyz", self.metrics_url)) == Some(200)
     }
 
-    /// Waits until etcd is ready as a voter.
+    /// Waits until etcd is a ready voter.
     pub fn wait_ready(&self) {
         wait_until(&format!("{} to be ready", self.assignment.name), || self.ready());
     }
 
-    /// Asks the guard; the status and the body.
+    /// Sends an HTTP request to the guard and returns the status code and the body.
     pub fn request(&self, what: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(&self.address).ok()?;
         stream.set_read_timeout(Some(SECONDS(5))).ok()?;
@@ -152,50 +153,49 @@ impl Guard {
         Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
     }
 
-    /// Gives the guard the word.
+    /// Tells the guard to start etcd.
     pub fn tell(&self, admission: &Admission) -> (u16, String) {
         let body = serde_json::to_string(&Start { admission: admission.clone() }).unwrap();
         self.request("POST /start", &[&self.bearer()], &body).unwrap()
     }
 
-    /// The header that the guard believes.
+    /// Returns the `Authorization` header that the guard accepts.
     pub fn bearer(&self) -> String {
         format!("Authorization: Bearer {}", self.assignment.uid)
     }
 
-    /// The process of its etcd.
+    /// Returns the PID of the guard's etcd.
     pub fn etcd(&self) -> Option<i32> {
         processes_below(&self.volume).first().copied()
     }
 
-    /// Sends a signal to its etcd.
     pub fn signal_etcd(&self, signal: Signal) {
         kill_process(Pid::from_raw(self.etcd().unwrap()).unwrap(), signal).unwrap();
     }
 
-    /// Sends a signal to the guard.
+    /// Sends a signal to the guard, not to its etcd.
     pub fn signal(&self, signal: Signal) {
         let pid = self.child.as_ref().unwrap().id();
         kill_process(Pid::from_raw(pid as i32).unwrap(), signal).unwrap();
     }
 
-    /// Waits until the guard ends.
+    /// Waits until the guard exits.
     pub fn wait_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let mut status = None;
-        wait_until(&format!("the guard of {} to end", self.assignment.name), || {
+        wait_until(&format!("the guard of {} to exit", self.assignment.name), || {
             status = child.try_wait().unwrap();
             status.is_some()
         });
-        assert_eq!(self.etcd(), None, "etcd ends before its guard");
+        assert_eq!(self.etcd(), None, "etcd must exit before its guard");
         status.unwrap()
     }
 
-    /// Kills the guard and the processes that it started, as the end of its container does.
+    /// Kills the guard and the processes that it started, as when its container is killed.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         self.child.take().unwrap().wait().unwrap();
-        wait_until("its processes are gone", || {
+        wait_until("the guard's processes have exited", || {
             // A process may have exited since it was listed.
             self.etcd().and_then(Pid::from_raw).map(|pid| kill_process(pid, Signal::KILL)).is_none()
         });
@@ -207,18 +207,18 @@ impl Guard {
         assert_eq!(self.wait_exit().code(), Some(0), "{}", self.log());
     }
 
-    /// etcd's data folder.
+    /// Returns etcd's data directory.
     pub fn data(&self) -> PathBuf {
         self.volume.join("data")
     }
 
-    /// A Pod that is made anew knows nothing of the one before.
+    /// Empties the Pod's ephemeral directory, as when the Pod is recreated.
     pub fn forget_pod(&self) {
         fs::remove_dir_all(&self.pod).unwrap();
         fs::create_dir(&self.pod).unwrap();
     }
 
-    /// A client of its etcd.
+    /// Returns a client of the guard's etcd.
     pub fn client(&self) -> MemberClient {
         let Assignment { client_url, peer_url, .. } = &self.assignment;
         let (client_url, peer_url) = (client_url.clone(), peer_url.clone());
@@ -233,7 +233,7 @@ impl Drop for Guard {
             let _ = child.kill();
             let _ = child.wait();
         }
-        // The last child that a killed guard had is nobody's now.
+        // The killed guard may have left an orphaned child.
         std::thread::sleep(MILLIS(10));
         for pid in processes_below(&self.volume) {
             let _ = Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
@@ -241,14 +241,14 @@ impl Drop for Guard {
     }
 }
 
-/// How these members enter one cluster.
+/// Returns the admission with which these members form or join one cluster.
 pub fn admission(state: ClusterState, guards: &[Guard]) -> Admission {
     let peer =
         |one: &Guard| Peer { name: one.assignment.name.0.clone(), url: one.assignment.peer_url.clone() };
     Admission { state, initial_cluster: guards.iter().map(peer).collect(), token: "demo-1".into(), id: None }
 }
 
-/// Three members that are ready.
+/// Starts three members and waits until they are ready.
 pub fn cluster(binary: &Binary, parent: &Path) -> (Vec<Guard>, Admission) {
     let mut guards: Vec<_> = ["a", "b", "c"].map(|name| Guard::prepare(binary, name, parent)).into();
     let admission = admission(ClusterState::New, &guards);

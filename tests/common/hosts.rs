@@ -34,14 +34,14 @@ use super::{
 pub const MEMBERS: &str = "/var/lib/quorate/members";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Hosts 1 to n, and the folder of their admin.
+/// Hosts 1 to n, and the admin directory.
 pub struct Hosts {
     net: String,
     _net_lock: fs::File,
     count: usize,
     pub binary: Binary,
     pub folder: TempDir,
-    /// Which host runs the engine, and what it shows.
+    /// The host of the leading agent, and the status that it reports.
     shown: Arc<Mutex<Option<(usize, ClusterStatus)>>>,
     stop: Arc<AtomicBool>,
     follower: Option<JoinHandle<()>>,
@@ -49,7 +49,7 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Hosts with nothing installed.
+    /// Creates hosts with nothing installed.
     pub fn bare(count: usize) -> Self {
         assert!(rustix::process::geteuid().is_root(), "test hosts need root");
         let free = |third| {
@@ -60,7 +60,7 @@ impl Hosts {
         let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
         let (shown, stop, load) = Default::default();
         let mut hosts = Self { net, _net_lock, count, binary, folder, shown, stop, follower: None, load };
-        // Of a test that was killed.
+        // Remove the hosts that a killed test may have left behind.
         hosts.script(&["down"]);
         hosts.script(&["up", &count.to_string()]);
         let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.shown), Arc::clone(&hosts.stop));
@@ -68,7 +68,7 @@ impl Hosts {
         hosts
     }
 
-    /// Hosts that have the programs already, as far as they see the folders in which those were built.
+    /// Creates hosts with symlinks to the binaries, for those binaries whose paths the hosts can see.
     pub fn prepare(count: usize) -> Self {
         let hosts = Self::bare(count);
         let link = |from: &Path, to: String| format!("[ ! -e {0} ] || ln -s {0} {to}\n", from.display());
@@ -84,14 +84,14 @@ impl Hosts {
         hosts
     }
 
-    /// A cluster of three on so many hosts.
+    /// Starts a cluster of three members on `count` hosts.
     pub fn start(count: usize) -> Self {
         let hosts = Self::prepare(count);
         hosts.up("size: 3", count);
         hosts
     }
 
-    /// Writes a manifest with the first so many hosts, and gives its path.
+    /// Writes a manifest that lists the first `count` hosts, and returns its path.
     pub fn manifest(&self, spec: &str, count: usize) -> String {
         let version = if spec.contains("version:") {
             String::new()
@@ -109,7 +109,7 @@ impl Hosts {
         path.display().to_string()
     }
 
-    /// `quorate up` with such a manifest, which waits for so many seconds.
+    /// Runs `quorate up` with such a manifest and a timeout in seconds.
     pub fn try_up(&self, spec: &str, count: usize, seconds: u32) -> Output {
         self.command(&[
             "up",
@@ -124,7 +124,7 @@ impl Hosts {
 
     pub fn up(&self, spec: &str, count: usize) -> String {
         let said = succeeded(self.try_up(spec, count, 180));
-        self.wait("the status shows it", |status| status.is("Ready"));
+        self.wait("the cluster is ready", |status| status.is("Ready"));
         said
     }
 
@@ -136,7 +136,7 @@ impl Hosts {
         format!("{}.{}", self.net, 200 + host)
     }
 
-    /// `quorate` on the admin's machine.
+    /// Runs `quorate` on the admin's machine.
     pub fn command(&self, arguments: &[&str]) -> Output {
         command(arguments, Some(&self.dir()))
     }
@@ -145,19 +145,19 @@ impl Hosts {
         succeeded(self.command(arguments))
     }
 
-    /// The same with `--wait`.
+    /// Runs a command with `--wait`, then waits until the cluster is ready.
     pub fn carry_out(&self, arguments: &[&str]) {
         self.succeed(&[arguments, &["--wait", "--timeout", "120"]].concat());
-        self.wait("the status shows it", |status| status.is("Ready"));
+        self.wait("the cluster is ready", |status| status.is("Ready"));
     }
 
     pub fn add(&self, host: usize) {
         self.succeed(&["host", "add", &format!("host{host}={}", self.address(host))]);
     }
 
-    /// etcdctl at the members that serve.
+    /// Runs etcdctl against the ready members.
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
-        let urls = ready(&self.wait("a member serves", |status| status.ready_members > 0)).join(",");
+        let urls = ready(&self.wait("a member is ready", |status| status.ready_members > 0)).join(",");
         let mut command = Command::new(self.binary.path.with_file_name("etcdctl"));
         if urls.starts_with("https") {
             command.current_dir(self.dir().join("tls")).args([
@@ -185,17 +185,17 @@ impl Hosts {
         succeeded(self.try_script(arguments))
     }
 
-    /// `off`, `on`, `cut` or `reconnect`.
+    /// Applies `off`, `on`, `cut` or `reconnect` to each of the hosts.
     pub fn turn(&self, verb: &str, hosts: &[usize]) {
         hosts.iter().for_each(|host| _ = self.script(&[verb, &host.to_string()]));
     }
 
-    /// A shell script at the console of a host.
+    /// Runs a shell script on a host without SSH.
     pub fn sh(&self, host: usize, script: &str) -> String {
         self.script(&["exec", &host.to_string(), "sh", "-ec", script]).trim().to_owned()
     }
 
-    /// Waits until a shell script succeeds there.
+    /// Waits until a shell script succeeds on a host.
     pub fn wait_on(&self, host: usize, script: &str) {
         self.sh(
             host,
@@ -203,7 +203,7 @@ impl Hosts {
         );
     }
 
-    /// Starts etcd as a wiki page says.
+    /// Starts a plain etcd cluster that Quorate does not manage.
     pub fn start_by_hand(&self, hosts: &[usize]) {
         let all: Vec<_> = hosts.iter().map(|n| format!("m{n}=http://{}:2380", self.address(*n))).collect();
         for n in hosts {
@@ -221,7 +221,7 @@ impl Hosts {
             .for_each(|n| self.wait_on(*n, "grep -q 'ready to serve client requests' /var/log/etcd.log"));
     }
 
-    /// What the engine showed a moment ago, if there is one.
+    /// Returns the host of the leading agent and its latest status, if an agent is leading.
     pub fn shown(&self) -> Option<(usize, ClusterStatus)> {
         self.shown.lock().unwrap().clone()
     }
@@ -234,7 +234,7 @@ impl Hosts {
                 Some(shown) if done(&shown.1) => return shown,
                 shown => assert!(
                     began.elapsed() < SECONDS(120),
-                    "never: {what}\n{:#?}",
+                    "timed out waiting for: {what}\n{:#?}",
                     shown.map(|(_, status)| status.conditions)
                 ),
             }
@@ -246,24 +246,25 @@ impl Hosts {
         self.wait_shown(what, done).1
     }
 
-    /// Waits until three members are ready and nothing is wrong, and gives their names.
+    /// Waits until the cluster has three members and is ready and not degraded. Returns the member names.
     pub fn wait_well(&self) -> Vec<String> {
-        let status = self
-            .wait("all is well", |status| status.is("Ready") && !status.is("Degraded") && status.size == 3);
+        let status = self.wait("the cluster is healthy", |status| {
+            status.is("Ready") && !status.is("Degraded") && status.size == 3
+        });
         status.members.into_iter().map(|one| one.name).collect()
     }
 
-    /// Waits until a condition says something.
+    /// Waits until the message of a condition contains the given text.
     pub fn wait_told(&self, words: &str) -> ClusterStatus {
         self.wait(words, |status| status.conditions.iter().any(|one| one.message.contains(words)))
     }
 
-    /// The host that runs the engine.
+    /// Returns the host of the leading agent.
     pub fn engine(&self) -> usize {
-        self.wait_shown("there is an engine", |_| true).0
+        self.wait_shown("an agent is leading", |_| true).0
     }
 
-    /// The host of etcd's leader.
+    /// Returns the host of the etcd leader.
     pub fn leader(&self) -> usize {
         let status = self.wait("there is a leader", |status| status.leader.is_some());
         number(&status.members.iter().find(|one| one.role == "leader").unwrap().node)
@@ -271,14 +272,14 @@ impl Hosts {
 
     pub fn member_on(&self, host: usize) -> MemberStatus {
         let on = |one: &MemberStatus| one.node == format!("host{host}");
-        self.wait("it has a member", |status| status.members.iter().any(on))
+        self.wait("the host has a member", |status| status.members.iter().any(on))
             .members
             .into_iter()
             .find(on)
             .unwrap()
     }
 
-    /// Begins to write to the members that the status shows as ready; until there is one, to etcd's port of hosts 1 to 3.
+    /// Starts writing to the ready members. Until a member is ready, writes go to port 2379 of hosts 1 to 3.
     pub fn begin_load(&self, rate: u32) {
         let (shown, last) = (
             Arc::clone(&self.shown),
@@ -297,7 +298,7 @@ impl Hosts {
         self.load.replace(Some(Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate)));
     }
 
-    /// Ends the load; no acknowledged write may be lost.
+    /// Stops the load and asserts that no acknowledged write was lost.
     pub fn end_load(&self, what: &str) -> Outcome {
         let outcome = self.load.take().unwrap().finish();
         eprintln!("{what}: {outcome}");
@@ -308,7 +309,7 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        // Whatever dials the hosts ends first: afterwards their addresses are anybody's.
+        // Stop all clients first, because the addresses can be reused once the hosts are gone.
         self.stop.store(true, Ordering::Relaxed);
         self.load.take().into_iter().for_each(Load::abandon);
         let _ = self.follower.take().map(JoinHandle::join);
@@ -321,12 +322,12 @@ impl Drop for Hosts {
     }
 }
 
-/// All programs of etcd, for `--etcd`.
+/// Returns the paths of all etcd binaries as a value for `--etcd`.
 pub fn etcds() -> String {
     binaries().iter().map(|one| one.path.display().to_string()).collect::<Vec<_>>().join(":")
 }
 
-/// What a command printed that had to succeed.
+/// Asserts that a command succeeded, and returns its stdout.
 #[track_caller]
 pub fn succeeded(output: Output) -> String {
     let [said, complained] =
@@ -335,7 +336,7 @@ pub fn succeeded(output: Output) -> String {
     said
 }
 
-/// A command has to end with this code, and say this.
+/// Asserts that a command exited with `code` and that its stderr contains the given text.
 #[track_caller]
 pub fn assert_refused(output: &Output, code: i32, words: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
@@ -350,11 +351,11 @@ fn ready(status: &ClusterStatus) -> Vec<String> {
     status.members.iter().filter(|one| one.ready).map(|one| one.client_url.clone()).collect()
 }
 
-/// Asks as `quorate status` does, again and again.
+/// Polls the cluster status in the same way as `quorate status`.
 async fn follow(dir: &Path, shown: &Mutex<Option<(usize, ClusterStatus)>>, stop: &AtomicBool) {
     let mut admin = None;
     while !stop.load(Ordering::Relaxed) {
-        // An admin's folder that is gone is not written again.
+        // Do not recreate an admin directory that was deleted.
         admin = HostFolder::at(dir).and_then(|folder| admin.or_else(|| Admin::open(folder).ok()));
         let engine = match &admin {
             Some(admin) => admin.survey().await.ok().and_then(|survey| survey.engine.ok()),

@@ -1,5 +1,5 @@
-//! The engine of `quorate up` inside the test, so that it can be ended between any two effects, with other waiting
-//! times.
+//! Runs the reconciler of `quorate up` inside the test process, so that a test can change its timing and
+//! crash it between any two steps.
 
 use std::{
     collections::BTreeMap,
@@ -20,22 +20,22 @@ use tokio::time::Instant;
 
 use super::up::Up;
 
-/// Short waiting times, so that a test spends its time on what etcd itself waits for.
+/// Returns a policy with short delays, so that a test mostly waits for etcd itself.
 pub fn brisk() -> Policy {
     Policy { drain: Duration::from_millis(200), settle: Duration::from_millis(300), ..Policy::default() }
 }
 
-/// Takes the folder of a cluster, as a new `up` does after the last one died.
+/// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
 pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
     let folder = Folder::new(up.dir());
     let text = std::fs::read_to_string(folder.manifest()).unwrap();
     setup::prepare(&folder, &manifest::read(&text).unwrap()).unwrap();
-    let platform = ProcessPlatform::new(folder, programs(up).await, up.port).with_policy(policy);
+    let platform = ProcessPlatform::new(folder, etcd_binaries(up).await, up.port).with_policy(policy);
     Engine::new(platform, policy, Arc::new(Metrics::default()), None)
 }
 
-/// The programs that a cluster may run. They are asked for their versions once, not by each of hundreds of operators.
-async fn programs(up: &Up) -> Binaries {
+/// Returns the etcd binaries of a cluster. They are cached, because a test can start hundreds of reconcilers.
+async fn etcd_binaries(up: &Up) -> Binaries {
     static FOUND: Mutex<BTreeMap<Vec<PathBuf>, Binaries>> = Mutex::new(BTreeMap::new());
     let paths: Vec<_> = std::iter::once(&up.binary).chain(&up.others).map(|one| one.path.clone()).collect();
     let known = FOUND.lock().unwrap().get(&paths).cloned();
@@ -47,16 +47,16 @@ async fn programs(up: &Up) -> Binaries {
     found
 }
 
-/// What the loop does after an effect was carried out and before its result is known to anybody.
+/// What [`drive`] does after it has executed a step and before anything records the result.
 pub enum Then {
     GoOn,
-    /// The operator dies here.
+    /// Simulates a crash and starts a new reconciler.
     Crash,
-    /// The loop returns.
+    /// Returns from the loop.
     Stop,
 }
 
-/// Observes, decides and acts until `done`, and asks `then` after each effect. Answers the last look.
+/// Reconciles until `done` returns true, and calls `then` after each step. Returns the last observed state.
 pub async fn drive(
     up: &Up,
     policy: Policy,
@@ -73,7 +73,7 @@ pub async fn drive(
         if done(&world, &decision) {
             return world;
         }
-        assert!(Instant::now() < deadline, "not within {limit:?}: {} in {world:#?}", decision.reason());
+        assert!(Instant::now() < deadline, "timed out after {limit:?}: {} in {world:#?}", decision.reason());
         let mut pause = Duration::from_millis(if decision.steps().is_empty() { 100 } else { 0 });
         for step in decision.steps() {
             let result = operator.carry_out(&world, step).await;
@@ -96,7 +96,7 @@ pub async fn drive(
     }
 }
 
-/// Everything is as wanted with this many members.
+/// Returns a predicate that holds when the cluster matches the spec and has `size` members.
 pub fn settled(size: usize) -> impl FnMut(&World, &Decision) -> bool {
     move |world, decision| matches!(decision, Decision::Settled) && world.incarnations.len() == size
 }
@@ -105,7 +105,7 @@ pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// The names of the folders of members.
+/// Returns the sorted names of the member directories.
 pub fn folders(dir: &Path) -> Vec<String> {
     let mut names: Vec<_> = std::fs::read_dir(dir.join("members"))
         .unwrap()

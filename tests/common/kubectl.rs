@@ -1,4 +1,4 @@
-//! kubectl, as people use it, on the cluster of `KUBECONFIG`, in a namespace of the test's own.
+//! Runs kubectl against the cluster in `KUBECONFIG`, in a namespace that belongs to the test.
 
 use std::{
     io::Write,
@@ -7,13 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What a command said.
+/// The result of a command.
 pub struct Said {
-    /// Whether it ended well.
+    /// Whether the command succeeded.
     pub ok: bool,
-    /// What it printed.
+    /// Standard output.
     pub out: String,
-    /// What it complained about.
+    /// Standard error.
     pub err: String,
 }
 
@@ -24,14 +24,13 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Makes a namespace whose name begins with a prefix.
+    /// Creates a namespace with a unique name that begins with `prefix`.
     pub fn create(prefix: &str) -> Self {
         let namespace = Self { program: program(), name: unique(prefix) };
         namespace.must(&["create", "namespace", &namespace.name], "");
         namespace
     }
 
-    /// Its name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -45,21 +44,21 @@ impl Namespace {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap_or_else(|error| panic!("{} does not start: {error}", self.program.display()));
+            .unwrap_or_else(|error| panic!("cannot start {}: {error}", self.program.display()));
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Said { ok: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
     }
 
-    /// Runs kubectl, which must end well, and returns what it printed.
+    /// Runs kubectl, asserts that it succeeds, and returns its stdout.
     pub fn must(&self, args: &[&str], input: &str) -> String {
         let said = self.run(args, input);
         assert!(said.ok, "kubectl {}: {}\n{input}", args.join(" "), said.err);
         said.out
     }
 
-    /// Runs kubectl until it ends well.
+    /// Retries a kubectl command until it succeeds.
     pub fn eventually(&self, args: &[&str], within: Duration) -> String {
         let start = Instant::now();
         loop {
@@ -77,19 +76,20 @@ impl Drop for Namespace {
     fn drop(&mut self) {
         let said = self.run(&["delete", "namespace", &self.name, "--wait=false"], "");
         if !said.ok {
-            eprintln!("namespace {} is left behind: {}", self.name, said.err);
+            eprintln!("failed to delete namespace {}: {}", self.name, said.err);
         }
     }
 }
 
-/// A name that no other namespace of this run has, and none that an earlier run left to be deleted.
+/// Returns a name that differs from the other namespaces of this run and from those of earlier runs that are
+/// still terminating.
 fn unique(prefix: &str) -> String {
     static COUNT: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
     let count = COUNT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     format!("{prefix}-{}-{count}", std::process::id())
 }
 
-/// kubectl of `PATH`, or else the one that the test cluster was built with.
+/// Returns the kubectl in `PATH`, or else the kubectl that was built with the test cluster.
 pub fn program() -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let built = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin");

@@ -1,4 +1,4 @@
-//! Making a chosen member of a cluster its leader, since whom a change meets depends on who leads.
+//! Moves leadership to a chosen member, because the course of a change depends on which member is the leader.
 
 use quorate::{
     etcd::{Endpoint, MemberClient, http::Http},
@@ -7,19 +7,19 @@ use quorate::{
 
 use super::up::Up;
 
-/// The youngest is the first to go when the cluster shrinks.
+/// Makes the youngest member the leader. A scale-down removes that member first.
 pub fn lead_by_youngest(up: &Up) {
     if let Some(name) = by_age(up).pop() {
         lead(up, &name);
     }
 }
 
-/// The oldest is the last to go.
+/// Makes the oldest member the leader. A scale-down removes that member last.
 pub fn lead_by_oldest(up: &Up) {
     lead(up, &by_age(up)[0]);
 }
 
-/// The names of the members, the oldest first.
+/// Returns the member names, oldest first.
 fn by_age(up: &Up) -> Vec<String> {
     let mut names = up.names();
     names.sort_by_key(|name| {
@@ -29,7 +29,7 @@ fn by_age(up: &Up) -> Vec<String> {
     names
 }
 
-/// Moves leadership to a member and waits until the status says so.
+/// Transfers leadership to a member and waits until the status reports the new leader.
 pub fn lead(up: &Up, name: &str) {
     let leader = up.leader();
     if leader == name {
@@ -43,5 +43,7 @@ pub fn lead(up: &Up, name: &str) {
         let client = MemberClient::new(endpoint, Http::new(), None);
         client.move_leader(MemberId(u64::from_str_radix(&id, 16).unwrap())).await.unwrap();
     });
-    up.wait("the chosen one to lead", super::HANG_TIMEOUT, |status| status.leader.as_deref() == Some(name));
+    up.wait("the chosen member is the leader", super::HANG_TIMEOUT, |status| {
+        status.leader.as_deref() == Some(name)
+    });
 }

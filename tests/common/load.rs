@@ -1,4 +1,5 @@
-//! Puts at a steady rate, as a client does that follows the cluster's status; and the proof that none was lost.
+//! A load generator that writes at a steady rate to the endpoints in the cluster status, and then verifies
+//! that no acknowledged write was lost.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -23,20 +24,20 @@ use tower::{ServiceExt, util::BoxCloneSyncService};
 
 use super::up::read_status;
 
-/// Puts a second in tests. Each takes 2 ms of the processor that a dozen clusters share, and a gap shows to 20 ms; the
-/// benchmarks measure with more.
+/// Puts per second in tests. Each put costs 2 ms of a CPU that a dozen clusters share. This rate measures
+/// gaps to within 20 ms. The benchmarks use a higher rate.
 pub const RATE: u32 = 50;
-/// How long one try may take.
+/// The timeout of one attempt.
 const PUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the endpoints are read from the status.
 const ENDPOINTS_INTERVAL: Duration = Duration::from_millis(50);
-/// How often the disk is tried.
+/// How often the disk latency is sampled.
 const DISK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a cluster has to answer the read at the end.
+/// The timeout of the final read.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How many loads this program has begun. Each has keys of its own: a key that an earlier load of the same cluster wrote
-/// would hide that this one lost it.
+/// The number of loads that this process has started. Each load has its own key prefix, because a key from an
+/// earlier load could hide a lost write.
 static LOADS: AtomicUsize = AtomicUsize::new(0);
 
 /// A running load.
@@ -48,52 +49,52 @@ pub struct Load {
     prefix: String,
 }
 
-/// Where the cluster is found, and with what.
+/// The endpoints and credentials of the cluster.
 struct Target {
     endpoints: Endpoints,
-    /// The folder with ca.crt, client.crt and client.key, for URLs under TLS, and with the name that servers have to show, if
-    /// it is not that of the URL. Read at each new connection.
+    /// The TLS directory described at [`Load::secured`]. It is read for each new connection.
     tls: PathBuf,
     /// The puts that the cluster has acknowledged so far.
     acknowledged: AtomicUsize,
 }
 
-/// Where clients are told to go, asked again and again.
+/// Returns the current client URLs. A load calls this function repeatedly.
 pub type Endpoints = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
-/// What came of it.
+/// The result of a load.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Puts that were begun.
+    /// Puts that were started.
     pub puts: usize,
-    /// Puts whose first try failed.
+    /// Puts whose first attempt failed.
     pub first_failed: usize,
     /// Puts that failed after one retry at another endpoint.
     pub failed: usize,
-    /// The failed puts that got an error on both tries. A timeout is not counted, since it depends on the machine's speed.
+    /// Failed puts that got an error on both attempts. Timeouts are not counted, because they depend on the
+    /// speed of the machine.
     pub rejected: usize,
-    /// Acknowledged puts: key number and when.
+    /// The time of each acknowledgement, by key number.
     acked: BTreeMap<usize, Instant>,
-    /// When the first put was to be begun, and when the last.
+    /// When the load started and stopped issuing puts.
     began: Option<Instant>,
     ended: Option<Instant>,
-    /// Acknowledged and not there at the end.
+    /// Acknowledged puts whose keys are missing at the end.
     pub lost: usize,
-    /// The longest time in which the load itself did not get to begin a put.
+    /// The longest time for which the load generator itself was stalled.
     pub held_up: Duration,
-    /// The longest time that it took meanwhile to get a page of nobody's to the disk.
+    /// The longest time that writing and syncing one page of a scratch file took during the load.
     pub disk: Duration,
 }
 
 impl Outcome {
-    /// The times without an acknowledgement, longest first, from when the first put was begun until the last was. A retry that is
-    /// acknowledged later ends no gap: the puts that would have been acknowledged before it were not begun any more.
+    /// Returns the intervals without an acknowledgement, longest first. A retry that is acknowledged after
+    /// the load has stopped is ignored, because the puts that would have ended the gap sooner were never sent.
     pub fn gaps(&self) -> Vec<Duration> {
-        self.silences().into_iter().map(|(gap, _)| gap).collect()
+        self.gaps_with_start().into_iter().map(|(gap, _)| gap).collect()
     }
 
-    /// The same, each with its beginning.
-    fn silences(&self) -> Vec<(Duration, Instant)> {
+    /// Returns the gaps with their start times.
+    fn gaps_with_start(&self) -> Vec<(Duration, Instant)> {
         let mut times: Vec<_> = self.acked_in_time().chain(self.began).chain(self.ended).collect();
         times.sort_unstable();
         let mut gaps: Vec<_> = times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).collect();
@@ -105,31 +106,31 @@ impl Outcome {
         self.acked.values().copied().filter(|at| self.ended.is_none_or(|ended| *at <= ended))
     }
 
-    /// How many were acknowledged.
+    /// Returns the number of acknowledged puts.
     pub fn acknowledged(&self) -> usize {
         self.acked.len()
     }
 
-    /// The longest time without an acknowledged put.
+    /// Returns the longest time without an acknowledged put.
     pub fn longest_gap(&self) -> Duration {
         self.gaps().first().copied().unwrap_or_default()
     }
 
-    /// Fails unless most puts were acknowledged: a load that was hardly ever let in has nothing to lose.
+    /// Asserts that most puts were acknowledged. Otherwise the absence of lost writes proves little.
     pub fn assert_most_acknowledged(&self, what: &str) {
         let (puts, acknowledged) = (self.puts, self.acknowledged());
-        assert!(acknowledged * 2 > puts, "{what}: of {puts} puts only {acknowledged} were acknowledged");
+        assert!(acknowledged * 2 > puts, "{what}: only {acknowledged} of {puts} puts were acknowledged");
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // To be looked up in the logs of members.
-        let ago = self.silences().first().map(|(_, began)| began.elapsed()).unwrap_or_default();
+        // The start of the longest gap helps to find it in the member logs.
+        let ago = self.gaps_with_start().first().map(|(_, began)| began.elapsed()).unwrap_or_default();
         write!(
             f,
-            "{} puts, {} acknowledged, gap {} ms from {}, the load itself held up for {} ms, the disk for {} ms, first tries \
-             failed {}, after a retry {} ({} rejected), lost {}",
+            "{} puts, {} acknowledged, longest gap {} ms at {}, load stalled {} ms, disk stalled {} ms, \
+             {} failed on the first attempt, {} failed after a retry ({} rejected), {} lost",
             self.puts,
             self.acknowledged(),
             self.longest_gap().as_millis(),
@@ -145,24 +146,24 @@ impl fmt::Display for Outcome {
 }
 
 impl Load {
-    /// Begins to put `rate` keys a second into the cluster of a folder.
+    /// Starts writing `rate` keys per second to the local cluster in `dir`.
     pub fn start(dir: &Path, rate: u32) -> Self {
         let tls = dir.join("tls");
         let dir = dir.to_owned();
         Self::secured(Arc::new(move || endpoints(&dir)), tls, rate)
     }
 
-    /// Begins to put `rate` keys a second where `endpoints` says, in plain text.
+    /// Starts writing `rate` keys per second to `endpoints`, without TLS.
     pub fn at(endpoints: Endpoints, rate: u32) -> Self {
         Self::secured(endpoints, PathBuf::new(), rate)
     }
 
-    /// The same under TLS, where a URL says so; `tls` is a folder with ca.crt, client.crt and client.key, and with the name
-    /// that servers have to show in `name`, if that is not the one in the URL.
+    /// Like [`Load::at`], but uses TLS for `https` URLs. The directory `tls` contains ca.crt, client.crt and
+    /// client.key. An optional file `name` overrides the server name to verify.
     pub fn secured(endpoints: Endpoints, tls: PathBuf, rate: u32) -> Self {
         let target = Arc::new(Target { endpoints, tls, acknowledged: AtomicUsize::new(0) });
         let stop = Arc::new(AtomicBool::new(false));
-        // Several programs may load one cluster.
+        // Several processes may write to one cluster.
         let number = LOADS.fetch_add(1, Ordering::Relaxed);
         let prefix = format!("load/{}/{number}/", std::process::id());
         let thread = {
@@ -171,7 +172,7 @@ impl Load {
         };
         let disk = {
             let stop = Arc::clone(&stop);
-            std::thread::spawn(move || slowest_page(&stop))
+            std::thread::spawn(move || slowest_sync(&stop))
         };
         Self { stop, thread, disk, target, prefix }
     }
@@ -183,13 +184,13 @@ impl Load {
         super::etcd::wait_until("a put is acknowledged", || acknowledged() > before);
     }
 
-    /// Ends it.
+    /// Stops the load without verifying it.
     pub fn abandon(self) {
         self.stop.store(true, Ordering::Relaxed);
         let _ = self.thread.join();
     }
 
-    /// Ends it, and reads every acknowledged key back.
+    /// Stops the load and reads back every acknowledged key.
     pub fn finish(self) -> Outcome {
         self.stop.store(true, Ordering::Relaxed);
         let mut outcome = self.thread.join().unwrap();
@@ -199,8 +200,8 @@ impl Load {
     }
 }
 
-/// The longest time that a page takes to the disk on which tests have their folders.
-fn slowest_page(stop: &AtomicBool) -> Duration {
+/// Returns the longest time that writing and syncing one page took in the temporary directory.
+fn slowest_sync(stop: &AtomicBool) -> Duration {
     let mut file = tempfile::tempfile().unwrap();
     let mut slowest = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
@@ -212,7 +213,7 @@ fn slowest_page(stop: &AtomicBool) -> Duration {
     slowest
 }
 
-/// Where clients are told to go: members that are ready.
+/// Returns the client URLs of the ready members.
 pub fn endpoints(dir: &Path) -> Vec<String> {
     read_status(dir).members.into_iter().filter(|one| one.ready).map(|one| one.client_url).collect()
 }
@@ -221,13 +222,13 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// A client of the member at a plain URL.
+/// Connects to a member without TLS.
 pub async fn connect(url: &str) -> Option<Client> {
     let options = ConnectOptions::new().with_connect_timeout(PUT_TIMEOUT).with_timeout(PUT_TIMEOUT);
     Client::connect([url], Some(options)).await.ok()
 }
 
-/// A client of the member at a URL; under TLS with the certificates in a folder.
+/// Connects to a member. An `https` URL uses the certificates in the directory `tls`.
 pub async fn connect_with(url: &str, tls: &Path) -> Option<Client> {
     if !url.starts_with("https://") {
         return connect(url).await;
@@ -238,12 +239,12 @@ pub async fn connect_with(url: &str, tls: &Path) -> Option<Client> {
     connect_to(url, config, read("name").and_then(|name| ServerName::try_from(name).ok())).await
 }
 
-/// A client of the member at a URL under TLS.
+/// Connects to a member with the given TLS configuration.
 pub async fn connect_as(url: &str, config: ClientConfig) -> Option<Client> {
     connect_to(url, config, None).await
 }
 
-/// The same, of a member that has to show a name which is not the one in the URL.
+/// Connects to a member over TLS. `name` overrides the server name to verify.
 async fn connect_to(
     url: &str,
     mut config: ClientConfig,
@@ -266,7 +267,7 @@ async fn connect_to(
 struct Shared {
     target: Arc<Target>,
     prefix: String,
-    /// One connection to each endpoint, made by the first that wants it: one for every put that waits would be a storm.
+    /// One shared connection per endpoint, opened on first use, to avoid a connection storm.
     clients: Mutex<HashMap<String, Arc<OnceCell<Client>>>>,
     endpoints: Mutex<Vec<String>>,
     outcome: Mutex<Outcome>,
@@ -284,7 +285,7 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
     });
     runtime().block_on(tokio::task::LocalSet::new().run_until(async {
         let mut tick = tokio::time::interval(Duration::from_secs(1) / rate);
-        // Making up for what was missed would overload a cluster that was only away for a moment, or a client that was.
+        // Catching up on missed ticks after a short stall would overload the cluster or the client.
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let (mut followed, mut begun) = (Instant::now(), Instant::now());
         shared.outcome.lock().unwrap().began = Some(begun);
@@ -357,7 +358,7 @@ fn key(prefix: &str, number: usize) -> String {
     format!("{prefix}{number:08}")
 }
 
-/// How many of the acknowledged keys a linearizable read does not find. The cluster may need a moment to serve again.
+/// Counts the acknowledged keys that a linearizable read does not find. Retries until the cluster responds.
 fn lost(target: &Target, prefix: &str, acked: &BTreeMap<usize, Instant>) -> usize {
     let start = Instant::now();
     let found = loop {
@@ -373,7 +374,7 @@ fn lost(target: &Target, prefix: &str, acked: &BTreeMap<usize, Instant>) -> usiz
     acked.keys().filter(|number| !found.contains(&key(prefix, **number))).count()
 }
 
-/// The keys that the first member to answer has.
+/// Returns the keys with `prefix` from the first member that responds.
 async fn read(endpoints: &[String], tls: &Path, prefix: &str) -> Option<HashSet<String>> {
     for url in endpoints {
         let Some(mut client) = connect_with(url, tls).await else { continue };

@@ -1,12 +1,12 @@
-//! What several tests share. Each test program uses a part of it.
+//! Helpers that are shared by the test binaries.
 
-#![allow(dead_code, reason = "every test program compiles this module and uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only part of this module")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a test says that it failed"
+    reason = "tests report failure by panicking"
 )]
 
 pub mod cases;
@@ -38,5 +38,5 @@ use std::time::Duration;
 pub const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 pub const MILLIS: fn(u64) -> Duration = Duration::from_millis;
 
-/// Ends a wait for something that takes a few seconds. It detects a hang, and says nothing about speed.
+/// The timeout for operations that normally take a few seconds. It detects hangs and is not a speed limit.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,4 +1,4 @@
-//! What belongs to a cluster that is being joined: its certificates, and a client that watches and holds a lease.
+//! Helpers for the source cluster of a migration: its certificates, and a client with a watch and a lease.
 
 use std::{
     fs,
@@ -14,14 +14,15 @@ use super::{
     hosts::succeeded,
 };
 
-/// Whether the condition `Joined` has this reason, and nothing is under way.
+/// Returns a predicate that holds when the `Joined` condition has this reason and no operation is running.
 pub fn at(reason: &str) -> impl Fn(&ClusterStatus) -> bool {
     move |status| {
         status.operation.is_none() && status.condition("Joined").is_some_and(|one| one.reason == reason)
     }
 }
 
-/// As people make them with OpenSSL: ca.crt with an RSA key in PKCS#1, and client.crt of the user root, for servers too.
+/// Creates typical OpenSSL certificates: ca.crt with a PKCS#1 RSA key, and client.crt for the user root. The
+/// latter is copied to tls.crt as the server certificate.
 pub fn certificates(names: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let script = format!(
@@ -35,7 +36,7 @@ pub fn certificates(names: &str) -> TempDir {
     folder
 }
 
-/// The flags of an etcd that has those for clients in one folder, and those for peers in another.
+/// Returns the etcd flags that enable client TLS and peer TLS with the certificates in two directories.
 pub fn tls_flags(clients: &Path, peers: &Path) -> Vec<String> {
     let files = [("cert", "tls.crt"), ("key", "tls.key"), ("trusted-ca", "ca.crt")];
     let side = |(side, folder): (&str, &Path)| {
@@ -48,7 +49,7 @@ pub fn tls_flags(clients: &Path, peers: &Path) -> Vec<String> {
         .collect()
 }
 
-/// etcdctl with some flags.
+/// etcdctl with preset flags.
 #[derive(Clone)]
 pub struct Etcdctl(PathBuf, String);
 
@@ -72,7 +73,7 @@ impl Etcdctl {
     }
 }
 
-/// A client that watches the keys of loads, and keeps a lease of ten seconds alive.
+/// A client that watches the keys that loads write, and keeps a ten-second lease alive.
 pub struct Watcher {
     etcdctl: Etcdctl,
     events: NamedTempFile,
@@ -95,11 +96,11 @@ impl Watcher {
         Self { etcdctl, events, children }
     }
 
-    /// Fails unless the lease has lived, and the watch has seen every key.
+    /// Asserts that the lease never expired and that the watch has seen every key.
     pub fn finish(self) {
         assert_eq!(self.etcdctl.run("get leased --print-value-only"), "yes");
         let keys = self.etcdctl.run("get --prefix load/ --keys-only");
-        wait_until("the watch has seen all", || {
+        wait_until("the watch has seen every key", || {
             let seen = fs::read_to_string(self.events.path()).unwrap();
             let seen: std::collections::BTreeSet<_> = seen.lines().collect();
             keys.split_whitespace().all(|key| seen.contains(key))

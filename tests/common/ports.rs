@@ -1,8 +1,8 @@
-//! Ports that no other test gets, in this process or in another.
+//! Allocates ports that no other test uses, in any process.
 //!
-//! To try a port and to leave it to somebody else is a race, and a cluster under `quorate up` takes ports over minutes.
-//! So the ports from 10,000 to 28,000, below the range that the kernel gives to outgoing connections, are cut into 60
-//! ranges, and whoever uses one listens on its last port. The kernel gives it back when a process ends.
+//! Probing a port and then releasing it is racy, and a cluster under `quorate up` opens ports over several
+//! minutes. Ports 10,000 to 28,000, below the kernel's ephemeral range, are therefore divided into 60 ranges.
+//! A test reserves a range by listening on its last port, which the kernel releases when the process exits.
 
 use std::{
     net::TcpListener,
@@ -14,10 +14,10 @@ use std::{
 
 const FIRST: u16 = 10_000;
 const RANGES: u16 = 60;
-/// Ports that a range has to give: a cluster rarely gives out more than 25 names, each ten ports wide.
+/// Usable ports per range. A cluster rarely creates more than 25 members, and each takes ten ports.
 const WIDTH: u16 = 299;
 
-/// A range of ports. It is free for others once this is dropped.
+/// A reserved range of ports, released on drop.
 pub struct PortRange {
     /// The first port of the range.
     pub first: u16,
@@ -25,9 +25,9 @@ pub struct PortRange {
 }
 
 impl PortRange {
-    /// A range that nobody holds and in which nobody listens.
+    /// Reserves a range in which no port is in use.
     pub fn claim() -> Self {
-        // From another range each time, because a port that was left a moment ago may still be known to somebody.
+        // Rotate through the ranges, because clients may still dial a port that was just released.
         static NEXT: OnceLock<AtomicU16> = OnceLock::new();
         let next = NEXT.get_or_init(|| {
             AtomicU16::new((std::process::id().wrapping_mul(7_919) % u32::from(RANGES)) as u16)
@@ -47,7 +47,7 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind(("127.0.0.1", port))
 }
 
-/// A port of 127.0.0.1 that nobody uses now, from a range of this process.
+/// Returns an unused port on 127.0.0.1 from the range of this process.
 pub fn free_port() -> u16 {
     static MINE: OnceLock<PortRange> = OnceLock::new();
     static NEXT: AtomicU16 = AtomicU16::new(0);

@@ -1,4 +1,4 @@
-//! How many members are ready while something goes on: as the status tells clients, and as the members say themselves.
+//! Tracks the number of ready members during an operation, according to the status and to `/readyz`.
 
 use std::{
     collections::BTreeMap,
@@ -22,41 +22,45 @@ use super::{
 
 /// How often the status is read.
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
-/// How long after all members answered they are asked again.
+/// The pause between two rounds of `/readyz` probes.
 const READY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long one answer may take.
+/// The timeout of one probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A member that does not say so once in as many answers is not ready.
+/// A member is not ready if this many consecutive probes fail.
 const TRIES: u32 = 4;
-/// The pause between two of them.
+/// The pause between two probes of the same member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// A look that the machine held up for so long says nothing about the members.
-const HELD_UP: Duration = Duration::from_millis(300);
+/// A round of probes is discarded if the machine stalled for this long.
+const STALL_LIMIT: Duration = Duration::from_millis(300);
 
-/// Looks all the time.
+/// Samples readiness in the background.
 pub struct Watch {
     stop: Arc<AtomicBool>,
     told: JoinHandle<i64>,
     own: JoinHandle<i64>,
 }
 
-/// The fewest ready members that were seen at once.
+/// The lowest number of ready members that was observed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lowest {
-    /// In the status.
+    /// According to the cluster status.
     pub told: i64,
-    /// By the members' own word.
+    /// According to the members' `/readyz` endpoints.
     pub own: i64,
 }
 
 impl fmt::Display for Lowest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at least {} ready by the status and {} by their own word", self.told, self.own)
+        write!(
+            f,
+            "at least {} ready according to the status and {} according to /readyz",
+            self.told, self.own
+        )
     }
 }
 
 impl Watch {
-    /// Begins to look.
+    /// Starts sampling.
     pub fn begin(up: &Up) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let told = {
@@ -70,48 +74,48 @@ impl Watch {
         Self { stop, told, own }
     }
 
-    /// Ends it.
+    /// Stops sampling and returns the lowest counts.
     pub fn lowest(self) -> Lowest {
         self.stop.store(true, Ordering::Relaxed);
         Lowest { told: self.told.join().unwrap(), own: self.own.join().unwrap() }
     }
 }
 
-/// The lowest number that a look sees, of all that see something.
+/// Spawns a thread that returns the lowest sample. Samples that are `None` are ignored.
 fn lowest(
     stop: &Arc<AtomicBool>,
-    rest: Duration,
-    mut look: impl FnMut() -> Option<i64> + Send + 'static,
+    interval: Duration,
+    mut sample: impl FnMut() -> Option<i64> + Send + 'static,
 ) -> JoinHandle<i64> {
     let stopped = Arc::clone(stop);
     std::thread::spawn(move || {
         let mut lowest = i64::MAX;
         while !stopped.load(Ordering::Relaxed) {
-            lowest = lowest.min(look().unwrap_or(i64::MAX));
-            std::thread::sleep(rest);
+            lowest = lowest.min(sample().unwrap_or(i64::MAX));
+            std::thread::sleep(interval);
         }
         lowest
     })
 }
 
-/// How many members call themselves ready, all asked at once; `None` when the machine held the look up.
+/// Probes all members concurrently and counts the ready ones. Returns `None` if the machine stalled.
 fn ready(urls: &[String]) -> Option<i64> {
     std::thread::scope(|scope| {
-        let answers: Vec<_> = urls.iter().map(|url| scope.spawn(|| says_ready(url))).collect();
-        let mut held_up = Duration::ZERO;
+        let answers: Vec<_> = urls.iter().map(|url| scope.spawn(|| reports_ready(url))).collect();
+        let mut stalled = Duration::ZERO;
         while !answers.iter().all(std::thread::ScopedJoinHandle::is_finished) {
             let began = Instant::now();
             std::thread::sleep(Duration::from_millis(5));
-            held_up = held_up.max(began.elapsed());
+            stalled = stalled.max(began.elapsed());
         }
         let ready = answers.into_iter().map(|one| i64::from(one.join().unwrap())).sum();
-        (held_up < HELD_UP).then_some(ready)
+        (stalled < STALL_LIMIT).then_some(ready)
     })
 }
 
-/// What a member says that is asked again for some time: reads fail everywhere while leadership moves, and on a busy machine
-/// until the next election.
-fn says_ready(url: &str) -> bool {
+/// Returns whether a member reports ready within a few attempts. Reads fail on every member during a
+/// leadership transfer, and on a busy machine until the next election.
+fn reports_ready(url: &str) -> bool {
     (0..TRIES).any(|number| {
         if number > 0 {
             std::thread::sleep(RETRY_INTERVAL);
@@ -120,7 +124,7 @@ fn says_ready(url: &str) -> bool {
     })
 }
 
-/// Where the members there are tell whether they are ready. A member keeps its ports, so each is looked up once.
+/// Returns the `/readyz` URLs of the current members. The URLs are cached, because ports never change.
 fn members(dir: &Path, known: &mut BTreeMap<OsString, String>) -> Vec<String> {
     let names = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
     let there = names.filter(|name| !name.to_string_lossy().starts_with('.'));

@@ -1,4 +1,4 @@
-//! Which rows of the classifier's table real etcd was brought to say.
+//! Tracks which rows of the error classification table a real etcd has produced.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,21 @@ use quorate::{
     plan::version::Minor,
 };
 
-/// Stands for the member in a failure of a call that the product does not make, such as a put.
+/// The member name in the failure of a call that the product never makes, such as a put.
 const FOREIGN: &str = "foreign";
 
-/// The rows that were brought about, with the words that did it.
+/// The rows that were produced, each with the first error that matched.
 pub struct Seen {
     pub minor: Minor,
     rows: BTreeMap<usize, String>,
 }
 
 impl Seen {
-    /// Nothing seen yet.
     pub fn new(minor: Minor) -> Self {
         Self { minor, rows: BTreeMap::new() }
     }
 
-    /// Notes a failure of a client's call, and gives its class.
+    /// Records a failed call and returns its class.
     pub fn note(&mut self, failure: &Failure) -> Class {
         let fits = |row: &Row| match row.sign {
             Sign::Says(text) => failure.code.is_some() && failure.message == text,
@@ -39,29 +38,29 @@ impl Seen {
                 && fits(row)
         });
         let asked = if failure.member == FOREIGN { "another call, classed as" } else { "the call" };
-        let code = failure.code.map_or("not etcd's answer".to_owned(), |code| format!("{code:?}"));
+        let code = failure.code.map_or("no status from etcd".to_owned(), |code| format!("{code:?}"));
         let words = format!("{asked} {}: {} ({code})", failure.call.name(), failure.message);
         self.rows.entry(row.expect("a row of the table")).or_insert(words);
         failure.class
     }
 
-    /// Notes what etcd said to another call of etcd-client's, as if it had been said to `call`.
+    /// Records the error of a raw etcd-client call as if `call` had returned it.
     pub fn note_raw(&mut self, call: Call, error: &etcd_client::Error) -> Class {
         let etcd_client::Error::GRpcStatus(status) = error else { panic!("{error}") };
         if std::error::Error::source(status).is_some() {
-            // The connection broke: no answer of etcd.
+            // This is a transport error, not a response from etcd.
             return Class::Ambiguous;
         }
         let answer = Answer::Said { code: status.code(), message: status.message() };
         self.note(&Failure::new(call, FOREIGN, answer, String::new()))
     }
 
-    /// Prints the table and checks that only those rows are missing that have a reason to.
+    /// Prints the table and asserts that every missing row has a known reason.
     pub fn settle(&self) {
         let mut missing = Vec::new();
         for (index, row) in TABLE.iter().enumerate() {
             let name = format!("{:?} {:?}", row.scope, row.sign);
-            match (self.rows.get(&index), excuse(row, self.minor)) {
+            match (self.rows.get(&index), reason_not_produced(row, self.minor)) {
                 (Some(words), _) => println!("etcd {}: produced {name} by {words}", self.minor),
                 (None, Some(reason)) => println!("etcd {}: not produced {name}: {reason}", self.minor),
                 (None, None) => missing.push(name),
@@ -72,32 +71,30 @@ impl Seen {
     }
 }
 
-/// Why a row may be missing from what real etcd was brought to say.
-fn excuse(row: &Row, minor: Minor) -> Option<&'static str> {
+/// Returns the reason why the tests may fail to produce a row with a real etcd.
+fn reason_not_produced(row: &Row, minor: Minor) -> Option<&'static str> {
     let read = row.scope == Scope::Reads;
     match row.sign {
-        Sign::Codes(_) | Sign::Otherwise => Some("it is for texts that no known version says"),
-        Sign::Nonsense => Some("it takes another program on the port: see the tests without etcd"),
+        Sign::Codes(_) | Sign::Otherwise => Some("fallback for messages that no known version returns"),
+        Sign::Nonsense => Some("needs another server on the port; covered by the tests without etcd"),
         Sign::Says(text) if text.ends_with("has been compacted") => {
-            Some("a compaction answers with its own hash")
+            Some("etcd returns the hash of the compaction instead")
         }
-        Sign::Says("too many requests") => Some("it takes five thousand requests in flight"),
+        Sign::Says("too many requests") => Some("needs 5,000 requests in flight"),
         Sign::Says("server stopped") => {
-            Some("a call must be under way as a member stops, and its connection outlive it")
+            Some("needs a call in flight while the member stops, on a connection that outlives the member")
         }
-        Sign::Says("leader changed") if !read => Some("only linearizable reads are told so"),
-        Sign::Says("leader changed") => Some("a read must be under way at the moment of an election"),
-        Sign::Says("raft: stopped") if read => {
-            Some("a read that needs raft must be under way as the member stops")
-        }
-        Sign::Says("raft: stopped") => Some("a put must be under way at the moment a member is removed"),
+        Sign::Says("leader changed") if !read => Some("returned only for linearizable reads"),
+        Sign::Says("leader changed") => Some("needs a read in flight during an election"),
+        Sign::Says("raft: stopped") if read => Some("needs a raft read in flight while the member stops"),
+        Sign::Says("raft: stopped") => Some("needs a put in flight while the member is removed"),
         Sign::Says("raft proposal dropped") if read => {
-            Some("reads of alarms are as a rule answered after it")
+            Some("alarm reads usually complete after the leadership transfer")
         }
-        Sign::Says("no leader") if read => Some("only a promotion is told so"),
-        Sign::Says("no inflight downgrade job") if minor != Minor::V3_5 => Some("only 3.5 says so"),
+        Sign::Says("no leader") if read => Some("returned only for a promotion"),
+        Sign::Says("no inflight downgrade job") if minor != Minor::V3_5 => Some("returned only by 3.5"),
         Sign::Says("cluster has a downgrade job in progress") if minor == Minor::V3_5 => {
-            Some("no version below it is one of Quorate's")
+            Some("Quorate supports no older version to downgrade to")
         }
         _ => None,
     }

@@ -1,8 +1,8 @@
-//! The part of an API server's verdict that is not CEL: types, required and unknown fields, bounds.
+//! The part of an API server's validation that is not CEL: types, required and unknown fields, and bounds.
 
 use serde_json::Value;
 
-/// What a server would say of a value; empty when it would take it. Knows only what the definition uses.
+/// Returns the errors that an API server would report for a value. Supports only the keywords of the CRD.
 pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
     if value.is_null() && (schema["nullable"] == true || schema.get("default").is_some()) {
         return Vec::new();
@@ -10,7 +10,7 @@ pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
     let mut found = Vec::new();
     if schema["x-kubernetes-int-or-string"] == true {
         if !value.is_i64() && !value.is_string() {
-            found.push(format!("{path}: neither a number nor a text"));
+            found.push(format!("{path}: not an integer or a string"));
         }
         return found;
     }
@@ -20,14 +20,14 @@ pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
         Some("string") => value.is_string(),
         Some("boolean") => value.is_boolean(),
         Some("integer") => value.is_i64(),
-        other => panic!("{path}: the schema has type {other:?}, which this check does not know"),
+        other => panic!("{path}: unsupported schema type {other:?}"),
     };
     if !fits {
         return vec![format!("{path}: not of type {}", schema["type"])];
     }
     let mut bound = |key: &str, size: usize| {
         if schema[key].as_u64().is_some_and(|limit| size as u64 > limit) {
-            found.push(format!("{path}: beyond {key}"));
+            found.push(format!("{path}: exceeds {key}"));
         }
     };
     bound("maxLength", value.as_str().map_or(0, |text| text.chars().count()));
@@ -43,7 +43,7 @@ pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
         let properties = &schema["properties"];
         match (properties.get(name), schema.get("additionalProperties")) {
             (Some(schema), _) | (None, Some(schema)) => found.extend(check(schema, &path, field)),
-            // The definition leaves metadata to the server.
+            // Objects without listed properties, such as metadata, are not checked.
             (None, None) if schema.get("properties").is_none() => {}
             (None, None) => found.push(format!("{path}: unknown")),
         }
@@ -54,7 +54,7 @@ pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
     found
 }
 
-/// The value without nulls, which CEL treats as absent.
+/// Returns the value without null fields, which CEL treats as absent.
 pub fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {

@@ -1,6 +1,6 @@
-//! Runs the blocks of a page in one shell, as a reader would, and compares what they print with what the page says.
+//! Runs the code blocks of a manual page in one shell and compares their output with the page.
 
-#![allow(dead_code, reason = "every test program that has this module uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only part of this module")]
 
 use std::{
     ffi::OsString,
@@ -14,17 +14,17 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::pages::{Block, Page};
 
-/// What a page runs in.
+/// The environment in which a page runs.
 pub struct Shell {
-    /// The folder that it begins in.
+    /// The initial working directory.
     pub folder: PathBuf,
-    /// Folders with programs, before those of `PATH`.
+    /// Directories to prepend to `PATH`.
     pub programs: Vec<PathBuf>,
-    /// Texts of the page that stand for something else here, such as ports.
+    /// Text replacements to apply to the page, such as ports.
     pub instead: Vec<(String, String)>,
-    /// How long all blocks may take; a machine that is busy takes several times of what a quiet one does.
+    /// The timeout for all blocks together. A busy machine takes several times as long as an idle one.
     pub limit: Duration,
-    /// Variables of the environment.
+    /// Additional environment variables.
     pub variables: Vec<(&'static str, OsString)>,
 }
 
@@ -32,7 +32,7 @@ pub struct Shell {
 const MARK: &str = "=== block at line ";
 
 impl Shell {
-    /// Runs all blocks of a page that are to be run. Whatever they started ends with them.
+    /// Runs the page's `sh run` blocks, then kills every process that they started.
     pub fn run(&self, page: &Page) {
         let blocks = page.blocks();
         let (script, log) = (self.folder.join("page.sh"), self.folder.join("page.log"));
@@ -60,17 +60,20 @@ impl Shell {
             }
             std::thread::sleep(Duration::from_millis(50));
         };
-        self.end_all();
+        self.kill_all();
         let _ = child.wait();
-        let said = fs::read_to_string(&log).unwrap_or_default();
+        let transcript = fs::read_to_string(&log).unwrap_or_default();
         let name = page.path.display();
-        assert!(status.is_some_and(|status| status.success()), "{name}: ended with {status:?}\n{said}");
-        self.compare(page, &blocks, &said);
+        assert!(
+            status.is_some_and(|status| status.success()),
+            "{name}: exit status {status:?}\n{transcript}"
+        );
+        self.compare(page, &blocks, &transcript);
     }
 
-    /// One script of all blocks; each tells its line first, so that its output can be found.
+    /// Joins the blocks into one script. Each block first prints its line number to delimit its output.
     fn script(&self, blocks: &[Block]) -> String {
-        // The session is a group of its own, by which everything that was started is found again.
+        // The shell leads its own process group, so its PID identifies everything that it starts.
         let mut script = "echo $$ >page.pid\n".to_owned();
         for block in blocks.iter().filter(|one| one.info == "sh run") {
             let text = self.replaced(&block.text);
@@ -83,8 +86,8 @@ impl Shell {
         self.instead.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
     }
 
-    /// Ends what the page left running.
-    fn end_all(&self) {
+    /// Kills the processes that the page left running.
+    fn kill_all(&self) {
         let pid = fs::read_to_string(self.folder.join("page.pid")).unwrap_or_default();
         if let Some(group) = pid.trim().parse().ok().and_then(Pid::from_raw) {
             let _ = kill_process_group(group, Signal::KILL);
@@ -96,7 +99,7 @@ impl Shell {
         }
     }
 
-    fn compare(&self, page: &Page, blocks: &[Block], said: &str) {
+    fn compare(&self, page: &Page, blocks: &[Block], transcript: &str) {
         let mut compared = blocks.iter();
         while let Some(block) = compared.next() {
             if block.info != "sh run" {
@@ -106,22 +109,24 @@ impl Shell {
                 continue;
             };
             let begin = format!("{MARK}{}\n", block.line);
-            let printed = said.split(&begin).nth(1).unwrap().split(MARK).next().unwrap();
-            let lines: Vec<String> = printed.lines().map(squeezed).collect();
-            for wanted in self.replaced(&shown.text).lines().map(squeezed).filter(|one| !one.is_empty()) {
-                let found = lines.iter().any(|line| fits(line, &wanted));
+            let printed = transcript.split(&begin).nth(1).unwrap().split(MARK).next().unwrap();
+            let lines: Vec<String> = printed.lines().map(normalize_spaces).collect();
+            for wanted in
+                self.replaced(&shown.text).lines().map(normalize_spaces).filter(|one| !one.is_empty())
+            {
+                let found = lines.iter().any(|line| matches_pattern(line, &wanted));
                 assert!(found, "{}:{}: {wanted:?} is not in\n{printed}", page.path.display(), shown.line);
             }
         }
     }
 }
 
-fn squeezed(line: &str) -> String {
+fn normalize_spaces(line: &str) -> String {
     line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Whether a line has all parts of what is wanted, one after the other; `…` is anything.
-fn fits(line: &str, wanted: &str) -> bool {
+/// Returns whether a line contains the parts of a pattern in order. `…` matches any text.
+fn matches_pattern(line: &str, wanted: &str) -> bool {
     let mut rest = line;
     wanted.split('…').map(str::trim).all(|part| match rest.find(part) {
         Some(at) => {
@@ -132,7 +137,7 @@ fn fits(line: &str, wanted: &str) -> bool {
     })
 }
 
-/// A folder with links to programs, under the names that the page calls them by.
+/// Creates a directory of symlinks to binaries, under the names that the page uses.
 pub fn programs(folder: &Path, all: &[(&str, &Path)]) -> PathBuf {
     let programs = folder.join("programs");
     fs::create_dir_all(&programs).unwrap();

@@ -1,4 +1,4 @@
-//! The files of the project, and the programs that are run over them.
+//! Access to the files of the repository, and to the tools that process them.
 
 use std::{
     collections::BTreeMap,
@@ -13,23 +13,23 @@ use serde_json::Value;
 /// Objects by kind, namespace and name.
 pub type Objects = BTreeMap<(String, String, String), Value>;
 
-/// A path in the project.
+/// Returns the absolute path of a file in the repository.
 pub fn path(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
 }
 
-/// A file of the project.
+/// Reads a file in the repository.
 pub fn read(relative: &str) -> String {
     fs::read_to_string(path(relative)).unwrap_or_else(|error| panic!("{relative}: {error}"))
 }
 
-/// Runs a program in the project's folder.
+/// Runs a program in the repository root.
 pub fn run(program: &Path, arguments: &[&str]) -> Output {
     let output = Command::new(program).args(arguments).current_dir(env!("CARGO_MANIFEST_DIR")).output();
     output.unwrap_or_else(|error| panic!("{}: {error}", program.display()))
 }
 
-/// What a program printed on standard output, or, when it failed, what it complained about.
+/// Returns the stdout of a successful command, or the stderr of a failed command as the error.
 pub fn said(output: &Output) -> Result<String, String> {
     match output.status.success() {
         true => Ok(String::from_utf8(output.stdout.clone()).unwrap()),
@@ -37,13 +37,13 @@ pub fn said(output: &Output) -> Result<String, String> {
     }
 }
 
-/// The path of a developer tool, which `scripts/tool` installs if necessary.
+/// Returns the path of a developer tool, which `scripts/tool` installs if necessary.
 pub fn tool(name: &str) -> PathBuf {
     let found = said(&run(&path("scripts/tool"), &[name]));
     PathBuf::from(found.unwrap_or_else(|error| panic!("this test needs {name}: {error}")).trim())
 }
 
-/// The objects of a manifest, each of which must be there once.
+/// Parses the objects of a manifest. Panics on a duplicate.
 pub fn objects(manifest: &str) -> Objects {
     let mut all = Objects::new();
     for document in yaml::documents(manifest) {
@@ -54,12 +54,12 @@ pub fn objects(manifest: &str) -> Objects {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let metadata = &object["metadata"];
         let key = (text(&object["kind"]), text(&metadata["namespace"]), text(&metadata["name"]));
-        assert!(all.insert(key.clone(), object).is_none(), "{key:?} is there twice");
+        assert!(all.insert(key.clone(), object).is_none(), "duplicate object {key:?}");
     }
     all
 }
 
-/// The one object of a kind.
+/// Returns the object of a kind. Panics unless there is exactly one.
 pub fn only<'a>(objects: &'a Objects, kind: &str) -> &'a Value {
     let found: Vec<_> = objects.iter().filter(|((one, ..), _)| one == kind).collect();
     assert_eq!(found.len(), 1, "objects of kind {kind}");

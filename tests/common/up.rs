@@ -1,4 +1,4 @@
-//! A cluster run by the real `quorate up`, in a temporary folder.
+//! A cluster run by the real `quorate up` in a temporary directory.
 
 use std::{
     collections::BTreeMap,
@@ -15,20 +15,20 @@ use tempfile::TempDir;
 
 use super::{etcd::Binary, ports::PortRange};
 
-/// TLS has tests of its own; the others compare plain figures, and need no certificates for that.
-const IN_PLAIN_TEXT: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
+/// TLS has its own tests. The other tests disable it, so that their clients need no certificates.
+const TLS_DISABLED: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
 /// A cluster under `quorate up`. Everything is killed and deleted when it is dropped.
 pub struct Up {
-    /// The `quorate` that runs it: the one of this tree, unless a benchmark compares it with another build.
+    /// The `quorate` binary. A benchmark can substitute another build for comparison.
     pub program: PathBuf,
     pub binary: Binary,
-    /// Further programs that it knows.
+    /// Additional etcd binaries to pass to `up`.
     pub others: Vec<Binary>,
     pub port: u16,
-    /// What `up`, its members and the commands beside it find in their environment.
+    /// Environment variables for `up`, its members and the other commands.
     pub environment: Vec<(String, String)>,
-    /// Held until all is killed.
+    /// Stays reserved until every process has been killed.
     _ports: PortRange,
     folder: TempDir,
     child: Option<Child>,
@@ -42,7 +42,7 @@ impl Up {
         up
     }
 
-    /// Writes a manifest and starts nothing.
+    /// Writes a manifest without starting `up`.
     pub fn prepare(binary: &Binary, size: u8) -> Self {
         let ports = PortRange::claim();
         let up = Self {
@@ -60,15 +60,15 @@ impl Up {
         up
     }
 
-    /// Replaces the manifest; `spec` is YAML in flow style, and of a cluster in plain text unless it speaks of TLS.
+    /// Replaces the manifest. `spec` is flow-style YAML. TLS is disabled unless `spec` has a `tls` field.
     pub fn write_manifest(&self, spec: &str) {
         match spec.strip_suffix('}').filter(|spec| !spec.contains("tls: ")) {
-            Some(spec) => self.write_spec(&format!("{spec}, {IN_PLAIN_TEXT}}}")),
+            Some(spec) => self.write_spec(&format!("{spec}, {TLS_DISABLED}}}")),
             None => self.write_spec(spec),
         }
     }
 
-    /// Replaces the manifest by one with exactly this spec.
+    /// Replaces the manifest, using `spec` unchanged.
     pub fn write_spec(&self, spec: &str) {
         let text = format!(
             "# A comment that stays.\napiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {spec}\n"
@@ -76,7 +76,8 @@ impl Up {
         fs::write(self.dir().join("cluster.yaml"), text).unwrap();
     }
 
-    /// Replaces the manifest at once: three members under TLS with these fields, and documents beside them.
+    /// Atomically replaces the manifest with a three-member spec that has the given fields, followed by the
+    /// documents in `beside`. TLS is not disabled.
     pub fn apply(&self, fields: &str, beside: &str) {
         let text = format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3, version: {}, {fields}}}\n{beside}",
@@ -86,17 +87,17 @@ impl Up {
         fs::rename(self.dir().join("new.yaml"), self.dir().join("cluster.yaml")).unwrap();
     }
 
-    /// Starts `up` on the folder, as a person would.
+    /// Starts `up` on the cluster directory.
     pub fn run(&mut self) {
         self.run_with(&[]);
     }
 
-    /// The same with further arguments.
+    /// Starts `up` with additional arguments.
     pub fn run_with(&mut self, more: &[&str]) {
         self.run_logging(more, None);
     }
 
-    /// The same, with another level of its log.
+    /// Starts `up` with additional arguments and a `RUST_LOG` filter.
     pub fn run_logging(&mut self, more: &[&str], level: Option<&str>) {
         let log = File::options().create(true).append(true).open(self.log_path()).unwrap();
         let child = Command::new(&self.program)
@@ -117,7 +118,7 @@ impl Up {
         self.child = Some(child);
     }
 
-    /// The first port that its members may get.
+    /// Returns the first port that can be assigned to a member.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -134,23 +135,23 @@ impl Up {
         self.folder.path().join("up.log")
     }
 
-    /// What `up` printed so far.
+    /// Returns the output of `up` so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// The pid of `up`.
+    /// Returns the PID of `up`.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("`up` runs").id()
     }
 
-    /// Runs another command of quorate on the folder.
+    /// Runs another `quorate` command on the cluster directory.
     pub fn command(&self, arguments: &[&str]) -> Output {
         let mut command = prepared(arguments, Some(&self.dir()));
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).output().unwrap()
     }
 
-    /// A command on the folder, for what goes on until it is stopped.
+    /// Returns a command on the cluster directory without running it, for long-running commands.
     pub fn prepared(&self, arguments: &[&str]) -> Command {
         prepared(arguments, Some(&self.dir()))
     }
@@ -163,7 +164,7 @@ impl Up {
         text
     }
 
-    /// The status that `up` wrote last; empty before the first.
+    /// Returns the latest status that `up` wrote, or an empty status if there is none yet.
     pub fn status(&self) -> ClusterStatus {
         read_status(&self.dir())
     }
@@ -189,7 +190,8 @@ impl Up {
         all.map(|one| one.name).collect()
     }
 
-    /// Waits until the status is as wanted; says how long it took, and shows everything when it does not come.
+    /// Waits until the status satisfies `done`, and returns the elapsed time. On a timeout, panics with the
+    /// status and the log.
     pub fn wait(&self, what: &str, limit: Duration, done: impl Fn(&ClusterStatus) -> bool) -> Duration {
         let began = Instant::now();
         loop {
@@ -199,7 +201,7 @@ impl Up {
             }
             assert!(
                 began.elapsed() < limit,
-                "{what}: not within {limit:?}; the status is\n{}\nand `up` said\n{}",
+                "timed out after {limit:?} waiting for: {what}\nstatus:\n{}\noutput of `up`:\n{}",
                 serde_json::to_string_pretty(&status).unwrap(),
                 self.log()
             );
@@ -207,14 +209,14 @@ impl Up {
         }
     }
 
-    /// Waits until the whole spec is applied with this many members.
+    /// Waits until the spec is fully applied and `size` members are ready.
     pub fn wait_ready(&self, size: i64) -> Duration {
         self.wait(&format!("{size} ready members"), Duration::from_secs(180), |status| {
             status.size == size && status.ready_members == size && status.is("Ready")
         })
     }
 
-    /// The pid of a member's process.
+    /// Returns the PID of a member's process.
     pub fn member_pid(&self, name: &str) -> Option<i32> {
         let text = fs::read_to_string(self.member_dir(name).join("pid")).ok()?;
         text.lines().find_map(|line| line.strip_prefix("pid: "))?.trim().parse().ok()
@@ -223,14 +225,14 @@ impl Up {
     /// Sends a signal to a member's process.
     pub fn signal_member(&self, name: &str, signal: Signal) {
         let pid = Pid::from_raw(self.member_pid(name).expect("a pid")).expect("a pid");
-        kill_process(pid, signal).expect("a living process");
+        kill_process(pid, signal).expect("a running process");
     }
 
     pub fn delete_data(&self, name: &str) {
         fs::remove_dir_all(self.member_dir(name).join("data")).unwrap();
     }
 
-    /// `kill -9` of `up`; its members live on.
+    /// Kills `up` with SIGKILL. The members keep running.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
@@ -238,19 +240,19 @@ impl Up {
         }
     }
 
-    /// Ctrl-C: `up` stops its members and ends. Answers its exit code.
+    /// Sends SIGINT, which makes `up` stop its members and exit. Returns the exit code.
     pub fn interrupt(&mut self) -> Option<i32> {
         let mut child = self.child.take().expect("`up` runs");
         kill_process(Pid::from_child(&child), Signal::INT).unwrap();
         child.wait().unwrap().code()
     }
 
-    /// Waits for `up` to end by itself.
+    /// Waits for `up` to exit on its own, and returns the exit code.
     pub fn join(&mut self) -> Option<i32> {
         self.child.take().expect("`up` runs").wait().unwrap().code()
     }
 
-    /// All etcd processes that belong to the folder.
+    /// Returns the PIDs of the cluster's etcd processes.
     pub fn processes(&self) -> Vec<i32> {
         processes_below(&self.dir())
     }
@@ -267,13 +269,13 @@ impl Drop for Up {
     }
 }
 
-/// The `quorate` that cargo built, unless a benchmark is given another one, such as that of the image.
+/// Returns the `quorate` binary that cargo built, unless `QUORATE_BENCH_PROGRAM` names another one.
 pub fn program() -> PathBuf {
     std::env::var_os("QUORATE_BENCH_PROGRAM")
         .map_or_else(|| env!("CARGO_BIN_EXE_quorate").into(), PathBuf::from)
 }
 
-/// Runs quorate with arguments, on a folder if one is given.
+/// Runs `quorate`, on the cluster directory `dir` if one is given.
 pub fn command(arguments: &[&str], dir: Option<&Path>) -> Output {
     prepared(arguments, dir).output().unwrap()
 }
@@ -287,16 +289,17 @@ fn prepared(arguments: &[&str], dir: Option<&Path>) -> Command {
     command
 }
 
-/// What was read last in each folder, and what that means: tests look many times a second, and parsing takes a millisecond.
-static READ: Mutex<BTreeMap<PathBuf, (String, ClusterStatus)>> = Mutex::new(BTreeMap::new());
+/// The latest status text and its parsed form, by directory. Tests poll many times per second, and parsing
+/// takes a millisecond.
+static STATUS_CACHE: Mutex<BTreeMap<PathBuf, (String, ClusterStatus)>> = Mutex::new(BTreeMap::new());
 
-/// The status in a cluster's folder; empty before the first.
+/// Returns the status in a cluster directory, or an empty status if there is none yet.
 pub fn read_status(dir: &Path) -> ClusterStatus {
     let text = fs::read_to_string(dir.join("status.yaml")).unwrap_or_default();
     if text.is_empty() {
         return ClusterStatus::default();
     }
-    let mut read = READ.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut read = STATUS_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, status)) = read.get(dir).filter(|(known, _)| *known == text) {
         return status.clone();
     }
@@ -305,7 +308,7 @@ pub fn read_status(dir: &Path) -> ClusterStatus {
     status
 }
 
-/// The pids of processes whose data folder lies below a folder.
+/// Returns the PIDs of the processes whose `--data-dir` is under `dir`.
 pub fn processes_below(dir: &Path) -> Vec<i32> {
     let flag = format!("--data-dir={}", dir.display());
     let all = fs::read_dir("/proc").unwrap().flatten();

@@ -1,18 +1,18 @@
-//! EtcdUsers, good and bad.
+//! Valid and invalid EtcdUser manifests.
 
-/// A document for a user of the cluster `demo`.
+/// Returns the manifest of a user of the cluster `demo`.
 pub fn user(name: &str, access: &str) -> String {
     format!(
         "---\napiVersion: quorate.dev/v1alpha1\nkind: EtcdUser\nmetadata: {{name: {name}}}\nspec: {{cluster: demo, access: [{access}]}}\n"
     )
 }
 
-/// So many, each with a prefix of its own.
+/// Returns the manifests of `count` users, each with its own prefix.
 pub fn many(count: usize) -> String {
     (0..count).map(|n| user(&format!("user{n}"), &format!("{{prefix: /{n}/, may: ReadWrite}}"))).collect()
 }
 
-/// Those that are refused with and without an API server, and words of the cause.
+/// Returns users that both Quorate and the API server reject, each with a fragment of the error.
 pub fn refused() -> [(String, &'static str); 9] {
     let some = "{prefix: /a/, may: Read}";
     [
@@ -20,9 +20,9 @@ pub fn refused() -> [(String, &'static str); 9] {
         (user("quorate-operator", some), "are reserved"),
         (user("demo-bcdfg", some), "are reserved"),
         (user("a", "{prefix: /a/, may: Read}, {prefix: /a/b, may: Write}"), "begins with another"),
-        (user("a", "{from: m, to: a, may: Read}"), "ends before it begins"),
-        (user("a", "{from: m, may: Read}"), "either prefix, or from and to"),
-        (user("a", "{may: Read}"), "either prefix, or from and to"),
+        (user("a", "{from: m, to: a, may: Read}"), "the key range is empty"),
+        (user("a", "{from: m, may: Read}"), "either prefix, or both from and to"),
+        (user("a", "{may: Read}"), "either prefix, or both from and to"),
         (user("a", "{prefix: a, may: All}"), "ReadWrite"),
         (user("a", ""), "access"),
     ]

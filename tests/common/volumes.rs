@@ -1,22 +1,22 @@
-//! The volumes of a test cluster on this machine: folders of hostPath, which are made for root and ignore fsGroup.
+//! The volumes of the local test cluster are hostPath directories, which belong to root and ignore fsGroup.
 
 use std::{fs, os::unix::fs::PermissionsExt, sync::Once, time::Duration};
 
-/// Where the test cluster keeps them.
-const FOLDER: &str = "/tmp/hostpath_pv";
+/// The directory in which the test cluster creates volumes.
+const VOLUME_DIR: &str = "/tmp/hostpath_pv";
 
-/// Lets any user write to them as they appear, as volumes of a real class do for the group of the Pod. Nothing happens
-/// where there are none.
+/// Starts a thread that makes each new volume world-writable, as a substitute for the fsGroup support of a
+/// real StorageClass. Has no effect on a machine without such volumes.
 pub fn keep_open() {
     static BEGUN: Once = Once::new();
     BEGUN.call_once(|| {
         std::thread::spawn(|| {
             loop {
-                for entry in fs::read_dir(FOLDER).into_iter().flatten().flatten() {
+                for entry in fs::read_dir(VOLUME_DIR).into_iter().flatten().flatten() {
                     let closed =
                         entry.metadata().is_ok_and(|meta| meta.permissions().mode() & 0o777 == 0o750);
                     if closed {
-                        // It may be deleted at this very moment.
+                        // The volume may be deleted concurrently.
                         let _ = fs::set_permissions(entry.path(), fs::Permissions::from_mode(0o777));
                     }
                 }

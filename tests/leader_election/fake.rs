@@ -1,4 +1,4 @@
-//! An API server that knows one Lease, in memory, behind links that can be bad in every way a network and a server can.
+//! A fake API server that stores one Lease in memory, with client links that inject faults.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -33,14 +33,14 @@ impl Rng {
     }
 }
 
-/// How a link treats calls.
+/// How a link treats requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     Good,
-    /// A third of the calls meet a fault.
+    /// A third of the requests fail.
     Flaky,
-    /// Nothing gets through, and nothing is said about it.
-    Away,
+    /// Every request hangs without an error.
+    Unreachable,
 }
 
 #[derive(Debug, Default)]
@@ -50,11 +50,10 @@ struct Store {
     calls: u64,
 }
 
-/// The server.
 #[derive(Debug, Clone, Default)]
 pub struct Server(Arc<Mutex<Store>>);
 
-/// The way of one client to the server.
+/// The connection of one client to the server.
 #[derive(Debug, Clone)]
 pub struct Link {
     mode: Arc<Mutex<Mode>>,
@@ -97,7 +96,7 @@ impl Server {
         self.0.lock().unwrap().calls
     }
 
-    /// Someone deletes the Lease.
+    /// Deletes the Lease, as an administrator might.
     pub fn delete(&self) {
         self.0.lock().unwrap().lease = None;
     }
@@ -108,7 +107,7 @@ impl Server {
         let pause = link.rng().millis(1, 30);
         sleep(pause).await;
         match link.mode() {
-            Mode::Away => return std::future::pending().await,
+            Mode::Unreachable => return std::future::pending().await,
             Mode::Good => {}
             Mode::Flaky => {
                 let (fault, late) = {
@@ -119,7 +118,7 @@ impl Server {
                     0 => return Ok(status(500, "InternalError")),
                     1 => return Ok(status(409, "Conflict")),
                     2 => return Err("the connection was reset".into()),
-                    // Carried out, and the answer is lost: at once, or after a while of silence.
+                    // The request is applied, but the response is lost to a reset (3) or a hang (4).
                     3 => {
                         self.answer(&method, &body);
                         return Err("the connection was reset".into());
@@ -128,7 +127,7 @@ impl Server {
                         self.answer(&method, &body);
                         return std::future::pending().await;
                     }
-                    // Carried out at some time later, when nobody waits for it any more.
+                    // The request is applied late, possibly after the client has timed out.
                     5 => {
                         let server = self.clone();
                         tokio::spawn(async move {
@@ -163,7 +162,7 @@ impl Server {
             }
             ("PATCH", Some(mut lease)) => {
                 let version = &sent["metadata"]["resourceVersion"];
-                assert!(version.is_string(), "a write without a guard: {sent}");
+                assert!(version.is_string(), "a write without a resourceVersion: {sent}");
                 if *version != lease["metadata"]["resourceVersion"] {
                     return status(409, "Conflict");
                 }
@@ -172,7 +171,7 @@ impl Server {
                 }
                 store.put(lease)
             }
-            _ => panic!("the operator may only get, create and patch, and did {method}"),
+            _ => panic!("unexpected {method}: the operator may only get, create and patch"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Leader election: two never lead at once, and there is soon one who does.
+//! Tests of leader election: there is never more than one leader, and a leader is elected promptly.
 
 mod fake;
 
@@ -18,32 +18,32 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::fake::{Link, Mode, Rng, Server};
 
-/// Who leads now.
+/// Counts the current leaders and the terms that have started.
 #[derive(Debug, Clone, Default)]
-struct Board {
+struct Leaders {
     leading: Arc<AtomicUsize>,
-    reigns: Arc<AtomicUsize>,
+    terms: Arc<AtomicUsize>,
 }
 
-struct Reign(Board);
+struct Term(Leaders);
 
-impl Board {
-    fn enter(&self) -> Reign {
-        assert_eq!(self.leading.fetch_add(1, Ordering::SeqCst), 0, "two lead at once");
-        self.reigns.fetch_add(1, Ordering::SeqCst);
-        Reign(self.clone())
+impl Leaders {
+    fn enter(&self) -> Term {
+        assert_eq!(self.leading.fetch_add(1, Ordering::SeqCst), 0, "two leaders at once");
+        self.terms.fetch_add(1, Ordering::SeqCst);
+        Term(self.clone())
     }
 
     fn leading(&self) -> bool {
         self.leading.load(Ordering::SeqCst) > 0
     }
 
-    fn reigns(&self) -> usize {
-        self.reigns.load(Ordering::SeqCst)
+    fn terms(&self) -> usize {
+        self.terms.load(Ordering::SeqCst)
     }
 }
 
-impl Drop for Reign {
+impl Drop for Term {
     fn drop(&mut self) {
         self.0.leading.fetch_sub(1, Ordering::SeqCst);
     }
@@ -58,31 +58,31 @@ fn leads(metrics: &Metrics) -> bool {
     metrics.render().unwrap().contains("\nquorate_leader 1\n")
 }
 
-/// Wants to lead, leads for a while, gives back or is lost, and begins again.
-async fn candidate(server: Server, link: Link, name: String, board: Board, mut rng: Rng) {
+/// Repeatedly acquires the Lease, leads for a while, and then releases or loses the Lease.
+async fn candidate(server: Server, link: Link, name: String, leaders: Leaders, mut rng: Rng) {
     loop {
         let (mut elector, _) = elector(&server, &link, &name);
         elector.acquire().await;
         let stay = rng.millis(500, 120_000);
         let work = async {
-            let _reign = board.enter();
+            let _term = leaders.enter();
             sleep(stay).await;
         };
         if elector.lead(work).await.is_ok() {
             elector.release().await;
         }
-        let rest = rng.millis(1, 5_000);
-        sleep(rest).await;
+        let pause = rng.millis(1, 5_000);
+        sleep(pause).await;
     }
 }
 
-/// Candidates that are killed now and then, on links that get bad and good again.
+/// Simulates three hours in which candidates are killed at random and their links fail and recover.
 async fn hours_of_faults(seed: u64) {
-    let (server, board) = (Server::default(), Board::default());
+    let (server, leaders) = (Server::default(), Leaders::default());
     let links: Vec<_> = (0..3).map(|n| Link::new(seed * 100 + n)).collect();
     let mut tasks = tokio::task::JoinSet::new();
     for (n, link) in links.iter().enumerate() {
-        let (server, link, board) = (server.clone(), link.clone(), board.clone());
+        let (server, link, leaders) = (server.clone(), link.clone(), leaders.clone());
         let mut rng = Rng(seed * 1000 + n as u64);
         tasks.spawn(async move {
             loop {
@@ -90,51 +90,51 @@ async fn hours_of_faults(seed: u64) {
                     server.clone(),
                     link.clone(),
                     format!("pod-{n}"),
-                    board.clone(),
+                    leaders.clone(),
                     Rng(rng.next()),
                 );
                 let _ = timeout(rng.millis(1_000, 600_000), life).await;
-                let rest = rng.millis(1, 10_000);
-                sleep(rest).await;
+                let pause = rng.millis(1, 10_000);
+                sleep(pause).await;
             }
         });
     }
     let mut rng = Rng(seed);
     let end = Instant::now() + Duration::from_secs(3 * 3600);
     while Instant::now() < end {
-        let mode = [Mode::Good, Mode::Flaky, Mode::Flaky, Mode::Away][rng.below(4) as usize];
+        let mode = [Mode::Good, Mode::Flaky, Mode::Flaky, Mode::Unreachable][rng.below(4) as usize];
         links[rng.below(3) as usize].set(mode);
-        let rest = rng.millis(100, 20_000);
-        sleep(rest).await;
-        // A panic of a task is one of its asserts.
-        assert!(tasks.try_join_next().is_none_or(|ended| ended.is_ok()), "seed {seed}: two led at once");
+        let pause = rng.millis(100, 20_000);
+        sleep(pause).await;
+        // A task ends only if one of its assertions fails.
+        assert!(tasks.try_join_next().is_none_or(|ended| ended.is_ok()), "seed {seed}: two leaders at once");
     }
     links.iter().for_each(|link| link.set(Mode::Good));
     let mut waited = 0;
-    while !board.leading() {
+    while !leaders.leading() {
         waited += 1;
-        assert!(waited < 400, "seed {seed}: nobody leads 40 s after the faults ended");
+        assert!(waited < 400, "seed {seed}: no leader 40 s after the faults ended");
         sleep(Duration::from_millis(100)).await;
     }
     assert!(
-        server.calls() > 5_000 && board.reigns() > 50,
-        "{} calls, {} reigns",
+        server.calls() > 5_000 && leaders.terms() > 50,
+        "{} calls, {} terms",
         server.calls(),
-        board.reigns()
+        leaders.terms()
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_never_lead_at_once_whatever_becomes_of_their_calls() {
+async fn there_is_at_most_one_leader_under_faults() {
     for seed in 1..=8 {
         hours_of_faults(seed).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_is_given_back_is_taken_within_two_seconds() {
+async fn a_released_lease_is_acquired_within_two_seconds() {
     for round in 0..200 {
-        let (server, board) = (Server::default(), Board::default());
+        let (server, leaders) = (Server::default(), Leaders::default());
         let (mut first, metrics) = elector(&server, &Link::new(round), "a");
         first.acquire().await;
         assert!(leads(&metrics));
@@ -144,7 +144,7 @@ async fn a_lease_that_is_given_back_is_taken_within_two_seconds() {
             second
         });
         let work = async {
-            let _reign = board.enter();
+            let _term = leaders.enter();
             sleep(Duration::from_millis(30_000 + 7 * round)).await;
         };
         assert_eq!(first.lead(work).await, Ok(()));
@@ -161,27 +161,27 @@ async fn a_lease_that_is_given_back_is_taken_within_two_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_cannot_renew_stops_before_another_starts() {
-    let (server, board, link) = (Server::default(), Board::default(), Link::new(1));
+async fn a_leader_that_cannot_renew_stops_before_another_starts() {
+    let (server, leaders, link) = (Server::default(), Leaders::default(), Link::new(1));
     let (mut first, metrics) = elector(&server, &link, "a");
     first.acquire().await;
     let (mut second, _) = elector(&server, &Link::new(2), "b");
-    let other = board.clone();
+    let other = leaders.clone();
     let waiting = tokio::spawn(async move {
         second.acquire().await;
-        let _reign = other.enter();
+        let _term = other.enter();
         Instant::now()
     });
     let cut = Instant::now() + Duration::from_secs(30);
     let switch = link.clone();
     tokio::spawn(async move {
         tokio::time::sleep_until(cut).await;
-        switch.set(Mode::Away);
+        switch.set(Mode::Unreachable);
     });
-    let reign = board.enter();
+    let reign = leaders.enter();
     let lost = first.hold().await;
     drop(reign);
-    assert!(matches!(&lost, Lost::NotRenewed { why, .. } if why.contains("no answer")), "{lost}");
+    assert!(matches!(&lost, Lost::NotRenewed { why, .. } if why.contains("did not respond")), "{lost}");
     assert!(!leads(&metrics));
     let stopped = Instant::now();
     assert!(stopped - cut <= DEADLINE, "{:?}", stopped - cut);
@@ -191,11 +191,11 @@ async fn who_cannot_renew_stops_before_another_starts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_in_other_hands_is_lost_at_once() {
+async fn a_leader_steps_down_when_another_replica_holds_the_lease() {
     let server = Server::default();
     let (mut first, _) = elector(&server, &Link::new(1), "a");
     first.acquire().await;
-    // Who was deposed by hand finds another there, and goes.
+    // After a manual deletion of the Lease, the first replica finds another holder and steps down.
     server.delete();
     let (mut second, _) = elector(&server, &Link::new(2), "b");
     second.acquire().await;
@@ -203,13 +203,13 @@ async fn a_lease_in_other_hands_is_lost_at_once() {
     let lost = first.hold().await;
     assert_eq!(lost, Lost::Taken { lease: "default/quorate".into(), by: "b".into() });
     assert!(start.elapsed() < Duration::from_secs(3));
-    // It gives nothing back that is not its own.
+    // A replica does not release a Lease that another replica holds.
     first.release().await;
     assert_eq!(server.lease()["spec"]["holderIdentity"], "b");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_saw_a_holder_waits_out_its_term_even_if_the_lease_is_deleted() {
+async fn a_candidate_waits_out_the_term_even_if_the_lease_is_deleted() {
     let server = Server::default();
     let (link, start) = (Link::new(1), Instant::now());
     let (mut first, _) = elector(&server, &link, "a");
@@ -224,7 +224,7 @@ async fn who_saw_a_holder_waits_out_its_term_even_if_the_lease_is_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_makes_a_deleted_lease_again_and_leads_on() {
+async fn a_leader_recreates_a_deleted_lease() {
     let server = Server::default();
     let (mut first, metrics) = elector(&server, &Link::new(1), "a");
     first.acquire().await;

@@ -1,4 +1,4 @@
-//! What the operator makes of its resources on Kubernetes, as values: one whole Pod, and tables of what may change in it.
+//! Tests of the Kubernetes objects that the operator renders: one complete Pod, and tables of its variations.
 
 mod outdated_pods;
 mod services_and_claims;
@@ -15,7 +15,7 @@ use quorate::{
 };
 use serde_json::Value;
 
-/// An EtcdCluster as an API server would hand it out.
+/// Returns an EtcdCluster as an API server would return it.
 fn cluster(spec: &str) -> EtcdCluster {
     let text = format!(
         "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\n\
@@ -39,7 +39,7 @@ fn member(spec: &str) -> EtcdMember {
     member
 }
 
-fn around() -> Surroundings {
+fn surroundings() -> Surroundings {
     Surroundings {
         namespace: "tests".into(),
         cluster_domain: "cluster.local".into(),
@@ -48,13 +48,13 @@ fn around() -> Surroundings {
 }
 
 fn pod(spec: &str) -> Value {
-    serde_json::to_value(render::pod(&member(spec), false, &around()).unwrap()).unwrap()
+    serde_json::to_value(render::pod(&member(spec), false, &surroundings()).unwrap()).unwrap()
 }
 
 fn with_template(template: &Value) -> Value {
     let mut member = member("{size: 3}");
     member.spec.pod_template = Some(template.clone());
-    serde_json::to_value(render::pod(&member, false, &around()).unwrap()).unwrap()
+    serde_json::to_value(render::pod(&member, false, &surroundings()).unwrap()).unwrap()
 }
 
 fn named<'a>(list: &'a Value, name: &str) -> &'a Value {
@@ -62,40 +62,40 @@ fn named<'a>(list: &'a Value, name: &str) -> &'a Value {
 }
 
 #[test]
-fn the_whole_pod_of_the_demo() {
+fn the_demo_pod_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/pod.yaml");
-    // The golden file shows the published build, whose binary needs less room than that of a debug build.
+    // The golden file shows the release build, whose binary needs less space than a debug binary.
     let rendered = yaml::to_string(&pod("{size: 3}")).unwrap().replace("sizeLimit: 256Mi", "sizeLimit: 64Mi");
     let written = concat!(env!("CARGO_TARGET_TMPDIR"), "/pod.yaml");
     std::fs::write(written, &rendered).unwrap();
     let golden = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(golden == rendered, "{path} is not what is made now; if it should be, copy {written} there");
-    // What is there says nothing of fields that the type does not have.
+    assert!(golden == rendered, "the Pod differs from {path}; if that is intended, copy {written} there");
+    // The rendered YAML must parse as a Pod.
     yaml::from_str::<Pod>(&rendered).unwrap();
 }
 
 #[test]
-fn the_guard_is_told_who_it_is() {
+fn the_pod_passes_the_assignment_to_the_guard() {
     let spec = "{size: 3, version: 3.5.35, etcd: {snapshotCount: 7, extraArgs: {max-txn-ops: $(POD_IP)}, extraEnv: {A: $b}}}";
-    let pod = render::pod(&member(spec), true, &around()).unwrap();
+    let pod = render::pod(&member(spec), true, &surroundings()).unwrap();
     let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
     let names: Vec<_> = env.iter().map(|one| one.name.as_str()).collect();
     assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "A"]);
     assert_eq!(env[2].value.as_deref(), Some("$$b"));
-    // As Kubernetes does, which reads two of them as one.
+    // Kubernetes unescapes `$$` to `$`.
     let text = env[0].value.as_ref().unwrap().replace("$$", "$");
-    let told: Assignment = serde_json::from_str(&text).unwrap();
+    let assignment: Assignment = serde_json::from_str(&text).unwrap();
     let domain = render::peer_domain("demo", "tests", "cluster.local");
     assert_eq!(domain, "demo-peers.tests.svc.cluster.local");
-    assert_eq!(told.peer_url, PeerDomain(domain.clone()).peer_url(&told.name, Scheme::Http));
-    assert_eq!(told.client_url, format!("http://demo-x4k2p.{domain}:2379"));
-    assert_eq!((told.peers, told.uid.as_str()), (domain, "6d1c0f2e-0000-4000-8000-000000000002"));
-    assert_eq!((told.version.to_string(), told.started), ("3.5.35".into(), true));
-    assert_eq!(told.options.extra_args["max-txn-ops"], "$(POD_IP)");
+    assert_eq!(assignment.peer_url, PeerDomain(domain.clone()).peer_url(&assignment.name, Scheme::Http));
+    assert_eq!(assignment.client_url, format!("http://demo-x4k2p.{domain}:2379"));
+    assert_eq!((assignment.peers, assignment.uid.as_str()), (domain, "6d1c0f2e-0000-4000-8000-000000000002"));
+    assert_eq!((assignment.version.to_string(), assignment.started), ("3.5.35".into(), true));
+    assert_eq!(assignment.options.extra_args["max-txn-ops"], "$(POD_IP)");
 }
 
 #[test]
-fn no_template_takes_the_pod_of_a_backup_out_of_its_namespace() {
+fn a_template_cannot_move_a_backup_pod_to_another_namespace() {
     let template = "{metadata: {name: a, namespace: other, labels: {a: b}}, spec: {serviceAccountName: s3}}";
     let cluster = cluster(&format!(
         "{{size: 3, backup: {{store: {{claimName: a}}, schedule: x, podTemplate: {template}}}}}"
@@ -103,8 +103,8 @@ fn no_template_takes_the_pod_of_a_backup_out_of_its_namespace() {
     let (policy, members) = (cluster.spec.backup.as_ref().unwrap(), [&member("{size: 3}")]);
     let backup = render::scheduled_backup(&cluster, policy, jiff::Timestamp::UNIX_EPOCH);
     for pod in [
-        render::backup_pod(&backup, &members, &around()),
-        render::recorder(&cluster, policy, &members, &around()),
+        render::backup_pod(&backup, &members, &surroundings()),
+        render::recorder(&cluster, policy, &members, &surroundings()),
     ] {
         let Pod { metadata, spec, .. } = pod.unwrap().unwrap();
         assert_eq!(metadata.namespace.as_deref(), Some("tests"));

@@ -1,15 +1,15 @@
-//! By which mark a Pod is known to be out of date.
+//! Tests of how an outdated Pod is detected.
 
 use quorate::{
     api::EtcdMember,
     kubernetes::{labels, render},
 };
 
-use crate::render::{around, cluster, member};
+use crate::render::{cluster, member, surroundings};
 
 #[test]
-fn a_difference_is_what_would_be_made_otherwise() {
-    let made = member("{size: 3, podTemplate: {spec: {priorityClassName: a, nodeSelector: {b: c}}}}");
+fn differences_name_the_fields_that_need_a_new_pod() {
+    let existing = member("{size: 3, podTemplate: {spec: {priorityClassName: a, nodeSelector: {b: c}}}}");
     for (spec, expected) in [
         ("{size: 5, paused: true, podTemplate: {spec: {nodeSelector: {b: c}, priorityClassName: a}}}", None),
         (
@@ -22,7 +22,7 @@ fn a_difference_is_what_would_be_made_otherwise() {
         ),
         (
             "{size: 3, imagePullPolicy: Never, podTemplate: {spec: {priorityClassName: b, nodeSelector: {b: c}}}}",
-            Some("imagePullPolicy: Kubernetes' default → Never, podTemplate.spec.priorityClassName: a → b"),
+            Some("imagePullPolicy: Kubernetes default → Never, podTemplate.spec.priorityClassName: a → b"),
         ),
         ("{size: 3}", Some("podTemplate")),
         (
@@ -30,26 +30,26 @@ fn a_difference_is_what_would_be_made_otherwise() {
             Some("podTemplate.spec.tolerations"),
         ),
     ] {
-        assert_eq!(render::difference(&made, &cluster(spec)).as_deref(), expected, "{spec}");
+        assert_eq!(render::difference(&existing, &cluster(spec)).as_deref(), expected, "{spec}");
     }
 }
 
 #[test]
-fn the_mark_of_a_pod_follows_what_it_is_made_from() {
-    let mark = |member: &EtcdMember| render::pod_fingerprint(member);
+fn the_fingerprint_changes_only_with_the_inputs_of_the_pod() {
+    let fingerprint = |member: &EtcdMember| render::pod_fingerprint(member);
     let first = member("{size: 3}");
-    let mut told = first.clone();
-    told.spec.draining = Some("2026-11-22T15:00:00Z".into());
-    told.spec.deletion_policy = Some("Delete".into());
-    assert_eq!(mark(&first), mark(&told));
+    let mut updated = first.clone();
+    updated.spec.draining = Some("2026-11-22T15:00:00Z".into());
+    updated.spec.deletion_policy = Some("Delete".into());
+    assert_eq!(fingerprint(&first), fingerprint(&updated));
     for other in [
         "{size: 3, image: x}",
         "{size: 3, etcd: {snapshotCount: 5}}",
         "{size: 3, podTemplate: {spec: {nodeName: a}}}",
         "{size: 3, version: 3.7.3}",
     ] {
-        assert_ne!(mark(&first), mark(&member(other)), "{other}");
+        assert_ne!(fingerprint(&first), fingerprint(&member(other)), "{other}");
     }
-    let pod = render::pod(&first, true, &around()).unwrap();
-    assert_eq!(pod.metadata.annotations.unwrap()[labels::FINGERPRINT], mark(&first));
+    let pod = render::pod(&first, true, &surroundings()).unwrap();
+    assert_eq!(pod.metadata.annotations.unwrap()[labels::FINGERPRINT], fingerprint(&first));
 }

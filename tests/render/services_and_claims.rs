@@ -1,4 +1,4 @@
-//! What a cluster has beside its Pods: claims, Services and a budget.
+//! Tests of a cluster's PVCs, Services and PodDisruptionBudget.
 
 use quorate::{
     kubernetes::{labels, render},
@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::render::{cluster, member, named, pod};
 
 #[test]
-fn a_claim_is_nobodys_unless_the_spec_says_so() {
+fn a_pvc_has_an_owner_only_with_deletion_policy_delete() {
     let claim = render::claim(&member("{size: 3}")).unwrap();
     let spec = serde_json::to_value(claim.spec.unwrap()).unwrap();
     assert_eq!(
@@ -75,22 +75,26 @@ fn services_and_budget_select_the_members() {
         let spec = serde_json::to_value(budget.spec.unwrap()).unwrap();
         let expected =
             json!({"minAvailable": least, "selector": {"matchLabels": {"quorate.dev/cluster": "demo"}}});
-        assert_eq!(spec, expected, "{size} wanted, {voters} there");
+        assert_eq!(spec, expected, "size {size}, {voters} voters");
     }
 }
 
 #[test]
-fn members_without_data_hold_up_no_drain() {
+fn members_without_data_do_not_block_a_drain() {
     let policy = |cluster| render::budget(&cluster, 3).spec.unwrap().unhealthy_pod_eviction_policy;
-    assert_eq!(policy(cluster("{size: 3}")).as_deref(), Some("AlwaysAllow"), "it did not form yet");
-    assert_eq!(policy(cluster("{size: 3, bootstrap: {adopt: true}}")), None, "volumes of a former cluster");
+    assert_eq!(
+        policy(cluster("{size: 3}")).as_deref(),
+        Some("AlwaysAllow"),
+        "the cluster has not formed yet"
+    );
+    assert_eq!(policy(cluster("{size: 3, bootstrap: {adopt: true}}")), None, "adopted volumes hold data");
     let mut formed = cluster("{size: 3}");
     formed.status = Some(serde_json::from_value(json!({ "clusterId": "1a" })).unwrap());
     assert_eq!(policy(formed), None);
 }
 
 #[test]
-fn the_client_service_ends_where_every_member_listens() {
+fn the_client_service_targets_a_port_that_every_member_listens_on() {
     use Listen::{Both, Plain, Tls};
     let demo = cluster("{size: 3}");
     for (listens, usual, second) in [
@@ -142,12 +146,12 @@ fn the_client_service_takes_a_template() {
         "client.spec.ports[x].name is",
     ];
     assert_eq!(ignored.len(), places.len(), "{ignored:?}");
-    assert!(ignored.iter().zip(places).all(|(said, place)| said.contains(place)), "{ignored:?}");
+    assert!(ignored.iter().zip(places).all(|(message, place)| message.contains(place)), "{ignored:?}");
     let away =
         cluster("{size: 3, services: {client: {spec: {type: ExternalName, externalName: x, typ: y}}}}");
     let error = render::client_service(&away, &[]).unwrap_err().to_string();
     assert_eq!(
         error,
-        "spec.services.client does not do for Service demo: spec.typ is not a field that Kubernetes knows; correct it in the EtcdCluster"
+        "invalid spec.services.client for Service demo: unknown field spec.typ; fix it in the EtcdCluster"
     );
 }

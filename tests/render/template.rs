@@ -1,4 +1,4 @@
-//! What a podTemplate changes, and what stays the operator's own.
+//! Tests of what a podTemplate can change and what the operator reserves.
 
 use quorate::kubernetes::{
     error::{RenderError, Template},
@@ -6,11 +6,11 @@ use quorate::kubernetes::{
 };
 use serde_json::{Value, json};
 
-use crate::render::{around, cluster, member, named, pod, with_template};
+use crate::render::{cluster, member, named, pod, surroundings, with_template};
 
 #[test]
 fn a_template_adds_and_changes() {
-    let made = with_template(&json!({
+    let rendered = with_template(&json!({
         "metadata": {"labels": {"team": "a"}, "annotations": {"scrape": "yes"}},
         "spec": {
             "serviceAccountName": "etcd",
@@ -42,7 +42,7 @@ fn a_template_adds_and_changes() {
             ],
         },
     }));
-    let (meta, spec) = (&made["metadata"], &made["spec"]);
+    let (meta, spec) = (&rendered["metadata"], &rendered["spec"]);
     assert_eq!((&meta["labels"]["team"], &meta["annotations"]["scrape"]), (&json!("a"), &json!("yes")));
     assert_eq!(meta["labels"][labels::MEMBER], "demo-x4k2p");
     for (field, value) in [
@@ -94,8 +94,8 @@ fn a_template_adds_and_changes() {
     assert_eq!(spec["initContainers"][0]["resources"]["limits"]["memory"], "32Mi");
 }
 
-/// What may not be changed: the template, and the places that are reported.
-fn own_parts() -> Vec<(Value, &'static [&'static str])> {
+/// Returns templates that set reserved fields, each with the paths that must be reported.
+fn reserved_fields() -> Vec<(Value, &'static [&'static str])> {
     let etcd = |fields: Value| {
         let mut container = fields;
         container["name"] = "etcd".into();
@@ -164,8 +164,8 @@ fn own_parts() -> Vec<(Value, &'static [&'static str])> {
                 json!({"volumeMounts": [{"mountPath": "/var/lib/etcd/data", "name": "x"}, {"mountPath": "/etc/quorate/tls", "name": "y"}]}),
             ),
             &[
-                "volumeMounts[x] is not applied: /var/lib/etcd is",
-                "volumeMounts[y] is not applied: /etc/quorate is",
+                "volumeMounts[x] is not applied: the operator mounts a volume at /var/lib/etcd;",
+                "volumeMounts[y] is not applied: the operator mounts a volume at /etc/quorate;",
             ],
         ),
         (
@@ -176,34 +176,37 @@ fn own_parts() -> Vec<(Value, &'static [&'static str])> {
 }
 
 #[test]
-fn what_is_the_operators_own_stays_and_is_reported() {
+fn reserved_fields_are_kept_and_reported() {
     let plain = pod("{size: 3}");
-    for (template, places) in own_parts() {
+    for (template, places) in reserved_fields() {
         let ignored = render::ignored(&template);
         assert_eq!(ignored.len(), places.len(), "{template}: {ignored:?}");
-        for (said, place) in ignored.iter().zip(places) {
-            assert!(said.starts_with("spec.podTemplate.") && said.contains(place), "{said} lacks {place}");
+        for (reported, place) in ignored.iter().zip(places) {
+            assert!(
+                reported.starts_with("spec.podTemplate.") && reported.contains(place),
+                "{reported} lacks {place}"
+            );
         }
-        let mut made = with_template(&template);
-        made["metadata"]["annotations"] = plain["metadata"]["annotations"].clone();
-        assert_eq!(made, plain, "{template}");
+        let mut rendered = with_template(&template);
+        rendered["metadata"]["annotations"] = plain["metadata"]["annotations"].clone();
+        assert_eq!(rendered, plain, "{template}");
         let spec = cluster(&format!("{{size: 3, podTemplate: {template}}}")).spec;
         assert_eq!(render::not_applied(&spec), ignored);
     }
 }
 
 #[test]
-fn the_guard_has_limits_unless_a_person_asks_for_more_than_those() {
+fn the_guard_has_default_limits_unless_requests_exceed_them() {
     let limits = |guard: Value| {
-        let made = with_template(&json!({"spec": {"initContainers": [guard]}}));
-        made["spec"]["initContainers"][0]["resources"]["limits"].clone()
+        let rendered = with_template(&json!({"spec": {"initContainers": [guard]}}));
+        rendered["spec"]["initContainers"][0]["resources"]["limits"].clone()
     };
     assert_eq!(limits(json!({"name": "guard"})), json!({"cpu": "500m", "memory": "64Mi"}));
     assert_eq!(limits(json!({"name": "guard", "resources": {"requests": {"memory": "1Gi"}}})), Value::Null);
 }
 
 #[test]
-fn the_program_of_an_image_that_has_it_elsewhere_is_named_by_its_path() {
+fn command_can_set_the_absolute_path_of_etcd() {
     let container = |command: Value| json!({"spec": {"containers": [{"name": "etcd", "command": command}]}});
     let template = container(json!(["/opt/etcd/bin/etcd"]));
     assert!(render::ignored(&template).is_empty());
@@ -215,7 +218,7 @@ fn the_program_of_an_image_that_has_it_elsewhere_is_named_by_its_path() {
 }
 
 #[test]
-fn what_the_autoscaler_may_evict_has_its_data_on_a_claim() {
+fn only_members_with_a_pvc_are_safe_to_evict() {
     let may = |spec: &str| pod(spec)["metadata"]["annotations"][labels::SAFE_TO_EVICT].clone();
     assert_eq!(may("{size: 3}"), "true");
     assert_eq!(may("{size: 3, storage: {emptyDir: {}}}"), Value::Null);
@@ -227,46 +230,46 @@ fn what_the_autoscaler_may_evict_has_its_data_on_a_claim() {
 }
 
 #[test]
-fn a_version_under_which_nobody_learns_that_a_member_serves_is_refused() {
+fn a_version_without_readyz_is_rejected() {
     let old = "{size: 3, version: 3.5.10}";
-    let words = "etcd 3.5.10 does not say when it serves (/readyz): use 3.5.11 or a later version";
-    let refused = render::pod(&member(old), false, &around()).unwrap_err();
-    assert_eq!(refused.to_string(), format!("Pod demo-x4k2p is not made: {words}"));
-    render::pod(&member(old), true, &around()).expect("one that was started has data");
+    let expected = "etcd 3.5.10 has no readiness endpoint (/readyz): use 3.5.11 or later";
+    let refused = render::pod(&member(old), false, &surroundings()).unwrap_err();
+    assert_eq!(refused.to_string(), format!("cannot create Pod demo-x4k2p: {expected}"));
+    render::pod(&member(old), true, &surroundings()).expect("a started member has data and must get a Pod");
 }
 
 #[test]
-fn a_mount_beside_the_operators_own_is_taken() {
+fn a_mount_next_to_a_reserved_path_is_applied() {
     let mounts = json!([{"mountPath": "/var/lib/etcd-certificates", "name": "x"}]);
     let template = json!({"spec": {
         "volumes": [{"name": "x", "emptyDir": {}}],
         "containers": [{"name": "etcd", "volumeMounts": mounts}],
     }});
     assert!(render::ignored(&template).is_empty(), "{:?}", render::ignored(&template));
-    let made = with_template(&template);
-    let mount = named(&made["spec"]["containers"][0]["volumeMounts"], "x");
+    let rendered = with_template(&template);
+    let mount = named(&rendered["spec"]["containers"][0]["volumeMounts"], "x");
     assert_eq!(mount["mountPath"], "/var/lib/etcd-certificates");
 }
 
 #[test]
-fn variables_that_the_guard_is_told_by_stay_and_are_reported() {
+fn reserved_variables_are_kept_and_reported() {
     let spec = "{size: 3, etcd: {extraEnv: {POD_IP: a, QUORATE_MEMBER: b, GOGC: c}}}";
-    let said = render::not_applied(&cluster(spec).spec);
-    assert_eq!(said.len(), 2, "{said:?}");
-    assert!(said[0].starts_with("spec.etcd.extraEnv.POD_IP is not applied: "), "{said:?}");
-    let made = pod(spec);
+    let reported = render::not_applied(&cluster(spec).spec);
+    assert_eq!(reported.len(), 2, "{reported:?}");
+    assert!(reported[0].starts_with("spec.etcd.extraEnv.POD_IP is not applied: "), "{reported:?}");
+    let rendered = pod(spec);
     let names: Vec<_> =
-        made["spec"]["containers"][0]["env"].as_array().unwrap().iter().map(|one| &one["name"]).collect();
+        rendered["spec"]["containers"][0]["env"].as_array().unwrap().iter().map(|one| &one["name"]).collect();
     assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "GOGC"]);
 }
 
 #[test]
-fn a_template_that_is_none_says_where() {
-    for (template, words) in [
-        (json!([]), "it is not an object with metadata and spec"),
+fn an_invalid_template_reports_the_path() {
+    for (template, expected) in [
+        (json!([]), "expected an object with the fields metadata and spec"),
         (
             json!({"spec": {"nodeselector": {}, "containers": [{"name": "a", "imagee": "b"}]}}),
-            "spec.containers[0].imagee, spec.nodeselector are not fields that Kubernetes knows",
+            "unknown fields spec.containers[0].imagee, spec.nodeselector",
         ),
         (json!({"spec": {"nodeName": ["a"]}}), "spec.nodeName: invalid type"),
         (
@@ -276,18 +279,15 @@ fn a_template_that_is_none_says_where() {
         (json!({"spec": {"containers": {"name": "etcd"}}}), "spec.containers: invalid type"),
         (json!({"spec": {"containers": [{"image": "x"}]}}), "spec.containers[0] has no name"),
         (json!({"spec": {"volumes": [{"emptyDir": {}}]}}), "spec.volumes[0] has no name"),
-        (json!({"$patch": "delete"}), "$patch is not a field"),
+        (json!({"$patch": "delete"}), "unknown field $patch"),
     ] {
-        let said = render::check(&template).unwrap_err();
-        assert!(said.contains(words), "{template}: {said}");
+        let reported = render::check(&template).unwrap_err();
+        assert!(reported.contains(expected), "{template}: {reported}");
         let mut member = member("{size: 3}");
         member.spec.pod_template = Some(template);
-        let error = render::pod(&member, false, &around()).unwrap_err();
+        let error = render::pod(&member, false, &surroundings()).unwrap_err();
         assert!(matches!(&error, RenderError::Template { template: Template::Pod, .. }));
-        assert!(
-            error.to_string().starts_with("spec.podTemplate does not do for Pod demo-x4k2p: "),
-            "{error}"
-        );
+        assert!(error.to_string().starts_with("invalid spec.podTemplate for Pod demo-x4k2p: "), "{error}");
     }
     for good in
         [json!({}), json!({"spec": null}), json!({"spec": {"affinity": null, "nodeSelector": {"a": null}}})]

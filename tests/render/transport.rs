@@ -1,4 +1,4 @@
-//! Pods whose members listen under TLS.
+//! Tests of the Pods of members that use TLS.
 
 use quorate::{
     api::EtcdMember,
@@ -11,7 +11,7 @@ use quorate::{
 };
 use serde_json::{Value, json};
 
-use crate::render::{around, cluster, member, named};
+use crate::render::{cluster, member, named, surroundings};
 
 #[test]
 fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
@@ -26,7 +26,8 @@ fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
     };
     let (plain, secure) = (member(spec), with(Listen::Tls));
     assert_ne!(render::pod_fingerprint(&plain), render::pod_fingerprint(&secure));
-    let pod = |one: &EtcdMember| serde_json::to_value(render::pod(one, false, &around()).unwrap()).unwrap();
+    let pod =
+        |one: &EtcdMember| serde_json::to_value(render::pod(one, false, &surroundings()).unwrap()).unwrap();
     let ports = |pod: &Value| -> Vec<u64> {
         let ports = pod["spec"]["containers"][0]["ports"].as_array().unwrap();
         ports.iter().map(|port| port["containerPort"].as_u64().unwrap()).collect()
@@ -63,11 +64,14 @@ fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
 }
 
 #[test]
-fn a_member_under_tls_listens_where_etcdctl_looks_by_itself() {
+fn a_tls_member_listens_on_the_default_endpoint_of_etcdctl() {
     let command = |listen| {
         let mut one = member("{size: 3}");
         one.spec.transport.client = Channel { listen, trust: Default::default() };
-        render::pod(&one, false, &around()).unwrap().spec.unwrap().containers[0].command.clone().unwrap()
+        render::pod(&one, false, &surroundings()).unwrap().spec.unwrap().containers[0]
+            .command
+            .clone()
+            .unwrap()
     };
     let guard = ["/quorate/quorate", "member", "run"];
     assert_eq!(command(Listen::Plain), guard);
@@ -78,7 +82,7 @@ fn a_member_under_tls_listens_where_etcdctl_looks_by_itself() {
 }
 
 #[test]
-fn the_guards_program_stands_before_etcdctl_where_there_are_variables_for_that() {
+fn the_guard_binary_comes_first_in_the_path_of_a_tls_member() {
     let usual = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     let elsewhere =
         "{size: 3, podTemplate: {spec: {containers: [{name: etcd, command: [/opt/etcd/bin/etcd]}]}}}";
@@ -90,7 +94,7 @@ fn the_guards_program_stands_before_etcdctl_where_there_are_variables_for_that()
     ] {
         let mut one = member(spec);
         one.spec.transport.client = Channel { listen, trust: Default::default() };
-        let pod = render::pod(&one, false, &around()).unwrap();
+        let pod = render::pod(&one, false, &surroundings()).unwrap();
         let env = pod.spec.unwrap().containers.remove(0).env.unwrap();
         let found: Vec<_> = env.into_iter().filter(|one| one.name == "PATH").collect();
         assert!(found.len() <= 1, "{found:?}");
@@ -99,18 +103,18 @@ fn the_guards_program_stands_before_etcdctl_where_there_are_variables_for_that()
 }
 
 #[test]
-fn etcdctl_needs_no_words_in_a_container_whatever_its_member_listens_under() {
+fn etcdctl_needs_no_flags_in_a_member_container() {
     let with = |spec: &str, listen| {
         let mut one = member(spec);
         let trust = std::collections::BTreeSet::from([AuthorityId("1a2b".into())]);
         one.spec.transport.client = Channel { listen, trust };
-        let pod = render::pod(&one, false, &around()).unwrap();
+        let pod = render::pod(&one, false, &surroundings()).unwrap();
         let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
         let told = env.into_iter().filter(|one| one.name.starts_with("ETCDCTL_"));
         told.map(|one| format!("{}={}", one.name, one.value.unwrap_or_default())).collect::<Vec<_>>()
     };
     for listen in [Listen::Plain, Listen::Both] {
-        assert!(with("{size: 3}", listen).is_empty(), "its default reaches a listener in plain text");
+        assert!(with("{size: 3}", listen).is_empty(), "etcdctl's defaults reach a plaintext listener");
     }
     let files = [
         "ETCDCTL_CACERT=/etc/quorate/client-ca.crt",
@@ -118,7 +122,7 @@ fn etcdctl_needs_no_words_in_a_container_whatever_its_member_listens_under() {
         "ETCDCTL_KEY=/etc/quorate/server.key",
     ];
     assert_eq!(with("{size: 3}", Listen::Tls), files);
-    // They are there for people, who may want others.
+    // The variables are a convenience, so the spec can set others.
     let other = "ETCDCTL_ENDPOINTS=https://demo:2384";
     for spec in [
         "{size: 3, etcd: {extraEnv: {ETCDCTL_ENDPOINTS: 'https://demo:2384'}}}",

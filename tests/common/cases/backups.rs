@@ -1,4 +1,4 @@
-//! `spec.backup` and `spec.bootstrap`.
+//! Cases for `spec.backup` and `spec.bootstrap.from`.
 
 use super::{
     Case,
@@ -10,23 +10,20 @@ pub fn backups(cases: &mut Vec<Case>) {
     let mut create = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, {fields}}}"), verdict));
     };
-    let no_store = "names no object store";
+    let no_store = "not a backup store URL";
     for (store, verdict) in [
         ("{url: \"s3://backups\"}", Accepted),
         ("{url: \"gs://backups/a/b\", secretName: keys}", Accepted),
         ("{claimName: backups, path: a/b}", Accepted),
         ("{url: \"file:///mnt/backups\"}", Accepted),
         ("{url: \"file://backups\"}", Refused(no_store)),
-        ("{}", Refused("exactly one of url, for an object store, and claimName")),
-        (
-            "{url: \"az://a\", claimName: b}",
-            Refused("exactly one of url, for an object store, and claimName"),
-        ),
+        ("{}", Refused("exactly one of url (an object store) and claimName")),
+        ("{url: \"az://a\", claimName: b}", Refused("exactly one of url (an object store) and claimName")),
         ("{url: /backups}", Refused(no_store)),
         ("{url: \"s3://\"}", Refused(no_store)),
         ("{url: \"s3:///backups\"}", Refused(no_store)),
         ("{url: \"s3://a b\"}", Refused(no_store)),
-        ("{claimName: \"\"}", Malformed("a name has 1 to")),
+        ("{claimName: \"\"}", Malformed("a name must be 1 to")),
         ("{claimName: a, secret: b}", Malformed("secret is not a field")),
     ] {
         create(&format!("bootstrap: {{from: {{store: {store}}}}}"), verdict);
@@ -38,18 +35,18 @@ pub fn backups(cases: &mut Vec<Case>) {
     from("cluster: prod/demo", Accepted);
     from("cluster: _/demo", Accepted);
     for cluster in ["demo", "prod/", "a/b/c", "a/b c"] {
-        from(&format!("cluster: {cluster}"), Refused("write NAMESPACE/NAME"));
+        from(&format!("cluster: {cluster}"), Refused("use NAMESPACE/NAME"));
     }
     from("at: \"4711\"", Accepted);
     from("at: 2026-12-19T10:00:00Z", Accepted);
     from("at: 2026-12-19T10:00:00.5+01:00", Accepted);
     for at in ["yesterday", "2026-12-19", "2026-12-19T10:00:00"] {
-        from(&format!("at: \"{at}\""), Refused("with its zone"));
+        from(&format!("at: \"{at}\""), Refused("with a time zone"));
     }
     let mut policy = |fields: &str, verdict| {
         create(&format!("backup: {{store: {{claimName: a}}, {fields}}}"), verdict);
     };
-    policy("keep: 14d", Malformed("spec.backup.schedule: it is missing"));
+    policy("keep: 14d", Malformed("spec.backup.schedule: required field is missing"));
     for schedule in ["* * * * *", "0 3 * * *", "*/15 0,12 1-7 JAN-jun MON", "0  3 L * 5#2"] {
         policy(&format!("schedule: \"{schedule}\""), Accepted);
     }

@@ -1,4 +1,4 @@
-//! A spec that takes the place of another.
+//! Cases that update an existing spec.
 
 use super::{
     Case, TOO_OLD,
@@ -56,21 +56,21 @@ pub fn changing(cases: &mut Vec<Case>) {
         change(&storage(&claim(from)), &storage(&claim(to)), Accepted);
     }
     for (from, to) in [("1Gi", "1G"), ("10Gi", "9.9Gi"), ("1073741825", "1Gi"), ("2", "1")] {
-        change(&storage(&claim(from)), &storage(&claim(to)), Refused("a volume can grow and never shrinks"));
+        change(&storage(&claim(from)), &storage(&claim(to)), Refused("a volume cannot shrink"));
     }
     change(&storage("{emptyDir: {sizeLimit: 2Gi}}"), &storage("{emptyDir: {sizeLimit: 1Gi}}"), Accepted);
     change(
         &storage("{emptyDir: {}}"),
         &storage(&claim("1Gi")),
-        Refused("cannot be exchanged after creation"),
+        Refused("cannot switch between volumeClaimTemplate and emptyDir after creation"),
     );
     change(
         &storage(&claim("1Gi")),
         &storage("{emptyDir: {}}"),
-        Refused("cannot be exchanged after creation"),
+        Refused("cannot switch between volumeClaimTemplate and emptyDir after creation"),
     );
     change("", &storage("{emptyDir: {}}"), Refused("cannot be "));
-    change(&storage(&claim("1Gi")), "", Refused("after creation, since members have their data there"));
+    change(&storage(&claim("1Gi")), "", Refused("after creation, because it holds the members' data"));
     change(&storage(&claim("1Gi")), "paused: true, storage: null", Refused("after creation"));
     change("paused: true", "etcd: {snapshotCount: 5}", Accepted);
 
@@ -97,7 +97,7 @@ pub fn changing(cases: &mut Vec<Case>) {
             (tls(secret), String::new()),
             (tls(issuer), "tls: {}".to_owned()),
         ] {
-            change(&from, &to, Refused("at once, since members that trust different authorities"));
+            change(&from, &to, Refused("directly, because members that trust different CAs"));
         }
     }
 

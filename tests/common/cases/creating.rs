@@ -1,4 +1,4 @@
-//! Name, size and version of a new cluster.
+//! Cases for the name, size, version and token of a new cluster.
 
 use super::{
     Case, TOO_OLD,
@@ -12,22 +12,22 @@ pub fn creating(cases: &mut Vec<Case>) {
         create(&format!("{{size: {size}}}"), Accepted);
     }
     for size in [4, 6, 8] {
-        create(&format!("{{size: {size}}}"), Refused("an even count survives no more failures"));
+        create(&format!("{{size: {size}}}"), Refused("and tolerates no more failures"));
     }
     for size in ["-3", "0", "1", "2", "-9223372036854775808"] {
         create(
             &format!("{{size: {size}}}"),
-            Refused("fewer than 3 members survive no failure; use 3, 5, 7 or 9"),
+            Refused("fewer than 3 members cannot tolerate a failure; use 3, 5, 7 or 9"),
         );
     }
     for size in ["10", "11", "9223372036854775807"] {
-        create(&format!("{{size: {size}}}"), Refused("beyond 9 members every write waits"));
+        create(&format!("{{size: {size}}}"), Refused("more than 9 members make writes too slow"));
     }
-    create("{}", Malformed("spec.size: it is missing"));
+    create("{}", Malformed("spec.size: required field is missing"));
     for size in ["three", "\"3\"", "3.5", "true", "null", "[3]", "{a: 3}"] {
         create(&format!("{{size: {size}}}"), Malformed("spec.size: "));
     }
-    create("{size: 3, size: 5}", Dropped("size is there twice"));
+    create("{size: 3, size: 5}", Dropped("duplicate key size"));
     create("{size: 3, sise: 5}", Malformed("spec.sise is not a field"));
     create("{size: 3, etcd: {walDir: /x}}", Malformed("spec.etcd.walDir is not a field"));
     create("3", Malformed("spec: "));
@@ -39,13 +39,14 @@ pub fn creating(cases: &mut Vec<Case>) {
     for version in ["3.5.0", "3.5.9", "3.5.10"] {
         create(&format!("{{size: 3, version: {version}}}"), Refused(TOO_OLD));
     }
+    create("{size: 3, version: 3.5.10}", Refused("/readyz"));
     for version in ["v3.6.16", "\"3.6\"", "\"\"", "three", "3.6.x", "3.6.016"] {
-        create(&format!("{{size: 3, version: {version}}}"), Refused("like 3.6.16, without a leading v"));
+        create(&format!("{{size: 3, version: {version}}}"), Refused("3.6.16, without a leading v"));
     }
     for version in ["3.4.30", "3.8.0", "2.3.8", "3.6.0-rc.1", "3.6.0+mine"] {
         create(&format!("{{size: 3, version: {version}}}"), Refused("3.5, 3.6 and 3.7"));
     }
-    create("{size: 3, version: 3.6.1234567890123}", Malformed("a version has at most 16 characters"));
+    create("{size: 3, version: 3.6.1234567890123}", Malformed("a version must be at most 16 characters"));
     create("{size: 3, version: 3.6}", Malformed("write it in quotes, \"3.6\""));
 
     for token in ["a", "prod-1", "A.b_c-9"] {
@@ -55,12 +56,12 @@ pub fn creating(cases: &mut Vec<Case>) {
     for token in ["\"\"", "a b", "a/b", "\"a\\n\"", "é"] {
         create(
             &format!("{{size: 3, bootstrap: {{token: {token}}}}}"),
-            Refused("a token has 1 to 64 letters, digits"),
+            Refused("a token must be 1 to 64 letters, digits"),
         );
     }
     create(
         &format!("{{size: 3, bootstrap: {{token: {}}}}}", "t".repeat(65)),
-        Malformed("a token has 1 to 64 letters"),
+        Malformed("a token must be 1 to 64 letters"),
     );
     create("{size: 3, bootstrap: {}}", Accepted);
     create("{size: 3, bootstrap: null, etcd: null, storage: null, paused: null}", Accepted);

@@ -1,5 +1,5 @@
-//! One table of specs and changes with their verdicts, for the check without a server, for the CEL of the definition
-//! and for a real API server.
+//! A table of specs and spec updates with their expected verdicts. The same table is applied to Quorate's
+//! own validation, to the CEL rules of the CRD and to a real API server.
 
 mod backups;
 mod changing;
@@ -7,32 +7,31 @@ mod creating;
 mod options;
 mod pods;
 
-/// One spec that is created, or one that takes the place of another.
+/// The creation or update of a spec.
 pub struct Case {
     /// `metadata.name`.
     pub name: String,
-    /// The spec that exists; nothing when the case is about creating.
+    /// The existing spec, or `None` if the case creates the cluster.
     pub before: Option<String>,
-    /// The spec that is asked for.
+    /// The requested spec.
     pub after: String,
-    /// What has to become of it.
     pub verdict: Verdict,
 }
 
-/// What has to become of a case.
+/// The expected result of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Accepted,
-    /// A rule refuses it; its message has these words, whoever gives it.
+    /// A rule rejects the spec. The messages of Quorate and of the API server both contain this text.
     Refused(&'static str),
-    /// The types refuse it; Quorate's own message has these words, and a server says it in its way.
+    /// The spec does not match the schema. Quorate's message contains this text, the API server's may not.
     Malformed(&'static str),
-    /// Quorate's reader refuses with these words what kubectl passes over in silence, dropping a part of it.
+    /// kubectl silently drops part of the spec. Quorate rejects it with a message that contains this text.
     Dropped(&'static str),
 }
 
 impl Case {
-    /// The manifest of a spec of this case.
+    /// Returns a manifest with the name of this case and the given spec.
     pub fn manifest(&self, spec: &str) -> String {
         format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: {:?}}}\nspec: {spec}\n",
@@ -41,7 +40,7 @@ impl Case {
     }
 }
 
-/// A claim template of some size.
+/// Returns a `spec.storage` value with a PVC template of the given size.
 pub fn claim(size: &str) -> String {
     claim_with("", size)
 }
@@ -50,7 +49,7 @@ fn claim_with(fields: &str, size: &str) -> String {
     format!("{{volumeClaimTemplate: {{spec: {{{fields}resources: {{requests: {{storage: {size}}}}}}}}}}}")
 }
 
-/// All cases.
+/// Returns all cases.
 pub fn all() -> Vec<Case> {
     let mut cases = Vec::new();
     creating::creating(&mut cases);
@@ -64,8 +63,8 @@ pub fn all() -> Vec<Case> {
     cases
 }
 
-/// What is said of a version under which nobody learns that a member serves.
-const TOO_OLD: &str = "does not say when it serves (/readyz): use 3.5.11 or a later version";
+/// The advice given for an etcd version without `/readyz`.
+const TOO_OLD: &str = ": use 3.5.11 or ";
 
 fn case(name: &str, before: Option<&str>, after: &str, verdict: Verdict) -> Case {
     Case { name: name.to_owned(), before: before.map(str::to_owned), after: after.to_owned(), verdict }

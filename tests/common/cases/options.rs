@@ -1,4 +1,4 @@
-//! The options of etcd: `spec.etcd`.
+//! Cases for the etcd options in `spec.etcd`.
 
 use quorate::plan::{
     options::{OPTIONS, REFUSED_FLAGS, Takes, typed_flags},
@@ -17,7 +17,7 @@ pub fn options(cases: &mut Vec<Case>) {
         cases.push(case("demo", None, &format!("{{size: 3, etcd: {{{fields}}}}}"), verdict));
     };
     etcd("", Accepted);
-    // In gigabytes, as somebody may write it, it would stop every write.
+    // A quota mistakenly given in gigabytes would block all writes.
     etcd("quotaBackendBytes: 8", Refused("0 for etcd's default or -1 for no limit"));
 
     let compaction = |mode: &str, retention: &str| {
@@ -29,19 +29,19 @@ pub fn options(cases: &mut Vec<Case>) {
     for retention in ["1d", "1.5h", "-1h", "h", "\"\"", "1h5", "1000000h", "100ms", "\"1h\\n\""] {
         etcd(
             &compaction("periodic", retention),
-            Refused("is a duration of whole hours, minutes and seconds"),
+            Refused("must be a duration of whole hours, minutes and seconds"),
         );
     }
     etcd(&compaction("revision", "\"1000\""), Accepted);
     for retention in ["1h", "\"\"", "\"-5\"", "many"] {
-        etcd(&compaction("revision", retention), Refused("is a number of revisions such as 1000"));
+        etcd(&compaction("revision", retention), Refused("must be a number of revisions such as 1000"));
     }
     etcd(&compaction("periodic", "1"), Malformed("write it in quotes, \"1\""));
-    etcd(&compaction("revision", "\"10000000000000000\""), Malformed("is a number of revisions"));
+    etcd(&compaction("revision", "\"10000000000000000\""), Malformed("must be a number of revisions"));
     etcd(&compaction("sometimes", "1h"), Refused("use periodic or revision"));
-    etcd("autoCompactionMode: periodic", Refused("go together"));
-    etcd("autoCompactionRetention: 1h", Refused("go together"));
-    etcd("autoCompactionMode: null, autoCompactionRetention: 1h", Refused("go together"));
+    etcd("autoCompactionMode: periodic", Refused("must be set together"));
+    etcd("autoCompactionRetention: 1h", Refused("must be set together"));
+    etcd("autoCompactionMode: null, autoCompactionRetention: 1h", Refused("must be set together"));
 
     etcd("logLevel: dpanic", Refused("use one of debug, info, warn, error, panic, fatal"));
 
@@ -75,27 +75,27 @@ pub fn options(cases: &mut Vec<Case>) {
     for gates in ["InitialCorruptCheck=false", "\"CompactHashCheck=true, InitialCorruptCheck=true\""] {
         etcd(
             &format!("extraArgs: {{feature-gates: {gates}}}"),
-            Refused("has a field of its own: use spec.etcd.initialCorruptionCheck"),
+            Refused("has a dedicated field: use spec.etcd.initialCorruptionCheck"),
         );
     }
     for flag in ["--max-txn-ops", "-x", "\"\"", "a=b", "\"a b\"", "Name", "a_b", "é"] {
-        etcd(&format!("extraArgs: {{{flag}: x}}"), Refused("like max-txn-ops"));
+        etcd(&format!("extraArgs: {{{flag}: x}}"), Refused("such as max-txn-ops"));
     }
     etcd(
         "extraArgs: {max-txn-ops: 512}",
-        Malformed("extraArgs.max-txn-ops: a text is expected: write it in quotes"),
+        Malformed("extraArgs.max-txn-ops: expected a string: write it in quotes"),
     );
     for truth in ["true", "yes", "off"] {
         etcd(
             &format!("extraEnv: {{A: {truth}}}"),
-            Malformed("extraEnv.A: a text is expected: write it in quotes"),
+            Malformed("extraEnv.A: expected a string: write it in quotes"),
         );
     }
     etcd(
         "extraArgs: {max-txn-ops: null}",
-        Dropped("extraArgs.max-txn-ops: a text is expected, and there is no value"),
+        Dropped("extraArgs.max-txn-ops: expected a string, but the value is empty"),
     );
-    etcd("extraArgs: [max-txn-ops]", Malformed("spec.etcd.extraArgs: an object with fields is expected"));
+    etcd("extraArgs: [max-txn-ops]", Malformed("spec.etcd.extraArgs: expected an object"));
     let many = |count: usize| (0..count).map(|n| format!("f{n}: x")).collect::<Vec<_>>().join(", ");
     etcd(&format!("extraArgs: {{{}}}", many(64)), Accepted);
     etcd(&format!("extraArgs: {{{}}}", many(65)), Malformed("65 entries are too many"));
@@ -104,11 +104,11 @@ pub fn options(cases: &mut Vec<Case>) {
     etcd("extraEnv: {GOGC: \"50\", _a.b-c: x}", Accepted);
     etcd("extraEnv: {ETCD_NAME: x}", Refused("shadow"));
     for name in ["1A", "A B", "\"\"", "A=B"] {
-        etcd(&format!("extraEnv: {{{name}: x}}"), Refused("is not the name of an environment variable"));
+        etcd(&format!("extraEnv: {{{name}: x}}"), Refused("is not a valid environment variable name"));
     }
 }
 
-/// Each option at the ends of what it takes, and just beyond them.
+/// Adds cases for each option at the limits of its range and just beyond them.
 fn options_by_row(cases: &mut Vec<Case>) {
     let mut create = |version: &str, fields: &str, verdict| {
         let spec = format!("{{size: 3, version: {version}, etcd: {{{fields}}}}}");
@@ -116,7 +116,7 @@ fn options_by_row(cases: &mut Vec<Case>) {
     };
     for option in OPTIONS {
         let hint = option.hint;
-        // What fits by itself may not fit together with the others' defaults.
+        // A value in range can still conflict with the default of a related option.
         let alone = !["heartbeatInterval", "electionTimeout", "autoCompactionMode"].contains(&option.field);
         let mut values = vec![("null".to_owned(), Accepted), ("[1]".to_owned(), Malformed(option.field))];
         match option.takes {
@@ -126,7 +126,7 @@ fn options_by_row(cases: &mut Vec<Case>) {
                 let beyond = [from.checked_sub(1), to.checked_add(1)].into_iter().flatten();
                 let refused = beyond.filter(|number| !others.contains(number));
                 values.extend(refused.map(|number| (number.to_string(), Refused(hint))));
-                values.push(("10Mi".to_owned(), Malformed("\"10Mi\" is not a whole number")));
+                values.push(("10Mi".to_owned(), Malformed("\"10Mi\" is not an integer")));
             }
             Takes::Words(words) => {
                 let allowed = words.iter().filter(|_| alone);
@@ -163,5 +163,5 @@ fn options_by_row(cases: &mut Vec<Case>) {
     }
 }
 
-/// A version that has all options.
+/// An etcd version that supports every option.
 const NEWEST: &str = "3.7.3";

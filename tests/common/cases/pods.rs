@@ -1,4 +1,4 @@
-//! Storage, TLS and the Pod template.
+//! Cases for storage, TLS, the Pod template and the remaining fields.
 
 use super::{
     Case,
@@ -14,17 +14,20 @@ pub fn storage(cases: &mut Vec<Case>) {
         storage(&claim(size), Accepted);
     }
     for size in ["\"0\"", "0", "-1Gi", "ten", "10gi", "\"\"", "10GiB", "1.2.3"] {
-        storage(&claim(size), Refused("is not a size: write a positive quantity such as 10Gi"));
+        storage(&claim(size), Refused("not a valid size: use a positive quantity such as 10Gi"));
     }
     storage(&claim("[1]"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
     storage(&claim("1.5"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
     storage(
         "{volumeClaimTemplate: {spec: {resources: {requests: {}}}}}",
-        Malformed("requests.storage: it is missing"),
+        Malformed("requests.storage: required field is missing"),
     );
-    storage("{volumeClaimTemplate: {spec: {resources: {}}}}", Malformed("requests: it is missing"));
-    storage("{volumeClaimTemplate: {spec: {}}}", Malformed("resources: it is missing"));
-    storage("{volumeClaimTemplate: {}}", Malformed("volumeClaimTemplate.spec: it is missing"));
+    storage(
+        "{volumeClaimTemplate: {spec: {resources: {}}}}",
+        Malformed("requests: required field is missing"),
+    );
+    storage("{volumeClaimTemplate: {spec: {}}}", Malformed("resources: required field is missing"));
+    storage("{volumeClaimTemplate: {}}", Malformed("volumeClaimTemplate.spec: required field is missing"));
     storage(
         "{volumeClaimTemplate: {spec: {resources: {limits: {}, requests: {storage: 1Gi}}}}}",
         Malformed("limits is not a field"),
@@ -43,12 +46,9 @@ pub fn storage(cases: &mut Vec<Case>) {
     }
     for class in ["Fast", "-a", "a-", "a..b", "a b", "."] {
         let fields = format!("storageClassName: {class:?}, ");
-        storage(&claim_with(&fields, "1Gi"), Refused("is not the name of a storage class"));
+        storage(&claim_with(&fields, "1Gi"), Refused("not a valid StorageClass name"));
     }
-    storage(
-        &claim_with("accessModes: [ReadOnlyMany], ", "1Gi"),
-        Refused("a member has to write to its volume: use"),
-    );
+    storage(&claim_with("accessModes: [ReadOnlyMany], ", "1Gi"), Refused("the volume must be writable: use"));
     storage(
         &claim_with("accessModes: [ReadWriteOnce, ReadWriteOnce, ReadWriteOnce, ReadWriteOnce], ", "1Gi"),
         Malformed("at most 3 access modes"),
@@ -58,8 +58,8 @@ pub fn storage(cases: &mut Vec<Case>) {
     {
         storage(&format!("{{emptyDir: {dir}}}"), Accepted);
     }
-    storage("{emptyDir: {medium: Disk}}", Refused("use Memory, or leave it out for the node's disk"));
-    storage("{emptyDir: {sizeLimit: \"0\"}}", Refused("is not a size"));
+    storage("{emptyDir: {medium: Disk}}", Refused("use Memory, or omit medium to use the node's disk"));
+    storage("{emptyDir: {sizeLimit: \"0\"}}", Refused("not a valid size"));
     storage("{emptyDir: true}", Malformed("spec.storage.emptyDir"));
     for neither in ["{}", "{emptyDir: null}"] {
         storage(neither, Refused("exactly one of volumeClaimTemplate and emptyDir"));
@@ -77,7 +77,6 @@ pub fn storage(cases: &mut Vec<Case>) {
     storage(&both, Refused("exactly one of volumeClaimTemplate and emptyDir"));
 }
 
-/// The fields that only mean something on Kubernetes.
 pub fn tls(cases: &mut Vec<Case>) {
     let mut create = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, tls: {fields}}}"), verdict));
@@ -92,19 +91,20 @@ pub fn tls(cases: &mut Vec<Case>) {
             create(&format!("{{{side}: {{mode: {mode}}}}}"), Refused(modes));
         }
         create(&format!("{{{side}: {{mode: ManagedByTheOperator}}}}"), Malformed(modes));
-        let (no_secret, no_issuer) = ("the mode Secret needs it", "the mode CertManager needs it");
+        let no_secret = "secretName is required when mode is Secret";
+        let no_issuer = "issuerRef is required when mode is CertManager";
         for (fields, verdict) in [
             ("mode: Secret, secretName: mine", Accepted),
             ("mode: Secret", Refused(no_secret)),
             ("secretName: mine", Refused(no_secret)),
             ("mode: Managed, secretName: mine", Refused(no_secret)),
-            ("mode: Secret, secretName: \"\"", Refused("a name has 1 to 253 characters")),
+            ("mode: Secret, secretName: \"\"", Refused("a name must be 1 to 253 characters")),
             ("mode: CertManager, issuerRef: {name: ours}", Accepted),
             ("mode: CertManager, issuerRef: {name: ours, kind: ClusterIssuer, group: example.org}", Accepted),
             ("mode: CertManager", Refused(no_issuer)),
             ("issuerRef: {name: ours}", Refused(no_issuer)),
             ("mode: Secret, secretName: mine, issuerRef: {name: ours}", Refused(no_issuer)),
-            ("mode: CertManager, issuerRef: {name: \"\"}", Refused("a name has 1 to 253 characters")),
+            ("mode: CertManager, issuerRef: {name: \"\"}", Refused("a name must be 1 to 253 characters")),
             ("mode: CertManager, issuerRef: {kind: Issuer}", Malformed("name")),
         ] {
             create(&format!("{{{side}: {{{fields}}}}}"), verdict);
@@ -116,10 +116,10 @@ pub fn tls(cases: &mut Vec<Case>) {
         create(&format!("{{client: {{{accepted}}}}}"), Accepted);
     }
     create("{client: {mode: Disabled, plaintext: null}}", Accepted);
-    create("{client: {mode: Disabled, plaintext: true}}", Refused("there is none with the mode Disabled"));
+    create("{client: {mode: Disabled, plaintext: true}}", Refused("cannot be set when mode is Disabled"));
     create("{client: {plaintext: \"true\"}}", Malformed("is not true or false"));
     create("{client: {mode: Secret, secretName: a, clientSecretName: b}}", Accepted);
-    create("{client: {mode: Managed, clientSecretName: b}}", Refused("belongs to the mode Secret"));
+    create("{client: {mode: Managed, clientSecretName: b}}", Refused("only allowed when mode is Secret"));
     create(
         "{peer: {mode: Secret, secretName: a, clientSecretName: b}}",
         Malformed("clientSecretName is not a field"),
@@ -146,7 +146,10 @@ pub fn pods(cases: &mut Vec<Case>) {
     }
     create(&format!("image: {}", "i".repeat(512)), Accepted);
     for image in ["", " ", "etcd ", "e tcd", "etcd\\n", "\\tetcd", "é"] {
-        create(&format!("image: \"{image}\""), Refused("is not an image: write one without spaces"));
+        create(
+            &format!("image: \"{image}\""),
+            Refused("an image reference of at most 512 characters without spaces"),
+        );
     }
     create(&format!("image: {}", "i".repeat(513)), Malformed("of at most 512 characters"));
     create("image: [etcd]", Malformed("spec.image"));
@@ -199,18 +202,21 @@ pub fn pods(cases: &mut Vec<Case>) {
             template(accepted, Accepted);
         }
         for (refused, words) in [
-            ("{containers: []}", "containers: it is not a field here: use metadata and spec"),
-            ("{kind: Pod, spec: {}}", "kind: it is not a field here: use metadata and spec"),
-            ("{metadata: {name: x}}", "metadata.name: it is not a field here: use labels and annotations"),
-            ("{metadata: [a]}", "metadata: an object with fields is expected"),
-            ("{metadata: {labels: x}}", "metadata.labels: an object with fields is expected"),
+            ("{containers: []}", "containers: unknown field: valid fields are metadata and spec"),
+            ("{kind: Pod, spec: {}}", "kind: unknown field: valid fields are metadata and spec"),
+            (
+                "{metadata: {name: x}}",
+                "metadata.name: unknown field: valid fields are labels and annotations",
+            ),
+            ("{metadata: [a]}", "metadata: expected an object"),
+            ("{metadata: {labels: x}}", "metadata.labels: expected an object"),
             (
                 "{metadata: {labels: {a: 1}}}",
-                "metadata.labels.a: a text is expected: write it in quotes, \"1\"",
+                "metadata.labels.a: expected a string: write it in quotes, \"1\"",
             ),
-            ("{metadata: {annotations: {a: true}}}", "metadata.annotations.a: a text is expected"),
-            ("{spec: []}", "spec: an object with fields is expected"),
-            ("text", "an object with fields is expected"),
+            ("{metadata: {annotations: {a: true}}}", "metadata.annotations.a: expected a string"),
+            ("{spec: []}", "spec: expected an object"),
+            ("text", "expected an object"),
         ] {
             template(refused, Malformed(words));
         }
