@@ -94,7 +94,7 @@ fn the_notes_list_the_next_steps() {
     };
     let output = notes(&[]);
     for fragment in [
-        "looks after EtcdClusters in all namespaces",
+        "manages EtcdClusters in all namespaces",
         "--namespace etcd rollout status deployment/demo-quorate",
         "helm test demo --namespace etcd",
         "kubectl get etcd --watch",
@@ -102,7 +102,7 @@ fn the_notes_list_the_next_steps() {
         assert!(output.contains(fragment), "{fragment}: {output}");
     }
     let output = notes(&["--set", "watchNamespaces={team-a},crds.keep=false"]);
-    for fragment in ["in team-a.", "kubectl apply --namespace team-a", "deletes the definitions"] {
+    for fragment in ["in team-a.", "kubectl apply --namespace team-a", "deletes the CRDs"] {
         assert!(output.contains(fragment), "{fragment}: {output}");
     }
     assert!(!output.contains("helm test"), "{output}");
