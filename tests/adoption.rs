@@ -1,4 +1,4 @@
-//! `up` comes and goes; the members stay, and what was begun is finished.
+//! Members outlive `quorate up`. The next `up` adopts them and finishes any operation in progress.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::common::{
 };
 
 #[test]
-fn a_killed_up_leaves_its_members_and_the_next_takes_them_over() {
+fn members_survive_a_killed_up_and_are_adopted_by_the_next() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let mut before = up.processes();
@@ -22,7 +22,7 @@ fn a_killed_up_leaves_its_members_and_the_next_takes_them_over() {
     let load = Load::start(&up.dir(), RATE);
     up.kill();
     std::thread::sleep(Duration::from_secs(1));
-    // Without its pid file a member is found by its name and its folder.
+    // Without its PID file, a member is found by its name and its directory.
     fs::remove_file(up.member_dir(&up.names()[0]).join("pid")).unwrap();
     up.run();
     std::thread::sleep(Duration::from_secs(3));
@@ -30,18 +30,18 @@ fn a_killed_up_leaves_its_members_and_the_next_takes_them_over() {
     let outcome = load.finish();
     let mut after = up.processes();
     after.sort_unstable();
-    assert_eq!(before, after, "the same processes run on");
+    assert_eq!(before, after, "the same processes keep running");
     assert_eq!((outcome.lost, outcome.rejected), (0, 0), "{outcome}");
 }
 
 #[test]
-fn a_pid_that_now_belongs_to_another_program_is_not_taken_for_a_member() {
+fn a_reused_pid_is_not_mistaken_for_a_member() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let name = up.follower();
     let other = up.names().into_iter().find(|one| *one != name).unwrap();
     up.kill();
-    // The pid file of a member names a living process of another kind, with another start time.
+    // Point the member's PID file at a running process of another binary, with a different start time.
     let pid_file = up.member_dir(&name).join("pid");
     let text = fs::read_to_string(&pid_file).unwrap();
     let victim = up.member_pid(&name).unwrap();
@@ -60,11 +60,11 @@ fn a_pid_that_now_belongs_to_another_program_is_not_taken_for_a_member() {
 }
 
 #[test]
-fn kill_9_at_any_moment_of_a_change_is_made_good_by_the_next_up() {
+fn kill_9_at_any_moment_of_a_change_is_recovered_by_the_next_up() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let load = Load::start(&up.dir(), RATE);
-    // Moments that differ from run to run, so that in time all are met; the seed is printed to see what was met.
+    // The kill times differ between runs, to cover every step eventually. The printed seed identifies them.
     let seed = std::time::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
     println!("seed {seed}");
     let mut moment = u64::from(seed);
@@ -80,7 +80,7 @@ fn kill_9_at_any_moment_of_a_change_is_made_good_by_the_next_up() {
     }
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);
-    assert_eq!(up.processes().len(), 3, "no orphan runs");
+    assert_eq!(up.processes().len(), 3, "no orphaned process is left");
 }
 
 #[test]
@@ -105,37 +105,34 @@ fn ctrl_c_stops_the_members_and_keeps_their_data() {
     assert_eq!(up.interrupt(), Some(0));
     assert_eq!(last.join().unwrap(), [leader], "the leader is stopped last");
     assert!(up.processes().is_empty(), "all members are stopped");
-    assert_eq!(
-        up.status().ready_members,
-        0,
-        "the last status does not send clients to members that are gone"
-    );
+    assert_eq!(up.status().ready_members, 0, "the last status reports no stopped member as ready");
     up.run();
     up.wait_ready(3);
     assert_eq!(up.status().cluster_id, id);
     assert_eq!(load.finish().lost, 0);
-    a_folder_that_is_deleted_leaves_no_orphans(&mut up);
+    a_deleted_directory_leaves_no_orphans(&mut up);
 }
 
-/// Its members hold the last copy of the data, until another cluster takes their place.
-fn a_folder_that_is_deleted_leaves_no_orphans(up: &mut Up) {
+/// The members hold the last copy of the data, so they keep running until another `up` uses the directory.
+fn a_deleted_directory_leaves_no_orphans(up: &mut Up) {
     let next = Folder::new(up.dir().with_file_name("next"));
     fs::create_dir(next.root()).unwrap();
     let _other = Lock::take(&next).unwrap();
-    // A copy in its place has older data, on which none of them may be started again.
+    // A copy at the same path has older data, on which no member may be restarted.
     let copy = up.dir().with_file_name("copy");
     assert!(Command::new("cp").arg("-a").args([up.dir(), copy.clone()]).status().unwrap().success());
-    // At one stroke, which nothing that is written meanwhile can hinder.
+    // Rename instead of deleting: a rename is atomic, and concurrent writes cannot make it fail.
     fs::rename(up.dir(), up.dir().with_file_name("gone")).unwrap();
     fs::rename(&copy, up.dir()).unwrap();
-    up.wait("the word of it", Duration::from_secs(30), |_| {
-        up.log().contains("was deleted while its members ran")
+    up.wait("the deletion is logged", Duration::from_secs(30), |_| {
+        up.log().contains("was deleted while its members were running")
     });
     assert_eq!(up.processes().len(), 3);
     fs::rename(up.dir(), &copy).unwrap();
     fs::rename(next.root(), up.dir()).unwrap();
     assert_eq!(up.join(), Some(1));
-    assert!(up.log().contains("the members are stopped: another `quorate up` runs on"), "{}", up.log());
+    let expected = "stopped the members: another `quorate up` is already running in";
+    assert!(up.log().contains(expected), "{}", up.log());
     assert!(up.processes().is_empty());
 }
 
@@ -144,15 +141,15 @@ fn down_stops_members_with_up_and_without_and_wipes_on_request() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let text = up.succeed(&["down"]);
-    assert!(text.contains("their data stays"), "{text}");
-    assert_eq!(up.join(), Some(0), "`up` ended by itself");
+    assert!(text.contains("kept their data"), "{text}");
+    assert_eq!(up.join(), Some(0), "`up` exits successfully");
     assert!(up.processes().is_empty());
     up.run();
     up.wait_ready(3);
     up.kill();
     assert_eq!(up.processes().len(), 3);
-    a_copy_touches_nobody(&up);
-    // However the folder is called.
+    a_copied_directory_does_not_affect_the_members(&up);
+    // `down` also works through another path to the directory.
     let link = up.dir().with_file_name("link");
     std::os::unix::fs::symlink(up.dir(), &link).unwrap();
     let output = command(&["down", "--wipe"], Some(&link.join("../link")));
@@ -163,16 +160,16 @@ fn down_stops_members_with_up_and_without_and_wipes_on_request() {
     assert_eq!(up.command(&["down"]).status.code(), Some(4));
 }
 
-/// A copied folder has the pid files of living processes, which are not its own.
-fn a_copy_touches_nobody(up: &Up) {
+/// The PID files in a copied directory refer to the running processes of the original.
+fn a_copied_directory_does_not_affect_the_members(up: &Up) {
     let copy = up.dir().with_file_name("copy");
     assert!(Command::new("cp").arg("-a").args([up.dir(), copy.clone()]).status().unwrap().success());
     let output = command(&["up"], Some(&copy));
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    for words in ["runs in another folder", &up.dir().display().to_string(), "quorate down"] {
+    for words in ["this directory is a copy", &up.dir().display().to_string(), "quorate down"] {
         assert!(said.contains(words), "{words:?} is not in {said}");
     }
     assert!(command(&["down", "--wipe"], Some(&copy)).status.success());
-    assert_eq!(up.processes().len(), 3, "the members of the original run on");
+    assert_eq!(up.processes().len(), 3, "the original's members keep running");
 }

@@ -1,4 +1,4 @@
-//! An etcd that was started by hand moves into `quorate up`, and out again.
+//! Migration of a manually started etcd cluster to `quorate up`, and its export back out.
 
 use std::{fs, process::Command, sync::Arc};
 
@@ -32,7 +32,7 @@ fn joiner(old: &Cluster, endpoints: &[String], more: &str) -> Up {
 fn join(old: &Cluster, more: &str) -> Up {
     let mut up = joiner(old, &urls(old)[..1], more);
     up.run();
-    up.wait("both serve", SECONDS(90), at("BothServe"));
+    up.wait("source members and new members are serving", SECONDS(90), at("BothServe"));
     up
 }
 
@@ -68,7 +68,7 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
         rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap()).sum::<u32>()
     };
     let facts =
-        ["alarms      none", "compacted   never", "peers       in plain text", "leases      1", "\"load/\""];
+        ["alarms      none", "compacted   never", "peers       plain text", "leases      1", "\"load/\""];
     assert!(facts.iter().all(|fact| told.contains(fact)), "{told}");
     assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {told}");
     undisturbed(load);
@@ -83,7 +83,7 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     old.members.iter_mut().for_each(|one| _ = one.wait_exit());
     assert_eq!(up.status().cluster_id, status.cluster_id);
     assert_refused(&up.command(&["join", "abandon"]), 3, "too late");
-    assert!(!up.succeed(&["explain"]).contains("auto-compaction"), "it keeps its history");
+    assert!(!up.succeed(&["explain"]).contains("auto-compaction"), "auto-compaction stays disabled");
 }
 
 #[test]
@@ -96,10 +96,10 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     let state = || ["member list", "user list", "role list", "get --prefix /"].map(|words| root.run(words));
     let before = state();
     let inspect = |user| command(&["inspect", &urls(&old)[0], "--user", user], None);
-    assert_refused(&inspect("root:wrong"), 3, "authentication is on");
+    assert_refused(&inspect("root:wrong"), 3, "the source cluster has authentication enabled");
     let told = succeeded(inspect("root:sesame"));
     assert!(
-        ["leader  3.5", "login       on", "seems to be Kubernetes", "Nothing stands"]
+        ["leader  3.5", "auth        enabled", "probably Kubernetes", "Nothing blocks"]
             .iter()
             .all(|words| told.contains(words)),
         "{told}"
@@ -112,12 +112,12 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
         "{{size: 3, etcd: {{extraArgs: {{auth-token: jwt}}}}, bootstrap: {{join: {{endpoints: {:?}, {login}}}}}}}",
         urls(&old)
     ));
-    refused(&signing, "the new members give JSON Web Tokens");
+    refused(&signing, "only the new members issue JSON Web Tokens");
     assert_eq!(state(), before);
 
     let up = join(&old, &login);
-    refused(&joiner(&old, &urls(&old), &login), "another Quorate is joining it");
-    assert_refused(&up.command(&["down", "--wipe"]), 3, "`quorate join abandon` takes them out first");
+    refused(&joiner(&old, &urls(&old), &login), "another Quorate cluster is migrating the source cluster");
+    assert_refused(&up.command(&["down", "--wipe"]), 3, "run `quorate join abandon` first to remove them");
     root.run(&format!("move-leader {}", up.member(&up.follower()).unwrap().id.unwrap()));
     end(&up, "abandon");
     assert_eq!((state(), up.processes()), (before, Vec::new()));
@@ -125,20 +125,20 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
 }
 
 #[test]
-fn what_cannot_be_joined_is_refused_and_left_alone() {
+fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     let keys = certificates("IP:127.0.0.1");
     let signed =
         format!("--auth-token=jwt,sign-method=RS256,priv-key={}", keys.path().join("ca.key").display());
     let (mut old, other) =
         (Cluster::start(&binary(Minor::V3_6), 3, &[]), Cluster::start(&binary(Minor::V3_6), 1, &[&signed]));
     let all = urls(&old);
-    refused(&joiner(&old, &[format!("http://127.0.0.1:{}", free_port())], ""), "no etcd answers at");
-    refused(&joiner(&old, &[old.members[0].metrics_url.clone()], ""), "no etcd answers at");
-    refused(&joiner(&old, &[all[0].clone(), urls(&other).remove(0)], ""), "these are two clusters");
-    refused(&joiner(&old, &all, "tls: {secretName: a}"), "name a folder");
+    refused(&joiner(&old, &[format!("http://127.0.0.1:{}", free_port())], ""), "cannot reach etcd at");
+    refused(&joiner(&old, &[old.members[0].metrics_url.clone()], ""), "cannot reach etcd at");
+    refused(&joiner(&old, &[all[0].clone(), urls(&other).remove(0)], ""), "belong to different clusters");
+    refused(&joiner(&old, &all, "tls: {secretName: a}"), "only supported on Kubernetes; set folder");
     let newer = joiner(&old, &all, "");
     newer.write_spec(&format!("{{size: 3, version: 3.7.3, bootstrap: {{join: {{endpoints: {all:?}}}}}}}"));
-    refused(&newer, "can't join them");
+    refused(&newer, "cannot join source members");
 
     fs::write(keys.path().join("password"), "sesame").unwrap();
     for words in ["user add root:sesame", "auth enable"] {
@@ -151,7 +151,7 @@ fn what_cannot_be_joined_is_refused_and_left_alone() {
 
     let etcdctl = Etcdctl::at(&old.binary, &all, "");
     let mut added = String::new();
-    wait_until("etcd takes a learner", || {
+    wait_until("etcd accepts a learner", || {
         let words = format!("member add late --learner --peer-urls=http://127.0.0.1:{}", free_port());
         added = String::from_utf8(etcdctl.command(&words).output().unwrap().stdout).unwrap();
         !added.is_empty()
@@ -165,19 +165,19 @@ fn what_cannot_be_joined_is_refused_and_left_alone() {
         options.with_member(client.status().await.unwrap().header().unwrap().member_id());
         client.alarm(AlarmAction::Activate, AlarmType::Nospace, Some(options)).await.unwrap();
     });
-    refused(&joiner(&old, &all, ""), "has the alarm NOSPACE");
+    refused(&joiner(&old, &all, ""), "has an active NOSPACE alarm");
     etcdctl.run("alarm disarm");
 
     old.members[2].kill();
     old.members[0].wait_ready();
-    refused(&joiner(&old, &all[..1], ""), "member \"m2\" does not answer");
+    refused(&joiner(&old, &all[..1], ""), "member \"m2\" is unreachable");
     assert!(Etcdctl::at(&old.binary, &all[..1], "").run("get none -w json").contains("\"revision\":1,"));
     old.members[1].kill();
-    refused(&joiner(&old, &all[..1], ""), "the cluster has no quorum");
+    refused(&joiner(&old, &all[..1], ""), "the source cluster has no quorum");
 }
 
 #[test]
-fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again() {
+fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     let (mut old, keys) = (Cluster::start(&binary(Minor::V3_6), 0, &[]), certificates("IP:127.0.0.1"));
     old.members = ["a", "b", "c"].map(|name| old.prepare(name)).into();
     old.members
@@ -199,7 +199,7 @@ fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again()
     assert_refused(
         &command(&Vec::from_iter(inspect.split(' ')), None),
         3,
-        "the peer authority has to be shared",
+        "the peer CA is needed to issue certificates",
     );
 
     for name in ["ca.crt", "ca.key"] {
@@ -219,7 +219,7 @@ fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again()
     undisturbed(load);
     assert!(authorities(&up)[0] != before[0] && authorities(&up)[1] == before[1]);
     up.succeed(&["rotate-certificates"]);
-    up.wait("another authority", SECONDS(90), |_| authorities(&up)[1] != before[1]);
+    up.wait("a new client CA", SECONDS(90), |_| authorities(&up)[1] != before[1]);
     up.wait_ready(3);
 
     let (out, pids) = (keys.path().join("it's out"), up.processes());
@@ -243,7 +243,7 @@ fn the_old_authority_signs_until_it_is_rotated_and_the_cluster_moves_out_again()
 }
 
 #[test]
-fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
+fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     let mut old = Cluster::start(&binary(Minor::V3_6), 3, &["--strict-reconfig-check=false"]);
     let root = Etcdctl::at(&old.binary, &urls(&old)[..2], "");
     let grant = [
@@ -255,7 +255,7 @@ fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
     grant.iter().for_each(|words| _ = root.run(words));
     let up = join(&old, "");
     root.run(&format!("member remove {}", up.member("m2").unwrap().id.unwrap()));
-    // It may have led.
+    // The removed member may have been the leader.
     wait_until("there is a leader", || root.command("get none").output().unwrap().status.success());
     let mut next = old.prepare("m3");
     let added = root.run(&format!("member add m3 --peer-urls={}", next.peer_url));
@@ -264,7 +264,7 @@ fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
     let peers =
         list.split(',').filter_map(|peer| peer.split_once('=')).map(|(name, url)| (name.into(), url.into()));
     next.start("existing", &Vec::from_iter(peers), &[]);
-    up.wait("it serves", SECONDS(60), |status| {
+    up.wait("the member is serving", SECONDS(60), |status| {
         status.members.iter().any(|one| one.name == "m3" && one.ready)
     });
     end(&up, "finish");
@@ -274,17 +274,17 @@ fn an_old_member_that_a_person_replaces_is_found_and_users_stay() {
     assert!(new.run("user get app").ends_with("Roles: app") && new.run("role get app").contains("/app/"));
 }
 
-/// The operator dies after every step, and with it a member after each that changes the membership.
+/// Crashes the reconciler after every step, and also kills a member after each membership change.
 fn with_kills(of_old: bool, abandoned: bool) {
     let mut old = Cluster::start(&binary(Minor::V3_7), 3, &[]);
     let (mut up, all) = (Up::prepare(&old.binary, 3), Arc::new(std::sync::Mutex::new(urls(&old))));
     let spec = format!("bootstrap: {{join: {{endpoints: {:?}}}}}", urls(&old));
     up.apply(&format!("paused: true, {spec}"), "");
     up.run();
-    up.wait("it has begun", SECONDS(30), at("Joining"));
+    up.wait("the migration has started", SECONDS(30), at("Joining"));
     if abandoned {
         up.apply(&spec, "");
-        up.wait("both serve", SECONDS(90), at("BothServe"));
+        up.wait("source members and new members are serving", SECONDS(90), at("BothServe"));
         up.apply(&format!("paused: true, {spec}"), "");
         up.wait("the pause", SECONDS(30), |status| status.is("Paused"));
     }
@@ -308,7 +308,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
             all.lock()
                 .unwrap()
                 .extend(new.filter(|_| step.kind() == "Promote").map(|one| one.client_url.clone()));
-            // Those that start a member again would go on for ever.
+            // Killing a member after a step that restarts members would loop forever.
             if ["Reserve", "AddLearner", "Admit", "Promote", "RecordJoin", "Retire", "Remove", "MoveLeader"]
                 .contains(&step.kind())
             {
@@ -335,7 +335,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
 }
 
 #[test]
-fn the_operator_and_an_old_member_are_killed_at_each_step() {
+fn the_operator_and_a_source_member_are_killed_at_each_step() {
     with_kills(true, false);
 }
 
@@ -345,6 +345,6 @@ fn the_operator_and_a_new_member_are_killed_at_each_step() {
 }
 
 #[test]
-fn the_operator_and_an_old_member_are_killed_at_each_step_back() {
+fn the_operator_and_a_source_member_are_killed_at_each_step_of_abandoning() {
     with_kills(true, true);
 }

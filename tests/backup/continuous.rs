@@ -1,4 +1,4 @@
-//! Changes between backups: a cluster comes back as it was at any of its revisions.
+//! Point-in-time recovery: the change log restores a cluster to any revision between backups.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     formats::keys,
 };
 
-/// A cluster whose changes are recorded.
+/// Starts a cluster with continuous backup and waits until the recorder is running.
 fn recorded(minor: Minor, store: &Path) -> Up {
     let mut up = Up::prepare(&binary(minor), 3);
     with(
@@ -30,11 +30,11 @@ fn recorded(minor: Minor, store: &Path) -> Up {
     up.run();
     up.wait_ready(3);
     wait_for(&up, "Recording", "True", &[]);
-    assert!(manifests(store)[0].1.verified.is_some(), "the log begins with a verified backup");
+    assert!(manifests(store)[0].1.verified.is_some(), "the base backup is verified");
     up
 }
 
-/// The segments below a folder.
+/// Returns the change log segments under a directory.
 pub fn log(store: &Path) -> Vec<SegmentName> {
     let entries = fs::read_dir(store).into_iter().flatten().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| match path.is_dir() {
@@ -45,11 +45,11 @@ pub fn log(store: &Path) -> Vec<SegmentName> {
 }
 
 fn wait_recorded(store: &Path, revision: i64) {
-    wait_until("it is recorded", || log(store).iter().any(|segment| segment.last >= revision));
+    wait_until("the revision is recorded", || log(store).iter().any(|segment| segment.last >= revision));
 }
 
-/// Whatever etcd writes into one revision: several keys, a range, and soon all keys of a lease that runs out. Gives the
-/// last revision before that.
+/// Writes each kind of multi-key revision: a transaction, a range delete, and keys whose lease expires
+/// shortly afterwards. Returns the last revision before the lease expires.
 async fn write(client: &mut Client) -> i64 {
     for number in 0..300 {
         client.put(format!("key-{}", number % 200), format!("{number}"), None).await.unwrap();
@@ -57,7 +57,7 @@ async fn write(client: &mut Client) -> i64 {
     let many = |number: u8| TxnOp::put(format!("many-{number}"), [number; 3000], None);
     client.txn(Txn::new().and_then((0..100).map(many).collect::<Vec<_>>())).await.unwrap();
     client.delete("many-1", Some(DeleteOptions::new().with_prefix())).await.unwrap();
-    // One key twice in a revision.
+    // Change the same key twice in one revision.
     let (from, put) = (
         || TxnOp::delete("many-8", Some(DeleteOptions::new().with_from_key())),
         |key| TxnOp::put(key, "", None),
@@ -76,27 +76,29 @@ async fn write(client: &mut Client) -> i64 {
     client.put("last", "", None).await.unwrap().header().unwrap().revision()
 }
 
-/// All keys, and the revision that they are of.
+/// Returns all keys and the current revision.
 fn now(up: &Up) -> (Vec<keys::Key>, i64) {
     let all = ask(up, async |client| client.get("", Some(GetOptions::new().with_prefix())).await.unwrap());
     (all.kvs().iter().map(Into::into).collect(), all.header().unwrap().revision())
 }
 
-fn any_moment(minor: Minor) {
+fn point_in_time_recovery(minor: Minor) {
     let store = tempfile::tempdir().unwrap();
     let (up, url) = (recorded(minor, store.path()), store.path().display().to_string());
     let early = ask(&up, write);
     let options = GetOptions::new().with_prefix().with_revision(early);
     let with_lease = ask(&up, async |client| client.get("", Some(options)).await.unwrap());
     let with_lease: Vec<keys::Key> = with_lease.kvs().iter().map(Into::into).collect();
-    wait_until("the lease runs out", || now(&up).1 > early);
-    // The member that is watched ends, whichever of the two it is, and the next one tells what came since.
+    wait_until("the lease expires", || now(&up).1 > early);
+    // The recorder watches one of the followers. Kill each in turn, so that it must resume on another member.
     for follower in up.followers() {
         let process = up.member_pid(&follower);
         up.signal_member(&follower, Signal::KILL);
-        up.wait("it is started again", crate::common::HANG_TIMEOUT, |_| up.member_pid(&follower) != process);
+        up.wait("the member is restarted", crate::common::HANG_TIMEOUT, |_| {
+            up.member_pid(&follower) != process
+        });
         let url = up.member(&follower).unwrap().client_url;
-        wait_until("it serves", || http_status(&format!("{url}/readyz")) == Some(200));
+        wait_until("the member is serving", || http_status(&format!("{url}/readyz")) == Some(200));
         up.wait_ready(3);
         put(&up, &follower);
     }
@@ -105,39 +107,36 @@ fn any_moment(minor: Minor) {
     let moment = Timestamp::now().to_string();
     std::thread::sleep(Duration::from_millis(5));
     ask(&up, async |client| client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap());
-    // Of the same second, most of the time, and too late all the same.
+    // This backup is usually in the same second as the target time, but later, so it must not be used.
     up.succeed(&["backup", "--skip-verification"]);
     wait_recorded(store.path(), last + 1);
 
     let (found, said) = restored(&up, &url, &moment);
     assert_eq!(found, before);
-    says(
-        &said,
-        &["and what was recorded after it", &format!("as of revision {last}, which was recorded at ")],
-    );
-    assert!(!said.contains("was read at"), "{said}");
+    says(&said, &["plus the change log", &format!("up to revision {last}, recorded at ")]);
+    assert!(!said.contains("may also predate the target"), "{said}");
     let (found, said) = restored(&up, &url, &early.to_string());
     assert_eq!(found, with_lease);
-    says(&said, &[&format!("as of revision {early}, ")]);
+    says(&said, &[&format!("up to revision {early}, ")]);
 }
 
 #[test]
-fn etcd_3_5_comes_back_as_it_was_at_any_moment() {
-    any_moment(Minor::V3_5);
+fn etcd_3_5_is_restored_to_a_point_in_time() {
+    point_in_time_recovery(Minor::V3_5);
 }
 
 #[test]
-fn etcd_3_6_comes_back_as_it_was_at_any_moment() {
-    any_moment(Minor::V3_6);
+fn etcd_3_6_is_restored_to_a_point_in_time() {
+    point_in_time_recovery(Minor::V3_6);
 }
 
 #[test]
-fn etcd_3_7_comes_back_as_it_was_at_any_moment() {
-    any_moment(Minor::V3_7);
+fn etcd_3_7_is_restored_to_a_point_in_time() {
+    point_in_time_recovery(Minor::V3_7);
 }
 
 #[test]
-fn what_was_not_recorded_is_said() {
+fn gaps_in_the_change_log_are_reported() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().join("store");
     let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
@@ -145,9 +144,9 @@ fn what_was_not_recorded_is_said() {
 
     let first = format!("/{}", manifests(&store)[0].0.folder);
     let said = succeeds(&restore(&Up::prepare(&up.binary, 3), &first, &[]));
-    assert!(!said.contains("what was recorded after it"), "a place names that very backup: {said}");
+    assert!(!said.contains("the change log"), "the location of a backup selects only that backup: {said}");
 
-    // While nobody recorded, it may have happened at any time.
+    // The time of a change that was made while the recorder was down is unknown.
     up.kill();
     let between = Timestamp::now().to_string();
     let late = put(&up, "late");
@@ -155,31 +154,33 @@ fn what_was_not_recorded_is_said() {
     wait_recorded(&store, late);
     let (found, told) = restored(&up, &url, &between);
     assert_eq!(found.len(), 1);
-    says(&told, &["The next one was read at ", &format!("--at {late}")]);
+    says(&told, &["The next revision may also predate the target", &format!("--at {late}")]);
     assert_eq!(restored(&up, &url, &late.to_string()).0.len(), 2);
 
-    // What was compacted meanwhile is gone.
+    // Revisions that are compacted while the recorder is down cannot be recorded.
     up.kill();
     let (lost, compacted) = (put(&up, "lost"), put(&up, "compacted"));
     ask(&up, async |client| {
         client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap()
     });
     up.run();
-    let missing = format!("what happened after revision {late} was compacted");
-    up.wait("it says so", Duration::from_secs(40), |_| up.log().contains(&missing));
-    assert_eq!(manifests(&store).len(), 2, "the log goes on from another backup");
+    let revision = format!(" revision={late}");
+    let reports_gap =
+        |line: &str| line.contains("were compacted before they were recorded") && line.ends_with(&revision);
+    up.wait("the gap is logged", Duration::from_secs(40), |_| up.log().lines().any(reports_gap));
+    assert_eq!(manifests(&store).len(), 2, "the change log continues from a new backup");
     let end = put(&up, "end");
     wait_recorded(&store, end);
     let (found, told) = restored(&up, &url, &lost.to_string());
     assert_eq!(found.len(), 2);
-    says(&told, &[&format!("what happened between revision {late} and {end}, "), "was not recorded"]);
+    says(&told, &[&format!("the change log has a gap between revisions {late} and {end} (")]);
     assert_eq!(restored(&up, &url, "latest").0.len(), 5);
     says(
         &ends(&restore(&up, &url, &["--at", "4711"]), 3),
-        &[&format!("nothing was recorded after revision {end}")],
+        &[&format!("no changes were recorded after revision {end}")],
     );
 
-    // A damaged segment ends it before anything is replaced.
+    // A damaged segment fails the restore before any data is replaced.
     let segment = log(&store).into_iter().find(|segment| segment.last == end).unwrap();
     let file = Path::new("/").join(segment.key());
     let mut bytes = fs::read(&file).unwrap();

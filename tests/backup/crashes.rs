@@ -1,6 +1,8 @@
-//! `kill -9` at each point at which a backup or a restore leaves something half done. strace kills at the very system call.
+//! Kills a backup or restore at each point where it leaves partial state. strace injects SIGKILL at the
+//! exact system call.
 //!
-//! Kills while etcd's own programs work are in `restore`, `recover` and `member`; those of the operator in `tests/e2e_faults`.
+//! `restore`, `recover` and `member` test kills while an etcd binary is running, and `tests/e2e_faults`
+//! tests kills of the operator.
 
 use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};
 
@@ -12,7 +14,7 @@ use crate::{
     formats::keys,
 };
 
-/// A cluster with some keys and a backup of them.
+/// Starts a cluster, writes some keys and takes a backup.
 fn backed_up(store: &Path) -> (Up, Place) {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
@@ -21,7 +23,7 @@ fn backed_up(store: &Path) -> (Up, Place) {
     (up, manifests(store).remove(0).0)
 }
 
-/// Kills a command instead of its first system call whose name fits, or the first of them on a path.
+/// Kills a command just before its first system call that matches `call` and, if given, accesses `path`.
 #[track_caller]
 fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
     let mut strace = Command::new("strace");
@@ -38,7 +40,7 @@ fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
 }
 
 #[test]
-fn what_a_killed_backup_leaves_is_no_backup_and_goes_after_a_day() {
+fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     let store = tempfile::tempdir().unwrap();
     let (up, first) = backed_up(store.path());
     let back_up = ["backup", "--to", store.path().to_str().unwrap()];
@@ -48,7 +50,7 @@ fn what_a_killed_backup_leaves_is_no_backup_and_goes_after_a_day() {
     let old = aged(&first, 1);
     kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
     assert_eq!(files::names(old.folder.as_ref()).unwrap(), ["snapshot.db"], "retention");
-    // In the upload, and between data and manifest.
+    // Kill during the upload, and between writing the snapshot and writing the manifest.
     for (day, call) in [(2, "rename"), (3, "link")] {
         kill_at(&up, &back_up, call, None);
         aged(&newest(), day);
@@ -72,7 +74,7 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
     let inside = |name: &str| up.dir().join(name).display().to_string();
     let (made, halfway) = (inside(".restore"), inside("restored/record.yaml"));
 
-    // In the download, and before the rename from which on the new data counts.
+    // Kill during the download, and before the rename that commits the restore.
     assert_eq!(up.interrupt(), Some(0));
     kill_at(&up, &restore, "p?read(64)?$", Some(&place.snapshot()));
     kill_at(&up, &restore, "rename", Some(&made));
@@ -80,13 +82,14 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
     up.wait_ready(3);
     assert_eq!(ask(&up, keys::all), old);
 
-    // After it, with the new members in place and no record of them; then `up` itself while the others join.
+    // Kill after the commit, when the new members are in place but their record is not. Then kill `up` while
+    // the other members join.
     assert_eq!(up.interrupt(), Some(0));
     kill_at(&up, &restore, "rename", Some(&halfway));
     for members in [1, 2] {
         let _ = fs::remove_file(up.dir().join("status.yaml"));
         up.run();
-        up.wait("it goes on", SECONDS(60), |status| status.is("Available") && status.size >= members);
+        up.wait("the cluster grows", SECONDS(60), |status| status.is("Available") && status.size >= members);
         up.kill();
     }
     up.run();

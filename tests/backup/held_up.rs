@@ -1,4 +1,4 @@
-//! What takes unusually long, or is unusually large. One member shows it.
+//! Backups and replays that are unusually slow or large. A single member is enough for these tests.
 
 use std::{fs, path::Path, sync::Mutex, thread};
 
@@ -27,7 +27,7 @@ use crate::common::{
 fn member(folder: &Path, flags: &[&str]) -> (Etcd, MemberClient) {
     let mut etcd = Etcd::prepare(&binary(Minor::V3_6), "a", folder);
     etcd.start("new", &[etcd.peer()], flags);
-    wait_until("it serves", || http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200));
+    wait_until("the member is serving", || http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200));
     let client = MemberClient::new(Endpoint::at(&etcd.client_url), Http::new(), None);
     (etcd, client)
 }
@@ -41,7 +41,7 @@ fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<Programs>) -> J
 }
 
 #[test]
-fn a_backup_waits_for_a_member_that_stands_still() {
+fn a_backup_waits_for_a_frozen_member() {
     let folder = tempfile::tempdir().unwrap();
     let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
     let job = job(&store, folder.path(), Some(Programs::beside(&binary(Minor::V3_6).path).unwrap()));
@@ -57,7 +57,7 @@ fn a_backup_waits_for_a_member_that_stands_still() {
 }
 
 #[test]
-fn a_change_that_a_held_up_recorder_reads_is_marked_as_late() {
+fn a_change_read_by_a_delayed_recorder_is_marked_as_late() {
     let folder = tempfile::tempdir().unwrap();
     let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
     let put = || {
@@ -65,7 +65,7 @@ fn a_change_that_a_held_up_recorder_reads_is_marked_as_late() {
         runtime().block_on(put).unwrap().header().unwrap().revision()
     };
     let (written, recorded) = (Mutex::new(None), Notify::new());
-    // Once the recorder is up to date it is held up here, as it is by a slow store.
+    // Once the recorder has caught up, this callback delays it as a slow backup store would.
     let tell = |told| {
         let revision = *written.lock().unwrap().get_or_insert_with(|| {
             let revision = thread::scope(|scope| scope.spawn(put).join().unwrap());
@@ -89,10 +89,10 @@ fn a_change_that_a_held_up_recorder_reads_is_marked_as_late() {
     assert_eq!(revisions.iter().map(|one| one.late).collect::<Vec<_>>(), [true]);
 }
 
-/// etcd answers each delete with a header, and gRPC takes 4 MiB by default. On a slow machine they take longer than etcd waits
-/// for a request.
+/// etcd returns a header for each delete, which exceeds gRPC's default message limit of 4 MiB. On a slow
+/// machine the deletes also take longer than etcd's request timeout.
 #[test]
-fn a_revision_of_half_a_million_deletes_is_done_again() {
+fn a_revision_of_half_a_million_deletes_is_replayed() {
     let folder = tempfile::tempdir().unwrap();
     let (etcd, member) = member(folder.path(), &["--max-txn-ops=1000000", "--max-request-bytes=100000000"]);
     let change = |number: u32, value| Change { key: number.to_be_bytes().into(), value, lease: 0 };
@@ -107,7 +107,7 @@ fn a_revision_of_half_a_million_deletes_is_done_again() {
     replay(4, vec![change(0, Some(Vec::new()))]);
     thread::scope(|scope| {
         scope.spawn(|| {
-            wait_until("etcd works on it", || has_proposal(&etcd));
+            wait_until("etcd has a pending proposal", || has_proposal(&etcd));
             etcd.freeze();
             thread::sleep(SECONDS(8));
             etcd.thaw();

@@ -1,4 +1,4 @@
-//! The first member of a cluster in a Pod that begins with a backup: its guard makes the data, whatever comes in between.
+//! The guard of a cluster's first member restores a backup into its volume, even if it is interrupted.
 
 use etcd_client::Client;
 use quorate::{
@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[test]
-fn a_member_begins_with_a_backup() {
+fn a_member_bootstraps_from_a_backup() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let before = runtime().block_on(async {
@@ -46,17 +46,17 @@ fn a_member_begins_with_a_backup() {
         let why = || guard.state().and_then(|state| state.why).unwrap_or_default();
         wait_until(words, || why().contains(words));
     };
-    says(&guard, "there is no backup in it; it is tried again");
+    says(&guard, "no backups found; retrying");
     guard.kill();
 
-    // Killed in the middle, it begins anew.
+    // A restore that is killed halfway starts over.
     up.succeed(&["backup", "--to", &url]);
     guard.start();
-    wait_until("data is made", || guard.volume.join(".restore/data").exists());
-    assert!(!guard.data().exists(), "half of it is nowhere that etcd looks");
+    wait_until("the restore is in progress", || guard.volume.join(".restore/data").exists());
+    assert!(!guard.data().exists(), "partial data must not be in etcd's data directory");
     guard.kill();
     guard.start();
-    wait_until("the member serves", || guard.ready());
+    wait_until("the member is serving", || guard.ready());
     let held = |guard: &Guard| {
         let url = guard.assignment.client_url.clone();
         runtime().block_on(async {
@@ -67,9 +67,9 @@ fn a_member_begins_with_a_backup() {
     assert_eq!(held(&guard), before);
     assert!(!guard.volume.join(".restore").exists());
     let restored = guard.state().unwrap().restored.unwrap();
-    crate::bad_input::says(&restored, &[&url, "revision: 8400000000", "leases: 1 came back"]);
+    crate::bad_input::says(&restored, &[&url, "revision: 8400000000", "leases: 1 restored"]);
 
-    // What is written from now on stays, whatever the backup holds.
+    // After the restore, the member restarts on its own data and does not read the backup again.
     guard.stop();
     std::fs::remove_dir_all(&store).unwrap();
     guard.start();

@@ -1,4 +1,4 @@
-//! Backups on one machine, with real etcd and real stores: what was there when one was taken is there again after a restore.
+//! Backup and restore in local mode, with real etcd and real backup stores.
 
 mod continuous;
 mod crashes;
@@ -27,7 +27,7 @@ use crate::{
     formats::keys,
 };
 
-/// Writes what a snapshot has to bring back: versions, a deleted range, a lease, an alarm.
+/// Writes data that a snapshot must preserve: several versions of keys, a deleted range and a lease.
 async fn fill(client: &mut Client) {
     for number in 0..300 {
         client.put(format!("key-{}", number % 200), format!("{number}"), None).await.unwrap();
@@ -37,32 +37,32 @@ async fn fill(client: &mut Client) {
     client.put("leased", "", Some(PutOptions::new().with_lease(lease))).await.unwrap();
 }
 
-/// Asks a cluster something.
+/// Runs an operation with a client of the cluster.
 fn ask<T>(up: &Up, question: impl AsyncFnOnce(&mut Client) -> T) -> T {
     runtime().block_on(async { question(&mut keys::client(&up.dir()).await).await })
 }
 
-/// Writes a key, and gives its revision.
+/// Writes a key and returns its revision.
 fn put(up: &Up, key: &str) -> i64 {
     ask(up, async |client| client.put(key, "", None).await.unwrap().header().unwrap().revision())
 }
 
-/// Gives a cluster of three a spec with these fields more.
+/// Writes the manifest of a three-member cluster with these additional spec fields.
 fn with(up: &Up, fields: &str) {
     up.write_manifest(&format!("{{size: 3, version: {}, {fields}}}", up.binary.version));
 }
 
-/// What a new cluster holds that is restored as of a moment, and what `quorate restore` said.
+/// Restores a new cluster to the point in time `at`. Returns its keys and the output of `quorate restore`.
 fn restored(up: &Up, from: &str, at: &str) -> (Vec<keys::Key>, String) {
     let mut new = Up::prepare(&up.binary, 3);
     new.environment.clone_from(&up.environment);
     let said = succeeds(&restore(&new, from, &["--at", at]));
     new.run();
-    new.wait("a member serves", SECONDS(90), |status| status.ready_members > 0);
+    new.wait("a member is serving", SECONDS(90), |status| status.ready_members > 0);
     (ask(&new, keys::all), said)
 }
 
-/// The manifests below a folder, and where they lie, the oldest first.
+/// Returns the backup manifests under a directory with their locations, oldest first.
 fn manifests(store: &Path) -> Vec<(Place, Manifest)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path()) {
@@ -76,7 +76,7 @@ fn manifests(store: &Path) -> Vec<(Place, Manifest)> {
     found
 }
 
-/// `quorate restore` into the folder of a cluster.
+/// Runs `quorate restore` on the directory of a cluster.
 fn restore(up: &Up, from: &str, more: &[&str]) -> std::process::Output {
     let (etcd, port) = (up.binary.path.to_str().unwrap(), up.port.to_string());
     up.command(&[&["restore", "--from", from, "--etcd", etcd, "--port", &port], more].concat())
@@ -88,7 +88,7 @@ fn succeeds(output: &std::process::Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-fn comes_back(minor: Minor) {
+fn back_up_and_restore(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     up.write_manifest(&format!(
         "{{size: 3, version: {}, maintenance: {{makeSpace: Never}}}}",
@@ -99,7 +99,8 @@ fn comes_back(minor: Minor) {
     let before = runtime().block_on(async {
         let mut client = keys::client(&up.dir()).await;
         fill(&mut client).await;
-        // As a quiet cluster has it an hour later: of that revision, etcd remembers the hash from before the compaction.
+        // Compact as an idle cluster does after an hour. For this revision, etcd then returns the hash that it
+        // computed before the compaction.
         let revision = client.get("nothing", None).await.unwrap().header().unwrap().revision();
         client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
         client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await.unwrap();
@@ -123,7 +124,7 @@ fn comes_back(minor: Minor) {
 
     let mut new = Up::prepare(&binary(minor), 3);
     let said = succeeds(&restore(&new, &url, &[]));
-    says(&said, &["NOSPACE", "leases    1 came back", "0000000000000abc", "quorate up"]);
+    says(&said, &["NOSPACE", "leases    1 restored", "0000000000000abc", "quorate up"]);
     new.run();
     new.wait_ready(3);
     says(&new.succeed(&["backup", "--to", &format!("{url}/../other")]), &["verified  yes"]);
@@ -138,16 +139,16 @@ fn comes_back(minor: Minor) {
 }
 
 #[test]
-fn what_etcd_3_5_held_comes_back() {
-    comes_back(Minor::V3_5);
+fn what_etcd_3_5_held_is_restored() {
+    back_up_and_restore(Minor::V3_5);
 }
 
 #[test]
-fn what_etcd_3_6_held_comes_back() {
-    comes_back(Minor::V3_6);
+fn what_etcd_3_6_held_is_restored() {
+    back_up_and_restore(Minor::V3_6);
 }
 
 #[test]
-fn what_etcd_3_7_held_comes_back() {
-    comes_back(Minor::V3_7);
+fn what_etcd_3_7_held_is_restored() {
+    back_up_and_restore(Minor::V3_7);
 }

@@ -1,4 +1,4 @@
-//! A cluster whose majority is gone for good goes on with what is left.
+//! `quorate recover`: a cluster that has permanently lost quorum continues with a surviving member's data.
 
 use std::{
     fs,
@@ -26,7 +26,7 @@ fn recover(up: &Up, more: &[&str]) -> Output {
     up.command(&[&["recover", "--etcd", etcd, "--port", &port], more].concat())
 }
 
-/// Kills `quorate recover` as soon as an etcd runs on its copy.
+/// Kills `quorate recover` as soon as etcd is running on the copy of the survivor's data.
 fn killed(up: &Up, survivor: &str) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["recover", "--yes", "--dir"])
@@ -39,14 +39,14 @@ fn killed(up: &Up, survivor: &str) {
     let began = Instant::now();
     while !log.exists() {
         assert!(began.elapsed() < Duration::from_secs(60), "no etcd runs on the copy");
-        assert!(child.try_wait().unwrap().is_none(), "it ended before");
+        assert!(child.try_wait().unwrap().is_none(), "`quorate recover` exited too early");
     }
     child.kill().unwrap();
     child.wait().unwrap();
 }
 
 #[test]
-fn a_cluster_goes_on_with_what_its_last_member_has() {
+fn a_cluster_is_recovered_from_its_last_member() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let before = runtime().block_on(async {
@@ -54,10 +54,10 @@ fn a_cluster_goes_on_with_what_its_last_member_has() {
         fill(&mut client).await;
         keys::all(&mut client).await
     });
-    says(&ends(&recover(&up, &["--yes"]), 1), &["another `quorate up` runs on"]);
+    says(&ends(&recover(&up, &["--yes"]), 1), &["another `quorate up` is already running in"]);
     up.kill();
-    says(&ends(&recover(&up, &["--yes"]), 3), &["cluster demo serves", "`quorate backup`"]);
-    // What it says is of the `up` that was killed.
+    says(&ends(&recover(&up, &["--yes"]), 3), &["cluster demo: it still has a quorum", "`quorate backup`"]);
+    // Remove the stale status of the killed `up`.
     fs::remove_file(up.dir().join("status.yaml")).unwrap();
     up.run();
     up.wait_ready(3);
@@ -65,25 +65,31 @@ fn a_cluster_goes_on_with_what_its_last_member_has() {
     assert_eq!(up.interrupt(), Some(0));
     says(
         &ends(&recover(&up, &["--yes"]), 3),
-        &["3 of 3 members have their data", "`quorate up` starts them"],
+        &["3 of 3 members still have their data", "start them with `quorate up`"],
     );
 
     up.delete_data(&names[0]);
     fs::remove_dir_all(up.member_dir(&names[1])).unwrap();
     let old = folders(&up.dir());
     let said = ends(&recover(&up, &[]), 3);
-    says(&said, &[&names[0], "1 whose folders are gone", &format!("{} (revision ", names[2]), "--yes"]);
-    says(&ends(&recover(&up, &["--yes", "--member", &names[0]]), 4), &[&names[0], "no member with data"]);
+    says(
+        &said,
+        &[&names[0], "1 unknown (member directory missing)", &format!("{} (revision ", names[2]), "--yes"],
+    );
+    says(
+        &ends(&recover(&up, &["--yes", "--member", &names[0]]), 4),
+        &[&names[0], "no member with that name has usable data"],
+    );
     killed(&up, &names[2]);
-    assert_eq!(folders(&up.dir()), old, "nothing was touched");
+    assert_eq!(folders(&up.dir()), old, "no data was changed");
     let said = succeeds(&recover(&up, &["--yes"]));
-    says(&said, &[&format!("what {} had", names[2]), "the former data is in"]);
-    assert_eq!(processes_below(&up.dir()), [0; 0], "nobody is left");
+    says(&said, &[&format!("the data of member {}", names[2]), "old data  moved to"]);
+    assert_eq!(processes_below(&up.dir()), [0; 0], "no etcd process is left");
     up.run();
     up.wait_ready(3);
     assert!(ask(&up, keys::all) == before);
 
-    // The same folder, as that of any etcd, is what another cluster begins with.
+    // A new cluster can be restored from that data directory, as from the data directory of any etcd.
     let kept = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
     let data = kept.join("members").join(&names[2]).join("data");
     let mut new = Up::prepare(&up.binary, 3);
@@ -94,25 +100,25 @@ fn a_cluster_goes_on_with_what_its_last_member_has() {
 
     let survivor = up.names().remove(0);
     let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
-    says(&said, &["another `quorate up` runs on"]);
+    says(&said, &["another `quorate up` is already running in"]);
     assert_eq!(new.interrupt(), Some(0));
     let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
-    says(&said, &["an etcd still runs on", &survivor, "end it first"]);
+    says(&said, &["etcd is still running on", &survivor, "stop it first"]);
     assert!(Path::new(&new.dir()).join("members").exists());
 }
 
 #[test]
-fn writes_that_only_the_log_of_the_survivor_has_come_back() {
+fn writes_that_are_only_in_the_survivors_wal_are_recovered() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
         let mut up = Up::prepare(&binary(minor), 3);
-        // The database lags by a minute instead of a tenth of a second.
+        // Make the database lag behind the write-ahead log by a minute instead of 100 ms.
         with(&up, "etcd: {extraArgs: {backend-batch-interval: 60s}}");
         up.run();
         up.wait_ready(3);
         up.kill();
         (0..20).for_each(|number| _ = put(&up, &format!("key-{number:02}")));
         let before = ask(&up, keys::all);
-        // With the next entry, the log says that those before it are committed.
+        // The next entry records in the log that the earlier entries are committed.
         put(&up, "last");
         up.names().iter().for_each(|name| up.signal_member(name, Signal::KILL));
         up.followers().iter().for_each(|name| up.delete_data(name));

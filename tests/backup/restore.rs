@@ -1,4 +1,4 @@
-//! A restore in the place of a cluster's data: the old data or the new, whole, whatever happens.
+//! In-place restores. Whatever fails, the cluster has either all of its old data or all of the new data.
 
 use std::{
     fs,
@@ -20,7 +20,7 @@ use crate::{
     formats::keys,
 };
 
-/// Runs a program of etcd that must succeed.
+/// Runs etcdctl against the cluster and asserts that it succeeds.
 fn etcdctl(up: &Up, arguments: &[&str]) {
     let tls = |name: &str| up.dir().join("tls").join(name);
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
@@ -49,22 +49,22 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     etcdctl(&up, &["del", "", "--prefix"]);
 
     let said = ends(&restore(&up, &url, &["--yes"]), 1);
-    says(&said, &["another `quorate up` runs on", "quorate down"]);
+    says(&said, &["another `quorate up` is already running in", "quorate down"]);
     let (members, id) = (folders(&up.dir()), up.status().cluster_id);
     assert_eq!(up.interrupt(), Some(0));
-    says(&ends(&restore(&up, &url, &[]), 3), &["the data of cluster demo", "set aside", "--yes"]);
-    assert_eq!(folders(&up.dir()), members, "nothing was touched");
+    says(&ends(&restore(&up, &url, &[]), 3), &["all data of cluster demo", "moved aside", "--yes"]);
+    assert_eq!(folders(&up.dir()), members, "no data was changed");
     let said = succeeds(&restore(&up, &url, &["--yes"]));
-    says(&said, &["authentication is on", "the former data is in"]);
+    says(&said, &["authentication is enabled", "old data  moved to"]);
     up.run();
     up.wait_ready(3);
     assert_eq!(ask(&up, keys::all), before);
     assert_ne!(up.status().cluster_id, id);
     let kept: Vec<_> = fs::read_dir(up.dir().join("replaced")).unwrap().collect();
-    assert_eq!(folders(&kept[0].as_ref().unwrap().path()), members, "the former data is kept");
-    assert!(folders(&up.dir()).iter().all(|name| !members.contains(name)), "no name comes back");
+    assert_eq!(folders(&kept[0].as_ref().unwrap().path()), members, "the old data is kept");
+    assert!(folders(&up.dir()).iter().all(|name| !members.contains(name)), "no member name is reused");
 
-    // Revisions go on beyond those of the first restore, too.
+    // A second restore also raises the revision above that of the first.
     let first = revision(&up);
     assert_eq!(up.interrupt(), Some(0));
     succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
@@ -80,19 +80,19 @@ fn revision(up: &Up) -> i64 {
     })
 }
 
-/// A file below the folder of members that are being made.
+/// Returns the path of a file in the staging directory of a restore, if the file exists.
 fn made(up: &Up, file: &str) -> Option<PathBuf> {
     let members = fs::read_dir(up.dir().join(".restore/members")).ok()?;
     members.flatten().map(|member| member.path().join(file)).find(|path| path.exists())
 }
 
-/// Everything that says whose the data is, and whose it was.
+/// Returns the member directories and the cluster record, which together identify the data.
 fn state(up: &Up) -> (Vec<String>, String) {
     (folders(&up.dir()), fs::read_to_string(up.dir().join("record.yaml")).unwrap())
 }
 
 #[test]
-fn a_bad_file_or_a_crash_leaves_the_old_data_whole() {
+fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
@@ -115,12 +115,15 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_whole() {
     ] {
         fs::write(place(name), content).unwrap();
         let said = ends(&restore(&up, place(name).to_str().unwrap(), &["--yes"]), 1);
-        says(&said, &[name, "no whole file", "nothing was touched"]);
+        says(&said, &[name, "is not a complete snapshot", "Nothing was changed"]);
     }
-    says(&ends(&restore(&up, place("none.db").to_str().unwrap(), &["--yes"]), 4), &["none.db", "no backup"]);
+    says(
+        &ends(&restore(&up, place("none.db").to_str().unwrap(), &["--yes"]), 4),
+        &["none.db", "no backups found"],
+    );
     assert_eq!(state(&up), old);
 
-    // It is being prepared; the data is unpacked; an etcd runs on it alone.
+    // Kill while the member is created, after the data is unpacked, and while a temporary etcd is running.
     for point in ["member.yaml", "data/member/snap/db", "alone/etcd.log"] {
         killed_at(&up, &good, point);
         assert_eq!(state(&up), old, "killed at {point}");
@@ -130,17 +133,17 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_whole() {
     assert_eq!(ask(&up, keys::all), before);
     up.kill();
 
-    // `up` was killed: its members run on until there is something to take their place.
+    // The members of the killed `up` keep running until the restored data is ready to replace them.
     succeeds(&restore(&up, good.to_str().unwrap(), &["--yes"]));
-    assert_eq!(up.processes(), [0; 0], "nobody is left");
+    assert_eq!(up.processes(), [0; 0], "no etcd process is left");
     assert_eq!(processes_below(&up.dir().join(".restore")), [0; 0]);
     up.run();
     up.wait_ready(3);
     let after = ask(&up, keys::all);
-    assert_eq!(after.len() + 1, before.len(), "all but what came later");
+    assert_eq!(after.len() + 1, before.len(), "only the key written after the snapshot is missing");
 }
 
-/// Kills a restore as soon as it has made a file.
+/// Kills a restore as soon as it has created the file `point`.
 fn killed_at(up: &Up, from: &Path, point: &str) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["restore", "--yes", "--port", &up.port.to_string(), "--dir"])
@@ -153,8 +156,8 @@ fn killed_at(up: &Up, from: &Path, point: &str) {
         .unwrap();
     let began = Instant::now();
     while made(up, point).is_none() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{point} was not made");
-        assert!(child.try_wait().unwrap().is_none(), "it ended before {point} was there");
+        assert!(began.elapsed() < Duration::from_secs(60), "{point} was not created");
+        assert!(child.try_wait().unwrap().is_none(), "the restore exited before it created {point}");
     }
     child.kill().unwrap();
     child.wait().unwrap();

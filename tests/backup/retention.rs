@@ -1,4 +1,4 @@
-//! Old backups are deleted, and nothing else.
+//! Retention deletes the cluster's old backups and nothing else.
 
 use std::{fs, path::Path};
 
@@ -13,7 +13,7 @@ use crate::{
     common::{etcd::binary, up::Up},
 };
 
-/// Copies a backup to a folder, and gives the copy's data.
+/// Copies a backup to a directory and returns the path of the copied snapshot.
 fn copy(place: &Place, to: &str) -> String {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(&place.folder).unwrap().map(|file| file.unwrap()) {
@@ -22,7 +22,7 @@ fn copy(place: &Place, to: &str) -> String {
     format!("{to}/snapshot.db")
 }
 
-/// A copy of a backup as of a day long ago.
+/// Creates a copy of a backup that is dated to the given day of January 2020.
 pub fn aged(place: &Place, day: u8) -> Place {
     let folder = format!("{}/2020-01-{day:02}T00-00-00.000Z", place.life());
     copy(place, &folder);
@@ -30,7 +30,7 @@ pub fn aged(place: &Place, day: u8) -> Place {
 }
 
 #[test]
-fn a_proven_backup_lets_older_ones_of_its_cluster_go() {
+fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let revision = put(&up, "key");
@@ -40,7 +40,7 @@ fn a_proven_backup_lets_older_ones_of_its_cluster_go() {
     up.succeed(&["backup", "--to", url, "--skip-verification"]);
     let (young, _) = manifests(store.path()).remove(0);
     let old = aged(&young, 1);
-    // What another life of the cluster left, and another cluster; and what is no backup at all.
+    // Retention must keep backups with another cluster ID or name, and directories that are not backups.
     let others = [
         old.folder.replace(&old.cluster_id.to_string(), "abc"),
         old.folder.replace("/demo/", "/demo2/"),
@@ -53,10 +53,10 @@ fn a_proven_backup_lets_older_ones_of_its_cluster_go() {
         &["a number of hours or days, such as 36h or 14d"],
     );
     let back_up = || up.succeed(&["backup", "--to", url, "--keep", "14d"]);
-    says(&back_up(), &["verified  yes", "others    1 older than 14d deleted"]);
+    says(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
     assert!(!there(&old.folder) && others.iter().all(there) && there(&young.manifest()));
 
-    // A log keeps the last verified backup before the time, and what was recorded since that.
+    // With a change log, retention keeps the last verified backup before the cutoff and all later segments.
     let (verified, _) = manifests(store.path()).pop().unwrap();
     let backups = [aged(&verified, 1), aged(&verified, 2), aged(&young, 3)].map(|place| place.manifest());
     fs::create_dir(SegmentName::folder(old.life())).unwrap();

@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[test]
-fn up_makes_the_backups_that_are_due_and_says_how_they_went() {
+fn up_takes_scheduled_backups_and_reports_the_result() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
@@ -24,7 +24,7 @@ fn up_makes_the_backups_that_are_due_and_says_how_they_went() {
     with(&up, &format!("backup: {{{store}, schedule: 0 25 * * *}}"));
     wait_for(&up, "SpecApplied", "False", &["spec.backup.schedule is not applied"]);
 
-    // One was missed, and a file is where the store should be.
+    // A scheduled backup was missed, and the path of the store is a regular file.
     let missed =
         |up: &Up| fs::write(up.dir().join("backups.yaml"), "scheduled: 2020-01-01T00:00:00Z").unwrap();
     missed(&up);
@@ -37,24 +37,26 @@ fn up_makes_the_backups_that_are_due_and_says_how_they_went() {
     missed(&up);
     up.run();
     let shown = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap();
-    let [(place, manifest)] = &manifests(&path)[..] else { panic!("one for all that were missed") };
+    let [(place, manifest)] = &manifests(&path)[..] else {
+        panic!("expected one backup for all missed times")
+    };
     assert_eq!(
         (&shown.place, shown.revision, shown.bytes),
         (&place.folder, manifest.revision, manifest.size as i64)
     );
     assert_eq!(lives(&up), members, "the cluster was not disturbed");
 
-    // A new cluster begins with it, once.
+    // A new cluster bootstraps from the backup, on its first start only.
     let mut new = Up::prepare(&up.binary, 3);
     with(&new, &format!("bootstrap: {{from: {{{store}, cluster: prod/demo}}}}"));
     new.run();
-    assert_eq!(new.join(), Some(4), "no empty cluster is made in its place");
-    says(&new.log(), &["no backup of prod/demo in it, only of demo"]);
+    assert_eq!(new.join(), Some(4), "no empty cluster is created instead");
+    says(&new.log(), &["no backups of cluster prod/demo found, only of demo"]);
     with(&new, &format!("bootstrap: {{from: {{{store}, at: '{}'}}}}", shown.time));
     new.run();
     new.wait_ready(3);
     assert_eq!(ask(&new, keys::all), ask(&up, keys::all));
-    says(&message(&new.status(), "Restored"), &[&place.folder, "leases: 1 came back"]);
+    says(&message(&new.status(), "Restored"), &[&place.folder, "leases: 1 restored"]);
     let revision = put(&new, "later");
     assert_eq!(new.interrupt(), Some(0));
     new.run();

@@ -1,4 +1,4 @@
-//! Stores: S3 and Google Cloud Storage as moto acts them, S3 as versitygw, Azure's as Azurite, and folders that are full.
+//! Backup stores: S3 (moto and versitygw), Google Cloud Storage (moto), Azure (Azurite) and directories.
 
 use std::{
     fs,
@@ -38,7 +38,7 @@ fn object_stores_keep_backups() {
     let versity = Cloud::versitygw(LOOPBACK, buckets.path());
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    // More than a part, so that several are on their way. What was deleted stays in the file.
+    // Make the snapshot large enough for a multipart upload. Deleted values stay in the database file.
     let before = runtime().block_on(async {
         let mut client = keys::client(&up.dir()).await;
         fill(&mut client).await;
@@ -60,12 +60,12 @@ fn object_stores_keep_backups() {
         says(&said, &[&format!("{url}/_/demo/"), "verified  yes"]);
         says(&up.succeed(&["backup", "list", "--from", url]), &["demo", "yes", url]);
         assert!(restored(&up, url, "latest").0 == before);
-        // As any file of `etcdctl snapshot save`.
+        // The snapshot can also be used by itself, like a file from `etcdctl snapshot save`.
         let file = format!("{}/snapshot.db", said.split_whitespace().nth(1).unwrap());
-        says(&ends(&restore(&up, &file, &["--at", "7"]), 1), &[&file, "has the data of one moment"]);
+        says(&ends(&restore(&up, &file, &["--at", "7"]), 1), &[&file, "holds a single point in time"]);
         says(
             &ends(&up.command(&["backup", "--to", missing]), 1),
-            &[missing, "does not exist", "make the bucket"],
+            &[missing, "does not exist", "check the URL, and that the bucket"],
         );
     }
     up.environment = cloud.settings();
@@ -75,7 +75,7 @@ fn object_stores_keep_backups() {
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
 }
 
-/// Serves each connection to a new port in a thread, and gives the setting that leads there.
+/// Listens on a free port and serves each connection in a thread. Returns its `AWS_ENDPOINT` setting.
 fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -88,7 +88,7 @@ fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, Stri
     ("AWS_ENDPOINT".into(), url)
 }
 
-/// Passes on 80 KiB a second.
+/// Forwards data at 80 KiB per second.
 fn trickle(mut from: &TcpStream, mut to: &TcpStream) {
     let mut part = [0; 8192];
     while let Ok(count @ 1..) = from.read(&mut part) {
@@ -108,7 +108,7 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
     let (members, load) = (lives(&up), Load::start(&up.dir(), RATE));
     up.environment = cloud.settings();
 
-    // Neither server knows tokens that expire; this is what S3 answers.
+    // Neither moto nor versitygw expires tokens, so this endpoint returns the response of S3.
     up.environment.push(endpoint(|mut client| {
         let _ = client.read(&mut [0; 8192]);
         let body = "<Error><Code>ExpiredToken</Code><Message>The provided token has expired.</Message>\
@@ -135,7 +135,7 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
     assert!(restored(&up, &format!("{place}/snapshot.db"), "latest").0.len() >= 90);
 }
 
-/// As on EKS: the keys come from the node's agent, and the store is under TLS.
+/// Mimics EKS: the credentials come from an agent on the node, and the store uses TLS.
 #[test]
 fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     let (buckets, keys) = (tempfile::tempdir().unwrap(), certificates("IP:127.0.0.1"));
@@ -157,7 +157,7 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
             ("AWS_ENDPOINT", &cloud.url),
             ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &agent),
             ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &file("token")),
-            // Whatever goes wrong, no metadata address is asked.
+            // Ensure that the real metadata address is never contacted.
             ("AWS_METADATA_ENDPOINT", &agent),
         ]);
         command.envs(authority.map(|path| ("SSL_CERT_FILE", path))).output().unwrap()
@@ -170,8 +170,8 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
 }
 
 #[test]
-fn a_wrong_key_is_told_as_such() {
-    // From the first call on, moto looks for keys that it made.
+fn a_wrong_key_is_reported() {
+    // After the first call, moto accepts only the keys that it has issued.
     let cloud = Cloud::moto(&[("INITIAL_NO_AUTH_ACTION_COUNT", "1")]);
     let store = Store::open("s3://backups", &cloud.settings()).unwrap();
     let error = runtime().block_on(store.list()).unwrap_err().to_string();
@@ -180,7 +180,7 @@ fn a_wrong_key_is_told_as_such() {
 }
 
 #[test]
-fn a_full_bucket_is_read_to_its_end() {
+fn a_full_bucket_is_listed_completely() {
     let buckets = tempfile::tempdir().unwrap();
     let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let clusters = ["a/demo", "b/demo"];
@@ -206,7 +206,7 @@ fn a_full_bucket_is_read_to_its_end() {
 }
 
 #[test]
-fn what_names_no_store_is_refused() {
+fn an_invalid_store_url_is_rejected() {
     for url in ["", "ftp://host/x", "http://host/x"] {
         assert!(matches!(Store::open(url, &[]), Err(StoreError::Unknown(_))), "{url}");
     }
@@ -215,7 +215,7 @@ fn what_names_no_store_is_refused() {
 }
 
 #[test]
-fn a_folder_that_is_full_read_only_or_damaged_is_told() {
+fn a_folder_that_is_full_read_only_or_damaged_is_reported() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
@@ -223,7 +223,7 @@ fn a_folder_that_is_full_read_only_or_damaged_is_told() {
     let url = store.path().display().to_string();
     let mounted = Mounted::new(store.path(), "size=16k");
     says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "No space left on device"]);
-    assert!(manifests(store.path()).is_empty(), "there is no backup");
+    assert!(manifests(store.path()).is_empty(), "no backup was stored");
     drop(mounted);
     let mounted = Mounted::new(store.path(), "ro");
     says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "Read-only file system"]);
@@ -237,8 +237,8 @@ fn a_folder_that_is_full_read_only_or_damaged_is_told() {
     for (damaged, words) in [(flipped(&data), "SHA-256"), (data[..data.len() / 2].to_vec(), "bytes")] {
         fs::write(&file, damaged).unwrap();
         let new = Up::prepare(&up.binary, 3);
-        says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db", words, "take another backup"]);
-        assert!(!Path::new(&new.dir()).join(".restore").exists(), "nothing is left of it");
+        says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db", words, "use another backup"]);
+        assert!(!Path::new(&new.dir()).join(".restore").exists(), "the staging directory is removed");
     }
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
 }

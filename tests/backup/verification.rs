@@ -1,4 +1,4 @@
-//! A backup that fails its verification is said, deletes nothing, and is never restored.
+//! A backup that fails verification is reported, does not trigger retention, and is never restored.
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[test]
-fn a_backup_with_other_data_than_the_cluster_counts_for_nothing() {
+fn a_backup_that_differs_from_the_cluster_is_never_used() {
     let folder = tempfile::tempdir().unwrap();
     let cluster_with = |key: &str| {
         let (up, store) = (Up::start(&binary(Minor::V3_6), 3), folder.path().join(key));
@@ -28,7 +28,7 @@ fn a_backup_with_other_data_than_the_cluster_counts_for_nothing() {
     let (up, good, path) = cluster_with("own");
     let (url, old) = (path.to_str().unwrap(), aged(&good, 1));
 
-    // Whatever it is asked for, this one restores the data of the other cluster.
+    // This etcdutl ignores the requested snapshot and restores the other cluster's data.
     let mut programs = Programs::beside(&up.binary.path).unwrap();
     let script = format!(
         "#!/bin/sh\nshift 3\nexec {:?} snapshot restore {:?} \"$@\"\n",
@@ -46,16 +46,16 @@ fn a_backup_with_other_data_than_the_cluster_counts_for_nothing() {
         let job = Job { store, owner, programs: Some(programs), scratch: folder.path(), keep: Some("1h") };
         job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {}).await.unwrap()
     });
-    says(&outcome.proven().unwrap_err(), &["NOT VERIFIED", "does not hold what the cluster held"]);
+    says(&outcome.proven().unwrap_err(), &["NOT VERIFIED", "does not match the cluster's data"]);
     assert_eq!(manifests(&path).len(), 3, "nothing was deleted");
-    says(&restored(&up, url, "latest").1, &[&good.folder, "failed its verification and is passed over"]);
+    says(
+        &restored(&up, url, "latest").1,
+        &[&good.folder, "skipped the backup of", "because it failed verification"],
+    );
 
-    // Nor does a damaged manifest keep anybody from the other backups.
+    // A damaged manifest does not prevent listing or restoring the other backups.
     fs::write(good.manifest(), "{").unwrap();
     says(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
     says(&ends(&restore(&up, url, &[]), 1), &["manifest.json is damaged"]);
-    says(
-        &ends(&restore(&up, url, &["--at", "2021-01-01T00:00:00Z"]), 3),
-        &["will be replaced by", &old.folder],
-    );
+    says(&ends(&restore(&up, url, &["--at", "2021-01-01T00:00:00Z"]), 3), &["will be REPLACED", &old.folder]);
 }

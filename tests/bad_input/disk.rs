@@ -1,4 +1,4 @@
-//! A full disk: etcd does not survive it, the cluster does.
+//! A full disk crashes etcd, and the cluster recovers when space is freed.
 
 use std::{
     fs,
@@ -24,9 +24,9 @@ fn fill(path: &Path) {
 }
 
 #[test]
-fn a_full_disk_is_told_and_lived_through() {
+fn a_full_disk_is_reported_and_survived() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    // A member takes 128 MiB for its first two write-ahead log files at once.
+    // A member preallocates 128 MiB for its first two write-ahead log files.
     let _mounted = Mounted::new(&up.dir(), "size=480m");
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
@@ -36,12 +36,12 @@ fn a_full_disk_is_told_and_lived_through() {
     std::thread::sleep(Duration::from_secs(1));
     let ballast = up.dir().join("ballast");
     let began = Instant::now();
-    // A large value makes the databases grow, and ends the processes that can't write it.
+    // A large value grows the databases, and crashes the members that cannot write it.
     let url = before.members[0].client_url.clone();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let told = |up: &Up| up.log().contains(".yaml failed: No space left on device");
     while !told(&up) {
-        assert!(began.elapsed() < STATUS_TIMEOUT, "nothing was said about the disk:\n{}", up.log());
+        assert!(began.elapsed() < STATUS_TIMEOUT, "the full disk was not logged:\n{}", up.log());
         fill(&ballast);
         runtime.block_on(async {
             if let Some(mut client) = connect(&url).await {
@@ -49,29 +49,29 @@ fn a_full_disk_is_told_and_lived_through() {
             }
         });
     }
-    says(&up.log(), &["free some space", "it goes on by itself then"]);
-    // Long enough for a wrong decision to be taken.
+    says(&up.log(), &["free some space", "Quorate resumes automatically"]);
+    // Leave time for a wrong decision.
     std::thread::sleep(Duration::from_secs(5));
     let shown = up.command(&["status"]);
     if !shown.status.success() {
-        says(&ends(&shown, 1), &["has written no status yet", "its log says why"]);
+        says(&ends(&shown, 1), &["has not written a status yet", "check its log"]);
     }
-    // Members that find the room that others left may all serve again, and then the status says so. Where there is no room for
-    // a new one, it says that the old one is not true any more.
+    // Members may serve again with space that others released, and the status may report that. If there is
+    // no space to write a new status, the old one must not keep reporting the cluster as available.
     let serves = async |url: &str| match connect(url).await {
         Some(mut client) => client.get("large", None).await.is_ok(),
         None => false,
     };
-    up.wait("a status that is true", STATUS_TIMEOUT, |status| {
+    up.wait("an accurate status", STATUS_TIMEOUT, |status| {
         let mut ready = status.members.iter().filter(|one| one.ready);
         !status.is("Available") || ready.all(|one| runtime.block_on(serves(&one.client_url)))
     });
     fs::remove_file(&ballast).unwrap();
     let took = up.wait_ready(3);
-    println!("ready again {took:.1?} after there was space");
+    println!("ready again {took:.1?} after space was freed");
     let after = up.status();
     assert_eq!(after.cluster_id, before.cluster_id);
-    assert_eq!(ids(&after), ids(&before), "nobody was replaced");
+    assert_eq!(ids(&after), ids(&before), "no member was replaced");
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0, "of {} acknowledged", outcome.acknowledged());
     for step in ["step=\"Remove\"", "step=\"Discard\""] {

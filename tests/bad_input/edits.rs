@@ -1,4 +1,4 @@
-//! Edits of the manifest of a cluster that runs: what can't be has no effect but its message.
+//! Invalid edits to the manifest of a running cluster are reported and have no other effect.
 
 use std::fs;
 
@@ -11,15 +11,15 @@ const REST: &str = "storage: {volumeClaimTemplate: {spec: {resources: {requests:
      tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
 #[test]
-fn an_edit_that_cannot_be_changes_nothing_and_says_why() {
+fn an_invalid_edit_is_reported_and_changes_nothing() {
     let old = binary(Minor::V3_5);
     let mut up = Up::prepare(&old, 3);
     let version = old.version;
     let good = format!("{{size: 3, version: {version}, {REST}}}");
     up.write_manifest(&good);
     up.run();
-    // The spec has a storage, which is not applied on one machine, and that is said.
-    let before = wait_for(&up, "SpecApplied", "False", &["spec.storage is not applied on one machine"]);
+    // spec.storage is not applied in local mode, which the status reports.
+    let before = wait_for(&up, "SpecApplied", "False", &["spec.storage is not applied in local mode"]);
     up.wait("3 ready members", STATUS_TIMEOUT, |status| status.ready_members == 3 && status.is("Available"));
     let was = lives(&up);
 
@@ -28,56 +28,56 @@ fn an_edit_that_cannot_be_changes_nothing_and_says_why() {
     let cases: &[(String, &[&str])] = &[
         (
             spec(&format!("{{size: 3, version: 3.7.3, {REST}}}")),
-            &["cannot become 3.7.3", "go through 3.6 first"],
+            &["to 3.7.3: a minor version cannot be skipped", "go through 3.6 first"],
         ),
         (spec(&format!("{{size: 4, version: {version}, {REST}}}")), &["spec.size: 4", "use 3 or 5"]),
         (spec(&format!("{{sise: 3, size: 3, version: {version}, {REST}}}")), &["cluster.yaml", "spec.sise"]),
         (spec("{size: 3"), &["cluster.yaml: line 4"]),
-        (spec(&format!("{{size: 3, version: {version}, {smaller}}}")), &["never shrinks", "keep 2Gi"]),
+        (spec(&format!("{{size: 3, version: {version}, {smaller}}}")), &["cannot shrink", "keep 2Gi"]),
         (
             spec(&format!("{{size: 3, version: {version}, {}}}", REST.replace("prod-1", "prod-2"))),
             &["token cannot be changed", "prod-1"],
         ),
-        (manifest_of("other", &good), &["demo cannot be renamed to other", "make a new cluster"]),
-        (String::new(), &["cluster.yaml", "there is no document"]),
+        (manifest_of("other", &good), &["demo cannot be renamed to other", "create a new cluster"]),
+        (String::new(), &["cluster.yaml", "the manifest is empty"]),
     ];
     let manifest = up.dir().join("cluster.yaml");
     for (text, words) in cases {
         fs::write(&manifest, text).unwrap();
         let now = wait_for(&up, "SpecApplied", "False", words);
         assert!(!now.is("Ready") && now.is("Available"));
-        assert_eq!(now.observed_generation, before.observed_generation, "it was not accepted");
+        assert_eq!(now.observed_generation, before.observed_generation, "the edit was rejected");
     }
     fs::write(&manifest, b"kind: \xe9\n").unwrap();
-    wait_for(&up, "SpecApplied", "False", &["cluster.yaml: line 1, column 7", "save the file in UTF-8"]);
+    wait_for(&up, "SpecApplied", "False", &["cluster.yaml: line 1, column 7", "save the file as UTF-8"]);
     let given = good.replace("peer: {mode: Disabled}", "peer: {mode: Secret, secretName: mine}");
     fs::write(&manifest, spec(&given)).unwrap();
     wait_for(&up, "SpecApplied", "False", &["spec.tls.peer.mode is not applied", "use Managed or Disabled"]);
     fs::remove_file(&manifest).unwrap();
-    wait_for(&up, "SpecApplied", "False", &["cluster.yaml is gone"]);
+    wait_for(&up, "SpecApplied", "False", &["cluster.yaml is missing"]);
     up.write_manifest(&good);
-    up.wait("the edit to be taken back", STATUS_TIMEOUT, |status| {
+    up.wait("the edit to be reverted", STATUS_TIMEOUT, |status| {
         status
             .condition("SpecApplied")
             .is_some_and(|one| one.message.starts_with("spec.storage is not applied"))
     });
-    assert_eq!(lives(&up), was, "nobody was touched");
+    assert_eq!(lives(&up), was, "no member was restarted or replaced");
 
-    // Sizes on the command line.
+    // Invalid sizes on the command line.
     let text = fs::read_to_string(&manifest).unwrap();
     says(&ends(&up.command(&["scale", "4"]), 3), &["spec.size: 4", "use 3 or 5"]);
     says(&ends(&up.command(&["scale", "--", "-3"]), 3), &["spec.size: -3", "use 3, 5, 7 or 9"]);
-    says(&ends(&up.command(&["scale", "three"]), 2), &["three", "not a whole number; use 3, 5, 7 or 9"]);
+    says(&ends(&up.command(&["scale", "three"]), 2), &["three", "expected a whole number: 3, 5, 7 or 9"]);
     assert_eq!(fs::read_to_string(&manifest).unwrap(), text);
-    // A size that is fine, in a file that is refused for something else.
+    // A valid size in a manifest that has another error.
     let spoilt = text.replace(&format!("version: {version}"), "version: 3.7.3");
     fs::write(&manifest, &spoilt).unwrap();
     let said = ends(&up.command(&["scale", "5", "--wait"]), 3);
-    says(&said, &["cluster.yaml: line 5", "spec.version", "cannot become 3.7.3"]);
+    says(&said, &["cluster.yaml: line 5", "spec.version", "to 3.7.3: a minor version cannot be skipped"]);
     assert_eq!(fs::read_to_string(&manifest).unwrap(), spoilt);
     fs::write(&manifest, text).unwrap();
 
-    // The same at the next start.
+    // `up -f` rejects the same manifests at startup.
     up.kill();
     let file = up.dir().with_file_name("wanted.yaml");
     for (text, words) in cases.iter().filter(|(text, _)| !text.contains("name: other")) {
@@ -88,6 +88,6 @@ fn an_edit_that_cannot_be_changes_nothing_and_says_why() {
     }
     fs::write(&file, manifest_of("other", &good)).unwrap();
     let said = ends(&up.command(&["up", "-f", &file.display().to_string()]), 3);
-    says(&said, &["belongs to cluster demo", "the manifest is of other", "--dir"]);
-    assert_eq!(lives(&up), was, "the members run on without `up`");
+    says(&said, &["belongs to cluster demo", "the manifest is for cluster other", "--dir"]);
+    assert_eq!(lives(&up), was, "the members keep running without `up`");
 }

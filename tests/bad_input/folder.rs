@@ -1,4 +1,4 @@
-//! The folder of a cluster: in use, of another cluster, read-only, or with damaged files.
+//! A cluster directory that is in use, is read-only, or has missing or damaged files.
 
 use std::{fs, time::Duration};
 
@@ -15,30 +15,35 @@ use crate::common::{
 fn files_of_a_running_cluster_that_are_lost_or_damaged() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    two_on_one_folder(&up);
-    a_record_gone_or_damaged(&up);
-    a_member_file_damaged_or_gone(&up);
+    a_second_up_is_rejected(&up);
+    a_missing_or_damaged_record(&up);
+    a_missing_or_damaged_member_file(&up);
     at_the_next_start(&mut up);
 }
 
-fn two_on_one_folder(up: &Up) {
+fn a_second_up_is_rejected(up: &Up) {
     let said = ends(&up.command(&["up"]), 1);
     says(
         &said,
-        &["another `quorate up` runs on", &format!("process {}", up.pid()), "quorate down --dir", "--dir"],
+        &[
+            "another `quorate up` is already running in",
+            &format!("PID {}", up.pid()),
+            "quorate down --dir",
+            "--dir",
+        ],
     );
 }
 
-/// Without its record nothing is known about a cluster, so nothing is touched until it is back.
-fn a_record_gone_or_damaged(up: &Up) {
+/// Without the cluster record, the reconciler makes no changes until the record is restored.
+fn a_missing_or_damaged_record(up: &Up) {
     let was = lives(up);
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
     let words = [
-        "record.yaml is missing although the folder has members",
-        "restore it from a copy",
-        "nothing is touched",
+        "record.yaml is missing, but the directory has members",
+        "restore the file from a copy",
+        "cannot reconcile the cluster",
     ];
     wait_for(up, "Ready", "False", &words);
     wait_for(up, "Degraded", "True", &words);
@@ -46,12 +51,12 @@ fn a_record_gone_or_damaged(up: &Up) {
     wait_for(up, "Ready", "False", &["record.yaml is damaged", "line 1", "restore it from a copy"]);
     fs::write(&record, &text).unwrap();
     up.wait_ready(3);
-    assert_eq!(lives(up), was, "nobody was touched");
-    assert!(up.log().contains("record.yaml is missing"), "the log tells it too");
+    assert_eq!(lives(up), was, "no member was restarted or replaced");
+    assert!(up.log().contains("record.yaml is missing"), "the error is also logged");
 }
 
-/// A member whose file can't be read is not looked after, and not replaced either; the others are looked after.
-fn a_member_file_damaged_or_gone(up: &Up) {
+/// A member whose file is unreadable is neither managed nor replaced. The other members are still managed.
+fn a_missing_or_damaged_member_file(up: &Up) {
     let victim = up.follower();
     let other = up.names().into_iter().find(|name| *name != victim && *name != up.leader()).unwrap();
     let was = lives(up);
@@ -63,7 +68,7 @@ fn a_member_file_damaged_or_gone(up: &Up) {
     up.succeed(&["explain"]);
     let pid = up.member_pid(&other);
     up.signal_member(&other, Signal::KILL);
-    up.wait("the other to run again", STATUS_TIMEOUT, |status| {
+    up.wait("the other member to restart", STATUS_TIMEOUT, |status| {
         up.member_pid(&other) != pid && status.members.iter().any(|one| one.name == other && one.ready)
     });
     fs::remove_file(&file).unwrap();
@@ -71,15 +76,15 @@ fn a_member_file_damaged_or_gone(up: &Up) {
         up,
         "Degraded",
         "True",
-        &[&victim, "member.yaml is missing although its data is there", &advice],
+        &[&victim, "member.yaml is missing, although the member's data exists", &advice],
     );
-    // Long enough for a wrong decision to be taken.
+    // Leave time for a wrong decision.
     std::thread::sleep(Duration::from_secs(3));
     fs::write(&file, text).unwrap();
     up.wait_ready(3);
     let changed: Vec<_> = lives(up).into_iter().zip(was).filter(|(now, was)| now != was).collect();
-    assert_eq!(changed.len(), 1, "only the killed one has another process: {changed:?}");
-    // A person may give it up, with its file or without.
+    assert_eq!(changed.len(), 1, "only the killed member was restarted: {changed:?}");
+    // The member can be replaced on request even if its file is unreadable.
     fs::write(&file, "ports: nonsense").unwrap();
     wait_for(up, "Degraded", "True", &[&victim]);
     up.succeed(&["replace", &victim, "--wait", "--timeout", "60"]);
@@ -92,19 +97,22 @@ fn at_the_next_start(up: &mut Up) {
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
     let said = ends(&up.command(&["up"]), 1);
-    says(&said, &["record.yaml is missing although the folder has members", "quorate down --wipe"]);
+    says(&said, &["record.yaml is missing, but the directory has members", "quorate down --wipe"]);
     fs::write(&record, "serial: {").unwrap();
     says(&ends(&up.command(&["up"]), 1), &["record.yaml is damaged", "restore it from a copy"]);
     fs::write(&record, text).unwrap();
     up.write_manifest("{size: 3, version: 3.5.1}");
-    says(&ends(&up.command(&["up"]), 3), &["spec.version", "cannot become 3.5.1", "choose 3.5.32 or later"]);
+    says(
+        &ends(&up.command(&["up"]), 3),
+        &["spec.version", "to 3.5.1: moving between", "choose 3.5.32 or later"],
+    );
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);
 }
 
 #[test]
-fn a_read_only_folder_is_named_with_what_to_do() {
+fn a_read_only_directory_is_reported_with_a_fix() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("demo.yaml");
     let dir = folder.path().join("cluster");
@@ -115,6 +123,6 @@ fn a_read_only_folder_is_named_with_what_to_do() {
     let said = [&dir, &below].map(|dir| command(&["up", "-f", &file.display().to_string()], Some(dir)));
     drop(mounted);
     for said in said {
-        says(&ends(&said, 1), &[&dir.display().to_string(), "mount the file system writable"]);
+        says(&ends(&said, 1), &[&dir.display().to_string(), "remount the file system read-write"]);
     }
 }

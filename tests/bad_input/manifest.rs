@@ -1,4 +1,4 @@
-//! Manifests: `validate -f` and `up -f` give the same verdict in the same words.
+//! Invalid manifests: `validate -f` and `up -f` reject them with the same message.
 
 use std::{fs, process::Output};
 
@@ -6,33 +6,33 @@ use super::{ends, manifest_of, says};
 use crate::common::up::command;
 
 #[test]
-fn a_bad_manifest_is_refused_with_field_place_and_way_out() {
+fn a_bad_manifest_is_rejected_with_field_position_and_fix() {
     let odd = "use 3, 5, 7 or 9";
     let spec = |text: &str| manifest_of("demo", text);
     let cases: &[(String, &[&str])] = &[
         (spec("{size: 0}"), &["line 4, column 14", "spec.size: 0", odd]),
-        (spec("{size: 1}"), &["spec.size: 1", "survive no failure", odd]),
+        (spec("{size: 1}"), &["spec.size: 1", "cannot tolerate a failure", odd]),
         (spec("{size: 2}"), &["spec.size: 2", odd]),
-        (spec("{size: 4}"), &["spec.size: 4", "no more failures than 3", "use 3 or 5"]),
+        (spec("{size: 4}"), &["spec.size: 4", "than 3 members and tolerates no more failures", "use 3 or 5"]),
         (spec("{size: -3}"), &["spec.size: -3", odd]),
-        (spec("{size: 11}"), &["spec.size: 11", "too many disks", odd]),
-        (spec("{size: three}"), &["line 4, column 14", "spec.size: \"three\" is not a whole number", odd]),
-        (spec("{}"), &["spec.size: it is missing", odd]),
+        (spec("{size: 11}"), &["spec.size: 11", "make writes too slow", odd]),
+        (spec("{size: three}"), &["line 4, column 14", "spec.size: \"three\" is not an integer", odd]),
+        (spec("{}"), &["spec.size: required field is missing", odd]),
         (spec("{size: 3, sise: 5}"), &["line 4, column 17", "spec.sise is not a field", "correct or remove"]),
-        (spec("{sise: 3}"), &["line 4", "spec.size: it is missing"]),
-        (spec("\n  sise: 3"), &["line 5", "spec.size: it is missing"]),
-        (spec("{size: 3, size: 5}"), &["line 4, column 17", "size is there twice; remove one of them\n"]),
+        (spec("{sise: 3}"), &["line 4", "spec.size: required field is missing"]),
+        (spec("\n  sise: 3"), &["line 5", "spec.size: required field is missing"]),
+        (spec("{size: 3, size: 5}"), &["line 4, column 17", "duplicate key size; remove one of them\n"]),
         (spec("{size: 3"), &["line 4, column 7", "unclosed"]),
         (spec("{size: 3, version: 3.4.30}"), &["spec.version", "3.5, 3.6 and 3.7"]),
-        (spec("{size: 3, version: 3.5.10}"), &["line 4, column 26", "spec.version", "use 3.5.11 or a later"]),
+        (spec("{size: 3, version: 3.5.10}"), &["line 4, column 26", "spec.version", "use 3.5.11 or later"]),
         (spec("{size: 3, etcd: {extraArgs: {data-dir: /tmp}}}"), &["spec.etcd.extraArgs", "data-dir"]),
-        (manifest_of("Demo", "{size: 3}"), &["metadata.name", "lower-case"]),
+        (manifest_of("Demo", "{size: 3}"), &["metadata.name", "lowercase"]),
         ("apiVersion: apps/v1\nkind: Deployment\n".into(), &["Deployment of apps/v1", "kind: EtcdCluster"]),
         (
             "apiVersion: quorate.dev/v1\nkind: EtcdCluster\n".into(),
             &["quorate.dev/v1 is not", "apiVersion: quorate.dev/v1alpha1"],
         ),
-        (String::new(), &["there is no document", "kind: EtcdCluster"]),
+        (String::new(), &["the manifest is empty", "kind: EtcdCluster"]),
     ];
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("bad.yaml");
@@ -61,14 +61,14 @@ fn a_missing_or_unreadable_manifest_is_named() {
 }
 
 #[test]
-fn a_manifest_is_taken_as_editors_save_it() {
+fn common_encodings_and_line_endings_are_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("saved.yaml");
     let text = include_str!("../../examples/tuned.yaml");
     let accepted = |bytes: &[u8]| {
         fs::write(&file, bytes).unwrap();
         let dir = tempfile::tempdir().unwrap();
-        // It ends for want of an etcd, after it has written down what it accepted.
+        // `up` records the accepted spec and then fails, because it has no etcd binary.
         let arguments = ["up", "-f", &file.display().to_string(), "--etcd", "/bin/true"];
         says(&ends(&command(&arguments, Some(dir.path())), 1), &["/bin/true is not etcd"]);
         let record = fs::read_to_string(dir.path().join("record.yaml")).unwrap();
@@ -80,18 +80,18 @@ fn a_manifest_is_taken_as_editors_save_it() {
     for (how, bytes) in [
         ("with a byte order mark", marked.clone().into_bytes()),
         ("in UTF-16", wide(u16::to_le_bytes)),
-        ("in UTF-16, the other way round", wide(u16::to_be_bytes)),
-        ("by Windows", text.replace('\n', "\r\n").into_bytes()),
-        ("by an old Mac", text.replace('\n', "\r").into_bytes()),
+        ("in big-endian UTF-16", wide(u16::to_be_bytes)),
+        ("with CRLF line endings", text.replace('\n', "\r\n").into_bytes()),
+        ("with CR line endings", text.replace('\n', "\r").into_bytes()),
     ] {
         assert_eq!(accepted(&bytes), expected, "{how}");
     }
     for (plain, typed, words) in [
-        ("size: 5", "size:\u{a0}5", "line 8, column 8: a space of another kind stands here"),
+        ("size: 5", "size:\u{a0}5", "line 8, column 8: found a non-ASCII space"),
         ("version: 3.6.16", "version: “3.6.16”", "line 7, column 12: spec.version: typographic quotes"),
-        ("kind:", "kind：", "line 3, column 5: a full-width colon stands here"),
-        ("apiVersion", "```yaml\napiVersion", "line 2, column 1: the fence of a code block stands here"),
-        ("  size", "\tsize", "line 8, column 1: a tab indents this line"),
+        ("kind:", "kind：", "line 3, column 5: found a full-width colon"),
+        ("apiVersion", "```yaml\napiVersion", "line 2, column 1: found a Markdown code fence"),
+        ("  size", "\tsize", "line 8, column 1: found a tab in the indentation"),
     ] {
         fs::write(&file, text.replacen(plain, typed, 1)).unwrap();
         says(&ends(&run("validate", &file, folder.path()), 3), &["saved.yaml: ", words]);
@@ -105,13 +105,13 @@ fn a_flag_that_this_version_does_not_know_is_a_warning() {
     let args = "etcd: {extraArgs: {experimental-compact-hash-check-time: 1h}}";
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.7.3, {args}}}"))).unwrap();
     let warned = ends(&run("validate", &file, folder.path()), 0);
-    says(&warned, &["warning", "etcd 3.7 does not know", "write compact-hash-check-time"]);
+    says(&warned, &["warning", "etcd 3.7 does not support", "use compact-hash-check-time"]);
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.6.16, {args}}}"))).unwrap();
     assert_eq!(ends(&run("validate", &file, folder.path()), 0), "");
 }
 
 #[test]
-fn what_an_operator_would_say_in_spec_applied_is_a_warning() {
+fn spec_applied_problems_of_the_operator_are_warnings() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("room.yaml");
     for (spec, words) in [
@@ -124,20 +124,20 @@ fn what_an_operator_would_say_in_spec_applied_is_a_warning() {
 }
 
 #[test]
-fn options_of_etcd_that_are_refused_say_why_and_what_to_do() {
+fn rejected_etcd_options_are_reported_with_reason_and_fix() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("options.yaml");
     for (etcd, words) in [
-        ("extraArgs: {wal-dir: /x}", &["--wal-dir", "where a member's data lies", "remove it"][..]),
+        ("extraArgs: {wal-dir: /x}", &["--wal-dir", "where data is stored", "remove it"][..]),
         (
             "extraArgs: {corrupt-check-time: 1h}",
-            &["--corrupt-check-time", "stops all writes", "from outside"],
+            &["--corrupt-check-time", "blocks all writes", "compares the members' data itself"],
         ),
         ("extraArgs: {log-level: debug}", &["--log-level", "use spec.etcd.logLevel"]),
         ("extraArgs: {max-request-bytes: '1'}", &["use spec.etcd.maxRequestBytes"]),
         ("extraArgs: {feature-gates: InitialCorruptCheck=false}", &["use spec.etcd.initialCorruptionCheck"]),
         ("logLevel: verbose", &["spec.etcd.logLevel", "debug, info, warn, error, panic, fatal"]),
-        ("maxRequestBytes: 1", &["spec.etcd.maxRequestBytes", "from 65536 to 104857600"]),
+        ("maxRequestBytes: 1", &["spec.etcd.maxRequestBytes", "use 65536 to 104857600"]),
         ("initialCorruptionCheck: 'off'", &["spec.etcd.initialCorruptionCheck", "is not true or false"]),
     ] {
         fs::write(&file, manifest_of("demo", &format!("{{size: 3, etcd: {{{etcd}}}}}"))).unwrap();

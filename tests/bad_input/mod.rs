@@ -1,5 +1,5 @@
-//! What people get wrong, and what goes wrong around a cluster: each has an exit code or a condition, and a message that
-//! names the thing and the way out. Nobody loses a member over it.
+//! User errors and failures in the environment. Each results in an exit code or a condition, with a message
+//! that names the object and the fix. None of them costs the cluster a member.
 
 mod disk;
 mod edits;
@@ -19,7 +19,7 @@ use quorate::plan::status::ClusterStatus;
 
 use crate::common::{in_process::folders, up::Up};
 
-/// A small file system, gone when it is dropped.
+/// A tmpfs that is unmounted on drop.
 pub struct Mounted(PathBuf);
 
 impl Mounted {
@@ -36,10 +36,10 @@ impl Drop for Mounted {
     }
 }
 
-/// How long something may take that takes a second or two.
+/// The timeout for a status change, which normally takes a second or two.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a command wrote to standard error, after a check of how it ended.
+/// Asserts the exit code of a command and returns its standard error.
 #[track_caller]
 pub fn ends(output: &Output, code: i32) -> String {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -54,17 +54,17 @@ pub fn says(text: &str, words: &[&str]) {
     }
 }
 
-/// A manifest of a cluster with this spec, in flow style.
+/// Returns a cluster manifest with the given spec, which is in YAML flow style.
 fn manifest_of(name: &str, spec: &str) -> String {
     format!("apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: {name}}}\nspec: {spec}\n")
 }
 
-/// The message of a condition.
+/// Returns the message of a condition, or an empty string if the condition is missing.
 pub fn message(status: &ClusterStatus, kind: &str) -> String {
     status.condition(kind).map(|one| one.message.clone()).unwrap_or_default()
 }
 
-/// Waits until a condition has a status, and a message with all of these words.
+/// Waits until a condition has the given status and its message contains all of `words`.
 #[track_caller]
 pub fn wait_for(up: &Up, kind: &str, status: &str, words: &[&str]) -> ClusterStatus {
     up.wait(&format!("{kind} {status} with {words:?}"), STATUS_TIMEOUT, |now| {
@@ -75,12 +75,12 @@ pub fn wait_for(up: &Up, kind: &str, status: &str, words: &[&str]) -> ClusterSta
     up.status()
 }
 
-/// Who the members are: nobody is replaced as long as these stay.
+/// Returns the name and ID of each member, which change if a member is replaced.
 fn ids(status: &ClusterStatus) -> Vec<(String, Option<String>)> {
     status.members.iter().map(|one| (one.name.clone(), one.id.clone())).collect()
 }
 
-/// The members and their processes: what must not change when nothing is to be touched.
+/// Returns the name and PID of each member, which change if a member is restarted or replaced.
 pub fn lives(up: &Up) -> Vec<(String, Option<i32>)> {
     folders(&up.dir()).into_iter().map(|name| (name.clone(), up.member_pid(&name))).collect()
 }

@@ -1,4 +1,4 @@
-//! Options that etcd does not know: it ends at once, and says so.
+//! Flags that etcd does not support, which make it exit at startup.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use quorate::plan::version::Minor;
 use super::{ids, wait_for};
 use crate::common::{etcd::binary, up::Up};
 
-const ETCDS_WORDS: &str = "flag provided but not defined: -no-such-flag";
+const ETCD_ERROR: &str = "flag provided but not defined: -no-such-flag";
 
 #[test]
-fn a_flag_that_etcd_does_not_know_is_told_in_its_words_and_heals_with_an_edit() {
+fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let version = up.binary.version;
     let good = format!("{{size: 3, version: {version}}}");
     let bad = format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{no-such-flag: 'yes'}}}}}}");
 
-    // A cluster that can't form is not thrown away again and again: no name is given out twice.
+    // A cluster that cannot form keeps its members instead of being recreated repeatedly.
     up.write_manifest(&bad);
     up.run();
-    let forming = wait_for(&up, "Degraded", "True", &[ETCDS_WORDS]);
+    let forming = wait_for(&up, "Degraded", "True", &[ETCD_ERROR]);
     let names: Vec<_> = forming.members.iter().map(|one| one.name.clone()).collect();
     std::thread::sleep(Duration::from_secs(5));
     wait_for(&up, "Ready", "False", &[]);
@@ -27,14 +27,14 @@ fn a_flag_that_etcd_does_not_know_is_told_in_its_words_and_heals_with_an_edit() 
     up.wait_ready(3);
     assert_eq!(up.names(), names, "the members that could not start formed the cluster");
 
-    // On a cluster that runs, it reaches one member, and stops there.
+    // In a running cluster, the rolling update stops at the first member.
     let before = up.status();
     up.write_manifest(&bad);
-    let stopped = wait_for(&up, "Progressing", "False", &["the roll stopped at", ETCDS_WORDS]);
+    let stopped = wait_for(&up, "Progressing", "False", &["the rolling update stopped at", ETCD_ERROR]);
     let victim = stopped.members.iter().find(|one| !one.ready).unwrap().name.clone();
-    let degraded = wait_for(&up, "Degraded", "True", &[&victim, "times in a row", ETCDS_WORDS]);
+    let degraded = wait_for(&up, "Degraded", "True", &[&victim, "times in a row", ETCD_ERROR]);
     assert!(degraded.is("Available"));
-    // A restart on request is held back, and brings nobody onto the bad spec.
+    // A requested restart is deferred, so that no other member gets the bad spec.
     let bystander = up.leader();
     let pid = up.member_pid(&bystander);
     up.succeed(&["restart", &bystander]);
@@ -42,13 +42,13 @@ fn a_flag_that_etcd_does_not_know_is_told_in_its_words_and_heals_with_an_edit() 
     assert_eq!(up.member_pid(&bystander), pid);
     up.write_manifest(&good);
     up.wait("the member to come back", Duration::from_secs(120), |status| status.is("Ready"));
-    assert_eq!(ids(&up.status()), ids(&before), "nobody was replaced");
+    assert_eq!(ids(&up.status()), ids(&before), "no member was replaced");
 
-    // One that another version would know is told before anybody is restarted.
+    // A flag of another etcd version is reported before any member is restarted.
     up.write_manifest(&format!(
         "{{size: 3, version: {version}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}}}"
     ));
-    wait_for(&up, "SpecApplied", "False", &["etcd 3.6 does not know --enable-v2", "remove it"]);
+    wait_for(&up, "SpecApplied", "False", &["etcd 3.6 does not support --enable-v2", "remove it"]);
     up.write_manifest(&good);
     up.wait_ready(3);
 }

@@ -1,4 +1,4 @@
-//! Ports that somebody else took while the members were down.
+//! Ports that another process bound while the members were stopped.
 
 use std::net::TcpListener;
 
@@ -8,7 +8,7 @@ use super::{ids, wait_for};
 use crate::common::{etcd::binary, up::Up};
 
 #[test]
-fn a_taken_port_is_named_and_the_member_starts_once_it_is_free() {
+fn a_port_conflict_is_reported_and_the_member_starts_once_it_is_resolved() {
     let mut up = Up::start(&binary(Minor::V3_7), 3);
     up.wait_ready(3);
     let before = up.status();
@@ -19,18 +19,18 @@ fn a_taken_port_is_named_and_the_member_starts_once_it_is_free() {
     let mut others: Vec<_> =
         taken.iter().map(|port| TcpListener::bind(("127.0.0.1", *port)).unwrap()).collect();
     up.run();
-    // Two of three are kept from starting, so there is no quorum either.
+    // Two of the three members cannot start, so there is no quorum.
     for (name, port) in names.iter().zip(taken) {
         let port = port.to_string();
-        let what_to_do = "stop that program";
-        wait_for(&up, "Degraded", "True", &[name, &port, "is taken by another program", what_to_do]);
+        let advice = "stop the process that uses it";
+        wait_for(&up, "Degraded", "True", &[name, &port, "is already in use", advice]);
     }
     others.pop();
-    // With a quorum the third is waited for.
+    // With quorum restored, the reconciler waits for the third member instead of replacing it.
     let port = taken[0].to_string();
     wait_for(&up, "Available", "True", &[]);
-    wait_for(&up, "Degraded", "True", &[&names[0], &port, "is taken by another program"]);
+    wait_for(&up, "Degraded", "True", &[&names[0], &port, "is already in use"]);
     others.clear();
     up.wait_ready(3);
-    assert_eq!(ids(&up.status()), ids(&before), "nobody was replaced");
+    assert_eq!(ids(&up.status()), ids(&before), "no member was replaced");
 }

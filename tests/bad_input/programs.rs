@@ -1,4 +1,4 @@
-//! The etcd program: none, something else, too old, or not the one the spec asks for.
+//! An etcd binary that is missing, is not etcd, is too old, or does not have the version in the spec.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use quorate::plan::version::Minor;
 use super::{ends, manifest_of, says};
 use crate::common::{etcd::binary, up::Up};
 
-/// Starts `up` with these programs and nothing else in PATH.
+/// Runs `up` with an `--etcd` flag for each of `programs`, and with only `path` in PATH.
 fn up_with(dir: &Path, manifest: &Path, programs: &[&Path], path: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command
@@ -36,7 +36,7 @@ fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
 }
 
 #[test]
-fn a_program_that_cannot_be_used_is_named_with_what_to_give_instead() {
+fn an_unusable_binary_is_reported_with_a_fix() {
     let folder = tempfile::tempdir().unwrap();
     let (dir, empty) = (folder.path().join("cluster"), folder.path().join("empty"));
     fs::create_dir(&empty).unwrap();
@@ -44,13 +44,14 @@ fn a_program_that_cannot_be_used_is_named_with_what_to_give_instead() {
     fs::write(&wanted, manifest_of("demo", "{size: 3, version: 3.6.16}")).unwrap();
     let start = |programs: &[&Path], path: &Path| ends(&up_with(&dir, &wanted, programs, path), 1);
 
-    says(&start(&[], &empty), &["no etcd binary was found", "--etcd PATH", "QUORATE_ETCD", "PATH"]);
-    // What lies in PATH under that name and is no program is passed over, as a shell does.
+    says(&start(&[], &empty), &["no etcd binary found:", "--etcd PATH", "QUORATE_ETCD", "PATH"]);
+    // A file named etcd in PATH that is not executable is skipped, as in a shell.
     fs::write(empty.join("etcd"), "").unwrap();
-    says(&start(&[], &empty), &["no etcd binary was found"]);
+    says(&start(&[], &empty), &["no etcd binary found:"]);
 
     let missing = folder.path().join("no-such-etcd");
-    says(&start(&[&missing], &empty), &["no-such-etcd cannot be run", "No such file", "--etcd"]);
+    let cannot_run = format!("cannot run {}", missing.display());
+    says(&start(&[&missing], &empty), &[&cannot_run, "No such file", "--etcd"]);
     let other = script(folder.path(), "other", "#!/bin/sh\necho hello\n");
     says(&start(&[&other], &empty), &["other is not etcd", "\"hello\"", "--etcd"]);
     says(&start(&[Path::new("/bin/true")], &empty), &["/bin/true is not etcd", "--etcd"]);
@@ -60,13 +61,21 @@ fn a_program_that_cannot_be_used_is_named_with_what_to_give_instead() {
 }
 
 #[test]
-fn a_version_nobody_has_is_named_and_the_corrected_manifest_is_taken() {
+fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     let mut up = Up::prepare(&binary(Minor::V3_5), 3);
     let wanted = up.dir().with_file_name("demo.yaml");
-    // A later version first: nothing exists yet, so that going back is no downgrade.
+    // Request a later version first. No member exists yet, so going back to 3.5 is not a downgrade.
     fs::write(&wanted, manifest_of("other", "{size: 5, version: 3.7.0}")).unwrap();
     let said = ends(&up_with(&up.dir(), &wanted, &[&up.binary.path], Path::new("/usr/bin")), 1);
-    says(&said, &["no etcd binary of version 3.7.0", "known: 3.5.", "--etcd PATH", "quorate-get-etcd 3.7.0"]);
+    says(
+        &said,
+        &[
+            "no etcd binary found for version 3.7.0",
+            "available: 3.5.",
+            "--etcd PATH",
+            "quorate-get-etcd 3.7.0",
+        ],
+    );
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);

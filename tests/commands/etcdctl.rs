@@ -1,4 +1,4 @@
-//! `quorate member list` beside the real `etcdctl member list` of the same cluster, and etcdctl as it is in a member's Pod.
+//! Compares `quorate member list` with `etcdctl member list`, and tests the etcdctl wrapper of member Pods.
 
 use std::{collections::BTreeSet, env, os::unix::fs::symlink, process::Command};
 
@@ -32,14 +32,14 @@ pub fn lists_are_alike(up: &Up) {
     let (mut ours, mut theirs) =
         (json(&up.succeed(&["member", "list", "-o", "json"])), json(&theirs("json")));
     for list in [&mut ours, &mut theirs] {
-        // Which member answered differs.
+        // The responding member may differ.
         assert!(list["header"]["member_id"].take().is_u64());
         list["members"].as_array_mut().unwrap().sort_by_key(|one| one["ID"].as_u64());
     }
     assert_eq!(ours, theirs);
 }
 
-/// In a Pod this program is found under etcdctl's name, beside variables for the member's certificate.
+/// In a Pod, the quorate binary is invoked as `etcdctl`, with the member's certificate in the environment.
 pub fn takes_flags_beside_variables(up: &Up) {
     let folder = tempfile::tempdir().unwrap();
     let own = folder.path().join("etcdctl");
@@ -76,6 +76,6 @@ pub fn takes_flags_beside_variables(up: &Up) {
         }
         let alone = run(&path[..1], &[], &[]);
         assert_eq!(alone.status.code(), Some(4), "{alone:?}");
-        assert!(String::from_utf8_lossy(&alone.stderr).contains("there is no etcdctl in PATH"), "{alone:?}");
+        assert!(String::from_utf8_lossy(&alone.stderr).contains("cannot find etcdctl in PATH"), "{alone:?}");
     }
 }

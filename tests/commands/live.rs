@@ -1,4 +1,4 @@
-//! The view on a terminal, seen through a real one.
+//! The live view of `quorate up`, observed through tmux.
 
 use std::{
     path::Path,
@@ -13,7 +13,7 @@ use crate::common::{
     up::Up,
 };
 
-/// A terminal of its own; its server ends when it is dropped.
+/// A terminal on a private tmux server, which is killed on drop.
 struct Terminal<'a> {
     socket: &'a Path,
 }
@@ -49,7 +49,7 @@ impl Drop for Terminal<'_> {
 }
 
 #[test]
-fn a_terminal_shows_the_members_and_is_left_in_order() {
+fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let socket = up.dir().with_file_name("tmux");
     let terminal = Terminal { socket: &socket };
@@ -68,41 +68,46 @@ fn a_terminal_shows_the_members_and_is_left_in_order() {
     );
     terminal.run(&["send-keys", "-l", &command]);
     terminal.run(&["send-keys", "Enter"]);
-    let screen = terminal.wait("the members", |screen| screen.contains("everything is as wanted"));
+    let screen = terminal.wait("the members", |screen| screen.contains("the cluster matches the spec"));
     let lines: Vec<_> = screen.lines().collect();
     let view = &lines[lines.len() - 5..];
     assert!(view[0].starts_with("ready 3/3  version 3.6."), "{screen}");
-    assert_eq!(view[4], "everything is as wanted", "no spinner where nothing is in progress: {screen}");
+    assert_eq!(view[4], "the cluster matches the spec", "an idle cluster has no spinner: {screen}");
     let names = up.names();
     for name in &names {
         let rows: Vec<_> = view.iter().filter(|line| line.contains(name.as_str())).collect();
         assert!(rows.len() == 1 && rows[0].starts_with("  ● ") && rows[0].contains("http://127"), "{screen}");
     }
     assert_eq!(lines.iter().filter(|line| line.starts_with("ready ")).count(), 1, "one view: {screen}");
-    assert!(lines[..lines.len() - 5].iter().any(|line| line.contains("the cluster serves")), "{screen}");
+    assert!(lines[..lines.len() - 5].iter().any(|line| line.contains("the cluster is ready")), "{screen}");
     assert!(terminal.colours().contains("\u{1b}[32m●"));
 
     up.succeed(&["scale", "5"]);
     up.wait_ready(5);
     up.succeed(&["scale", "3"]);
-    let screen = terminal.wait("work in progress", |screen| screen.contains("clients are leaving it"));
+    let screen = terminal.wait("the scale-in", |screen| screen.contains("waiting for its clients to move"));
     let work = screen.lines().last().unwrap();
-    assert!(work.contains(" ScaleIn: demo-") && !work.starts_with("ScaleIn"), "a spinner in front: {screen}");
-    says(&screen, &["○ demo-", "clients are told to leave it"]);
+    assert!(
+        work.contains(" ScaleIn: removing demo-") && !work.starts_with("ScaleIn"),
+        "the line starts with a spinner: {screen}"
+    );
+    says(&screen, &["○ demo-", "its clients are being drained"]);
     up.wait_ready(3);
-    terminal.wait("the view to calm down", |screen| screen.contains("ready 3/3"));
+    terminal.wait("the scale-in to finish", |screen| screen.contains("ready 3/3"));
 
     terminal.run(&["send-keys", "C-c"]);
-    let screen = terminal.wait("the end", |screen| screen.contains("code "));
-    says(&screen, &["stopping the members", "all members are stopped", "code 0"]);
+    let screen = terminal.wait("`up` to exit", |screen| screen.contains("code "));
+    says(&screen, &["stopping the members", "stopped all members", "code 0"]);
     assert!(
-        !screen.contains('●') && !screen.contains("ready 3/3") && !screen.contains("everything is as wanted"),
-        "the view is gone: {screen}"
+        !screen.contains('●')
+            && !screen.contains("ready 3/3")
+            && !screen.contains("the cluster matches the spec"),
+        "the view is cleared: {screen}"
     );
-    // What is typed afterwards stands where it should.
+    // The terminal is usable afterwards: output starts at the beginning of a line.
     terminal.run(&["send-keys", "-l", "echo all is well"]);
     terminal.run(&["send-keys", "Enter"]);
-    terminal.wait("a line that is typed", |screen| screen.lines().any(|line| line == "all is well"));
+    terminal.wait("the output of echo", |screen| screen.lines().any(|line| line == "all is well"));
     assert!(up.processes().is_empty());
     up.kill();
 }

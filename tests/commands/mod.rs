@@ -1,4 +1,4 @@
-//! The commands around a cluster, as a person and as a program use them.
+//! The command line, as used interactively and from scripts.
 
 mod etcdctl;
 mod live;

@@ -1,4 +1,4 @@
-//! Commands that need no cluster, and those that miss one.
+//! Commands that need no cluster, and commands that do not find their cluster.
 
 use std::process::Command;
 
@@ -29,7 +29,7 @@ fn text(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn the_definitions_are_the_checked_in_ones() {
+fn printed_crds_match_the_checked_in_files() {
     let mut checked_in = Vec::new();
     for plural in ["etcdbackups", "etcdclusters", "etcdmembers", "etcdusers"] {
         let file = format!("{}/crds/quorate.dev_{plural}.yaml", env!("CARGO_MANIFEST_DIR"));
@@ -44,7 +44,7 @@ fn the_definitions_are_the_checked_in_ones() {
 fn help_manual_and_completions_know_every_command() {
     let manual = text(&["man"]);
     let help = text(&["--help"]);
-    says(&help, &["Exit codes:", "3  the manifest or the size is refused"]);
+    says(&help, &["Exit codes:", "3  refused: invalid manifest or size"]);
     says(&manual, &[".TH quorate", "quorate\\-up(1)"]);
     for shell in ["bash", "zsh", "fish"] {
         says(&text(&["completions", shell]), &COMMANDS);
@@ -57,7 +57,7 @@ fn help_manual_and_completions_know_every_command() {
 }
 
 #[test]
-fn a_folder_without_a_cluster_is_named() {
+fn a_directory_without_a_cluster_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().join("nothing-here");
     let name = dir.display().to_string();
@@ -72,20 +72,20 @@ fn a_folder_without_a_cluster_is_named() {
         &["down"],
         &["up"],
     ] {
-        // By the environment and by the flag.
+        // Select the directory with QUORATE_DIR, then with --dir.
         says(&ends(&command(arguments, Some(&dir)), 4), &[&name]);
         let flag = [arguments, &["--dir", &name]].concat();
         says(&ends(&command(&flag, None), 4), &[&name]);
-        assert!(!dir.exists(), "{arguments:?} made the folder");
+        assert!(!dir.exists(), "{arguments:?} created the directory");
     }
 }
 
 #[test]
-fn programs_can_be_named_in_the_environment() {
+fn etcd_binaries_can_be_set_in_the_environment() {
     let folder = tempfile::tempdir().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/demo.yaml");
     let etcd = binary(quorate::plan::version::Minor::V3_6).path;
-    // Several are separated by colons; the last one shows that it was looked at.
+    // Paths are separated by colons. The error for the last path shows that all were checked.
     let programs = format!("{}:/bin/true", etcd.display());
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["up", "-f", file])
@@ -97,24 +97,24 @@ fn programs_can_be_named_in_the_environment() {
 }
 
 #[test]
-fn a_manifest_that_is_replaced_is_told() {
+fn overwriting_a_different_manifest_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/demo.yaml");
     let text = std::fs::read_to_string(file).unwrap();
     let inside = folder.path().join("cluster.yaml");
-    // It ends for want of an etcd, after it has looked at the manifest.
+    // `up` copies the manifest and then fails, because it has no etcd binary.
     let up = || ends(&command(&["up", "-f", file, "--etcd", "/bin/true"], Some(folder.path())), 1);
     for (there, told) in [(None, false), (Some(text.clone()), false), (Some(text.replace('3', "5")), true)] {
         if let Some(there) = there {
             std::fs::write(&inside, there).unwrap();
         }
-        assert_eq!(up().contains("cluster.yaml said something else"), told);
+        assert_eq!(up().contains("cluster.yaml with the manifest from -f, which differs"), told);
         assert_eq!(std::fs::read_to_string(&inside).unwrap(), text);
     }
 }
 
 #[test]
-fn a_size_replaces_one_that_is_refused() {
+fn scale_replaces_an_invalid_size() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cluster.yaml");
     let text = |size: &str| {
@@ -129,5 +129,5 @@ fn a_size_replaces_one_that_is_refused() {
     says(&String::from_utf8_lossy(&output.stdout), &["cluster demo: size 4 → 5"]);
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text("5"));
     std::fs::write(&file, text("*n")).unwrap();
-    says(&ends(&scale(), 3), &["cluster.yaml: spec.size cannot be changed", "edit the file by hand"]);
+    says(&ends(&scale(), 3), &["cluster.yaml: cannot update spec.size", "edit the file manually"]);
 }

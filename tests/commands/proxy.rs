@@ -1,4 +1,4 @@
-//! Proxies before the API server, on loopback: the commands go through the one that kubectl would take.
+//! Commands reach the API server through the same proxy as kubectl. The test proxies listen on loopback.
 
 use std::{
     io::{Read, Write},
@@ -12,7 +12,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyD
 
 use super::{ends, says};
 
-/// Reads until nothing is missing of a request's head.
+/// Reads the head of an HTTP request.
 fn head(stream: &mut impl Read) -> Option<String> {
     let (mut read, mut byte) = (Vec::new(), [0]);
     while !read.ends_with(b"\r\n\r\n") {
@@ -22,15 +22,15 @@ fn head(stream: &mut impl Read) -> Option<String> {
     String::from_utf8(read).ok()
 }
 
-/// Takes a connection as a proxy does, tells what it was asked for, and then answers as an API server without clusters does.
+/// Accepts a SOCKS5 or CONNECT request and sends it to `asked`, then acts as an API server without clusters.
 fn relay(mut stream: impl Read + Write, asked: &mpsc::Sender<String>) -> Option<()> {
     let mut first = [0];
     stream.read_exact(&mut first).ok()?;
     if first == [5] {
-        // Version 5, one method: none.
+        // SOCKS5 greeting: one method, no authentication.
         stream.read_exact(&mut [0; 2]).ok()?;
         stream.write_all(&[5, 0]).ok()?;
-        // Version 5, connect, a name and its length.
+        // SOCKS5 request: version, CONNECT, reserved, domain name type, and the length of the name.
         let mut target = [0; 5];
         stream.read_exact(&mut target).ok()?;
         let mut name = vec![0; usize::from(target[4]) + 2];
@@ -53,7 +53,7 @@ fn relay(mut stream: impl Read + Write, asked: &mpsc::Sender<String>) -> Option<
     }
 }
 
-/// A proxy: its port, what it is asked for, and the certificate that it shows to who speaks TLS to it.
+/// Starts a proxy. Returns its port, a receiver of its requests, and its TLS certificate.
 fn proxy(tls: bool) -> (u16, mpsc::Receiver<String>, String) {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).unwrap();
@@ -71,12 +71,12 @@ fn proxy(tls: bool) -> (u16, mpsc::Receiver<String>, String) {
         }
         false => relay(stream, &asked),
     };
-    // One after the other, as the command connects. It ends with the program of the tests.
+    // The command opens one connection at a time. The thread runs until the test binary exits.
     thread::spawn(move || listener.incoming().flatten().map(serve).for_each(drop));
     (port, heard, own.cert.pem())
 }
 
-/// Asks for the clusters of a server that nobody but a proxy finds.
+/// Runs `quorate status` against an API server that is reachable only through a proxy.
 fn status(proxy_url: &str, variables: &[(&str, &str)], authority: &str) -> Output {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("kubeconfig");
@@ -98,7 +98,7 @@ fn status(proxy_url: &str, variables: &[(&str, &str)], authority: &str) -> Outpu
 }
 
 #[test]
-fn the_api_server_is_reached_through_the_proxy_that_kubectl_takes() {
+fn the_api_server_is_reached_through_the_proxy_that_kubectl_uses() {
     for (scheme, credentials, by_environment, expected) in [
         ("http", "", false, "CONNECT api.invalid:8080 HTTP/1.1\r\n"),
         ("http", "", true, "CONNECT api.invalid:8080 HTTP/1.1\r\n"),
@@ -110,19 +110,19 @@ fn the_api_server_is_reached_through_the_proxy_that_kubectl_takes() {
         let url = format!("{scheme}://{credentials}127.0.0.1:{port}");
         let output = match by_environment {
             true => status("", &[("HTTP_PROXY", &url)], &authority),
-            // The environment does not count where the kubeconfig names one.
+            // The proxy-url in the kubeconfig overrides the environment.
             false => status(&url, &[("HTTP_PROXY", "http://127.0.0.1:1"), ("NO_PROXY", "*")], &authority),
         };
-        says(&ends(&output, 4), &["there is no EtcdCluster in namespace a"]);
+        says(&ends(&output, 4), &["no EtcdCluster found in namespace a"]);
         says(&asked.try_recv().unwrap(), &[expected]);
     }
 }
 
 #[test]
-fn a_proxy_that_is_no_good_is_named_without_its_password() {
+fn an_unusable_proxy_is_reported_without_its_password() {
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     for (url, words) in [
-        (format!("ftp://eve:secret@{closed}"), "begin it with http://, https:// or socks5://"),
+        (format!("ftp://eve:secret@{closed}"), "must start with http://, https:// or socks5://"),
         (format!("http://eve:secret@{closed}"), &*format!("through the proxy {closed}")),
     ] {
         let said = ends(&status(&url, &[], ""), 1);

@@ -1,4 +1,4 @@
-//! Commands beside a running `up`, and after it.
+//! Commands while `quorate up` is running, and after it has exited.
 
 use std::{
     fs,
@@ -17,49 +17,51 @@ use crate::common::{etcd::binary, up::Up};
 #[test]
 fn commands_beside_a_running_up_and_after_it() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    // Its spec does not speak of TLS: as a new cluster it is given certificates.
+    // The spec has no TLS settings, so the new cluster gets managed certificates.
     up.write_spec(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);
-    the_status_has_the_fields_of_the_definition(&up);
+    the_status_matches_the_crd(&up);
     tables_are_plain_outside_a_terminal(&up);
-    tables_tell_when_certificates_end(&up);
+    tables_show_certificate_expiry(&up);
     etcdctl::lists_are_alike(&up);
     etcdctl::takes_flags_beside_variables(&up);
     explained_flags_are_those_of_the_processes(&up);
-    a_reader_that_goes_away_is_no_failure(&up, "");
-    waiting_shows_progress_and_ends_in_time(&up);
+    a_closed_pipe_is_not_an_error(&up, "");
+    waiting_shows_progress_and_honors_the_timeout(&up);
     without_up_the_last_status_is_marked_as_such(&mut up);
 }
 
-fn the_status_has_the_fields_of_the_definition(up: &Up) {
+fn the_status_matches_the_crd(up: &Up) {
     let json: Value = serde_json::from_str(&up.succeed(&["status", "-o", "json"])).unwrap();
     let as_yaml: Value = yaml::from_str(&up.succeed(&["status", "-o", "yaml"])).unwrap();
     assert_eq!(json["members"], as_yaml["members"]);
     assert_eq!(json["conditions"], as_yaml["conditions"]);
     let definition = serde_json::to_value(api::crds::definition().unwrap()).unwrap();
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
-    let mut strange = Vec::new();
-    compare("status", &json, schema, &mut strange);
-    assert!(strange.is_empty(), "not in the definition: {strange:?}");
+    let mut mismatches = Vec::new();
+    compare("status", &json, schema, &mut mismatches);
+    assert!(mismatches.is_empty(), "not in the CRD: {mismatches:?}");
     let missing: Vec<_> =
         schema["properties"].as_object().unwrap().keys().filter(|name| json.get(name).is_none()).collect();
-    assert_eq!(missing, ["backup", "dailyGrowth", "join", "operation"], "only what is not there is left out");
+    assert_eq!(missing, ["backup", "dailyGrowth", "join", "operation"], "only unset fields are omitted");
 }
 
-/// Lists what a value has beyond its schema.
-fn compare(path: &str, value: &Value, schema: &Value, strange: &mut Vec<String>) {
+/// Collects the fields of a value that are missing from its schema or have another type.
+fn compare(path: &str, value: &Value, schema: &Value, mismatches: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (name, field) in fields {
                 let path = format!("{path}.{name}");
                 match schema["properties"].get(name) {
-                    Some(schema) => compare(&path, field, schema, strange),
-                    None => strange.push(path),
+                    Some(schema) => compare(&path, field, schema, mismatches),
+                    None => mismatches.push(path),
                 }
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| compare(path, item, &schema["items"], strange)),
+        Value::Array(items) => {
+            items.iter().for_each(|item| compare(path, item, &schema["items"], mismatches))
+        }
         value => {
             let fits = match schema["type"].as_str() {
                 Some("string") => value.is_string(),
@@ -68,7 +70,7 @@ fn compare(path: &str, value: &Value, schema: &Value, strange: &mut Vec<String>)
                 _ => false,
             };
             if !fits {
-                strange.push(format!("{path} = {value}"));
+                mismatches.push(format!("{path} = {value}"));
             }
         }
     }
@@ -87,15 +89,15 @@ fn tables_are_plain_outside_a_terminal(up: &Up) {
     }
 }
 
-fn tables_tell_when_certificates_end(up: &Up) {
+fn tables_show_certificate_expiry(up: &Up) {
     let read = |path: &Path| Certificate::read(&fs::read_to_string(path).unwrap()).unwrap();
     let table = up.succeed(&["status"]);
     let rows: Vec<Vec<_>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
     for side in ["peer", "client"] {
         let leaves =
             up.names().into_iter().map(|name| up.member_dir(&name).join("tls").join(side).join("tls.crt"));
-        let peoples = (side == "client").then(|| up.dir().join("tls/client.crt"));
-        let first = leaves.chain(peoples).map(|path| read(&path).until).min().unwrap();
+        let admin_certificate = (side == "client").then(|| up.dir().join("tls/client.crt"));
+        let first = leaves.chain(admin_certificate).map(|path| read(&path).until).min().unwrap();
         let authorities = fs::read_dir(up.dir().join("tls/authorities").join(side)).unwrap();
         let paths = authorities.map(|entry| entry.unwrap().path());
         let authority =
@@ -110,7 +112,7 @@ fn tables_tell_when_certificates_end(up: &Up) {
 
 fn explained_flags_are_those_of_the_processes(up: &Up) {
     let text = up.succeed(&["explain"]);
-    says(&text, &["cluster demo: everything is as wanted"]);
+    says(&text, &["cluster demo: the cluster matches the spec"]);
     let json: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
     assert_eq!(
         (json["decision"].as_str(), json["steps"].as_array().map(Vec::len)),
@@ -125,7 +127,7 @@ fn explained_flags_are_those_of_the_processes(up: &Up) {
         let running: Vec<_> = line.split('\0').skip(1).filter(|word| !word.is_empty()).collect();
         let told: Vec<_> =
             one["flags"].as_array().unwrap().iter().map(|flag| flag.as_str().unwrap()).collect();
-        // The founders were started with `new`, which is never said again.
+        // The initial members were started with `new`, but every later start uses `existing`.
         let rest = |flags: &[&str]| -> Vec<String> {
             let flags = flags.iter().filter(|flag| !flag.starts_with("--initial-cluster-state="));
             flags.map(|flag| (*flag).to_owned()).collect()
@@ -138,8 +140,8 @@ fn explained_flags_are_those_of_the_processes(up: &Up) {
     }
 }
 
-/// As `| head` does, only sooner.
-fn a_reader_that_goes_away_is_no_failure(up: &Up, expected: &str) {
+/// Closes the output pipe as `| head` does, but before the first write.
+fn a_closed_pipe_is_not_an_error(up: &Up, expected: &str) {
     for arguments in [&["status"][..], &["status", "-o", "json"], &["member", "list"], &["explain"], &["man"]]
     {
         let (reader, writer) = pipe().unwrap();
@@ -152,7 +154,7 @@ fn a_reader_that_goes_away_is_no_failure(up: &Up, expected: &str) {
             .unwrap();
         let said = ends(&output, 0);
         assert!(said.contains(expected) && !said.contains("panicked"), "{arguments:?}: {said}");
-        // With nobody to hear a complaint either.
+        // Close standard error too.
         let status = Command::new(env!("CARGO_BIN_EXE_quorate"))
             .args(arguments)
             .env("QUORATE_DIR", up.dir())
@@ -164,22 +166,22 @@ fn a_reader_that_goes_away_is_no_failure(up: &Up, expected: &str) {
     }
 }
 
-fn waiting_shows_progress_and_ends_in_time(up: &Up) {
+fn waiting_shows_progress_and_honors_the_timeout(up: &Up) {
     let late = up.command(&["scale", "5", "--wait", "--timeout", "0"]);
-    says(&ends(&late, 5), &["not done after 0 s", "it goes on"]);
+    says(&ends(&late, 5), &["timed out after 0 s", "the operation continues"]);
     let output = up.command(&["scale", "5", "--wait"]);
     assert_eq!(ends(&output, 0), "");
     let text = String::from_utf8(output.stdout).unwrap();
     says(&text, &["cluster demo: size 5 → 5\n", "done: 5 of 5 members are ready\n"]);
     assert!(!text.contains('\u{1b}'), "{text:?}");
     up.succeed(&["scale", "3"]);
-    // While clients leave a member, that is what is waited for; a look takes a moment, so it is tried a few times.
+    // `explain` reports a wait while a member is drained. Poll, because a single observation may miss it.
     let began = Instant::now();
     loop {
         let json: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
         if json["decision"] == "Wait" && json["operation"] == "ScaleIn" {
             let reason = json["reason"].as_str().unwrap();
-            assert!(reason.contains("clients are leaving it") || reason.contains("waiting for"), "{reason}");
+            assert!(reason.contains("waiting for"), "{reason}");
             break;
         }
         assert!(began.elapsed() < Duration::from_secs(60), "{json:#}");
@@ -187,32 +189,35 @@ fn waiting_shows_progress_and_ends_in_time(up: &Up) {
     let output = up.command(&["scale", "3", "--wait"]);
     let text = String::from_utf8(output.stdout).unwrap();
     let lines: Vec<_> = text.lines().collect();
-    assert!(lines.len() >= 3 && lines.iter().any(|line| line.starts_with("ScaleIn: demo-")), "{text}");
+    assert!(
+        lines.len() >= 3 && lines.iter().any(|line| line.starts_with("ScaleIn: removing demo-")),
+        "{text}"
+    );
     let mut distinct = lines.clone();
     distinct.dedup();
-    assert_eq!(lines, distinct, "a reason is told once");
+    assert_eq!(lines, distinct, "each reason is printed once");
 }
 
 fn without_up_the_last_status_is_marked_as_such(up: &mut Up) {
     assert_eq!(up.interrupt(), Some(0));
-    says(&up.log(), &["stopping the members", "all members are stopped"]);
+    says(&up.log(), &["stopping the members", "stopped all members"]);
     for arguments in [&["status"][..], &["status", "-o", "json"], &["member", "list", "-w", "json"]] {
         let output = up.command(arguments);
-        says(&ends(&output, 0), &["`quorate up` does not run on", "the last status it wrote"]);
+        says(&ends(&output, 0), &["`quorate up` is not running in", "the last status that it wrote"]);
         let text = String::from_utf8(output.stdout).unwrap();
-        assert!(!text.contains("does not run"), "programs read the output: {text}");
+        assert!(!text.contains("is not running"), "the note must not be on standard output: {text}");
     }
-    a_reader_that_goes_away_is_no_failure(up, "");
+    a_closed_pipe_is_not_an_error(up, "");
     let name = up.names().remove(0);
     for arguments in
         [&["scale", "5", "--wait"][..], &["restart", &name, "--wait"], &["replace", &name, "--wait"]]
     {
         says(
             &ends(&up.command(arguments), 4),
-            &["`quorate up` does not run", "start it with `quorate up --dir"],
+            &["`quorate up` is not running", "start it with `quorate up --dir"],
         );
     }
     let text = up.succeed(&["scale", "5"]);
-    says(&text, &["size 3 → 5", "it acts on this when it is started"]);
+    says(&text, &["size 3 → 5", "the new size takes effect when it starts"]);
     up.succeed(&["explain"]);
 }

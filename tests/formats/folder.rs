@@ -1,5 +1,5 @@
-//! The folder of a cluster on one machine. Its certificates are renewed as it is opened, until its authorities end in December
-//! 2036: then the fixture has to be one in plain text.
+//! The cluster directory of local mode. The fixture's certificates are renewed when it is opened, until its
+//! CAs expire in December 2036. After that, the fixture must be replaced by one without TLS.
 
 use std::{
     collections::BTreeMap,
@@ -20,9 +20,9 @@ use crate::common::{
     up::Up,
 };
 
-/// The ports of the members in the fixture are 29000 to 29039. Whoever uses them listens here, so that two runs of this test
-/// on one machine take turns.
-const TURN: (&str, u16) = ("127.0.0.1", 29_099);
+/// The members in the fixture use ports 29000 to 29039. Binding this address locks those ports, so that two
+/// runs of this test on one machine do not conflict.
+const PORT_LOCK: (&str, u16) = ("127.0.0.1", 29_099);
 
 #[test]
 fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
@@ -32,7 +32,7 @@ fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
     let unpack =
         Command::new("tar").arg("xzf").arg(fixture.join("folder.tar.gz")).arg("-C").arg(up.dir()).status();
     assert!(unpack.unwrap().success());
-    // The programs to test with may be of a later patch.
+    // The etcd binary under test may be a later patch release.
     let manifest = up.dir().join("cluster.yaml");
     let version = format!("version: {}", up.binary.version);
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace("version: 3.6.16", &version))
@@ -43,8 +43,8 @@ fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
     up.wait_ready(3);
 
     let ids: BTreeMap<_, _> = up.status().members.into_iter().map(|one| (one.name, one.id)).collect();
-    assert_eq!(ids, members(fixture.join("members.json")), "the members are the same ones");
-    assert_eq!(folders(&up.dir()), before, "no other member was made");
+    assert_eq!(ids, members(fixture.join("members.json")), "the members are unchanged");
+    assert_eq!(folders(&up.dir()), before, "no member was created");
     runtime().block_on(async {
         let mut client = keys::client(&up.dir()).await;
         let written = keys::written(&fixture.join("keys.json"));
@@ -60,14 +60,14 @@ fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
 
 fn turn() -> TcpListener {
     loop {
-        match TcpListener::bind(TURN) {
+        match TcpListener::bind(PORT_LOCK) {
             Ok(turn) => return turn,
             Err(_) => std::thread::sleep(Duration::from_millis(200)),
         }
     }
 }
 
-/// Names and IDs, as the status has them, of what `etcdctl member list` printed into a file.
+/// Reads the saved output of `etcdctl member list`, and returns names and IDs in the format of the status.
 fn members(file: PathBuf) -> BTreeMap<String, Option<String>> {
     #[derive(Deserialize)]
     struct Answer {

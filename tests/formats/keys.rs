@@ -1,4 +1,4 @@
-//! What a cluster holds, as `etcdctl --write-out=json` and etcd itself say it.
+//! Reads the keys of a cluster from etcd, or from the saved output of `etcdctl --write-out=json`.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::common::load::{connect_with, endpoints};
 
-/// A key with all that etcd knows of it.
+/// A key with its value and metadata.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 pub struct Key {
     key: ByteString,
@@ -34,7 +34,7 @@ impl From<&KeyValue> for Key {
     }
 }
 
-/// The keys that `etcdctl get` printed into a file.
+/// Reads the keys from the saved output of `etcdctl get`.
 pub fn written(file: &Path) -> Vec<Key> {
     #[derive(Deserialize)]
     struct Answer {
@@ -44,13 +44,13 @@ pub fn written(file: &Path) -> Vec<Key> {
     answer.kvs
 }
 
-/// A client of the first member that the status of a folder names, with the certificates for people.
+/// Connects to the first ready member of a cluster directory, with the directory's client certificate.
 pub async fn client(dir: &Path) -> Client {
     let url = endpoints(dir).into_iter().next().expect("a member is ready");
-    connect_with(&url, &dir.join("tls")).await.expect("it answers")
+    connect_with(&url, &dir.join("tls")).await.expect("the member is reachable")
 }
 
-/// All keys there are.
+/// Returns all keys.
 pub async fn all(client: &mut Client) -> Vec<Key> {
     let found = client.get("", Some(GetOptions::new().with_prefix())).await.unwrap();
     found.kvs().iter().map(Key::from).collect()

@@ -1,8 +1,8 @@
-//! What earlier builds stored or left running, in the hands of today's programs: it opens whole, and no member is restarted
-//! or replaced for it.
+//! Compatibility with data that earlier builds stored and members that they left running. The current
+//! binaries must read all of the data, without restarting or replacing a member.
 //!
-//! `write` beside this file made the fixtures with the programs of the build that their folder is named after. They are never
-//! made anew by later builds: each stands for everybody who has such data.
+//! The `write` script in this directory created each fixture with the build that the fixture's directory is
+//! named after. Never regenerate a fixture with a later build: it represents the data that users have.
 
 mod folder;
 pub mod keys;
@@ -11,7 +11,7 @@ mod running;
 
 use std::{env, path::PathBuf};
 
-/// The directory with the binaries of 38b947e.
+/// Returns the directory with the binaries of 38b947e.
 fn released() -> PathBuf {
     env::var_os("QUORATE_RELEASED").expect("set QUORATE_RELEASED to the output of scripts/released").into()
 }

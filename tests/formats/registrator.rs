@@ -1,4 +1,4 @@
-//! The keys of containers in etcd.
+//! The keys that the registrator writes to etcd for containers.
 
 use std::{collections::BTreeMap, env, fs, path::Path};
 
@@ -19,11 +19,12 @@ use crate::{
     },
 };
 
-/// Where the one key is by which registrators of a host notice each other. Its value ends in something random.
+/// The prefix of the key by which registrators on the same host detect each other. The key's value has a
+/// random suffix.
 const SIGNATURES: &str = "quorate/registrator/";
 const TTL: i64 = 5;
 
-/// A host with containers, and an etcd.
+/// A fake Docker host with containers, and an etcd cluster.
 struct Host {
     engine: Engine,
     etcd: Cluster,
@@ -54,7 +55,7 @@ impl Host {
         Program::start(program, self.etcd.folder.path(), &self.engine.host(), &arguments, &[])
     }
 
-    /// All keys with their values, once the registrator has signed and written them.
+    /// Returns all keys and values, without the random suffix of the signature.
     async fn keys(&self) -> BTreeMap<String, String> {
         let mut all = self.registry.all("").await;
         for (_, value) in
@@ -66,7 +67,7 @@ impl Host {
     }
 }
 
-/// The lease in the first line, and a key with its value in each of the others.
+/// Reads the fixture: the lease ID on the first line, then one key and its value on each line.
 fn fixture() -> (i64, BTreeMap<String, String>) {
     let text = fs::read_to_string(path()).unwrap();
     let (lease, keys) = text.split_once('\n').unwrap();
@@ -92,16 +93,16 @@ async fn keys_of_38b947e_stay_untouched_and_go_with_their_containers() {
     let watcher = host.registry.watch("").await;
 
     let mut program = host.run(env!("CARGO_BIN_EXE_quorate-registrator"));
-    // Longer than they live without a sign of life.
+    // Wait long enough for the keys to expire unless the lease is renewed.
     tokio::time::sleep(SECONDS(TTL as u64 * 2)).await;
     assert_eq!(host.keys().await, written);
     let touched: Vec<_> =
         watcher.changes().into_iter().filter(|one| !one.key.starts_with(SIGNATURES)).collect();
-    assert!(touched.is_empty(), "nobody who reads them saw anything: {touched:?}");
+    assert!(touched.is_empty(), "watchers must see no changes: {touched:?}");
 
     host.engine.stop_container(&id_of("plain"));
     let of_plain = |key: &String| key.contains("plain");
-    eventually("its keys go", async || !host.keys().await.keys().any(of_plain)).await;
+    eventually("the container's keys are deleted", async || !host.keys().await.keys().any(of_plain)).await;
     assert!(host.keys().await.keys().any(|key| key.contains("shop")));
     assert!(program.terminate().success());
     assert_eq!(host.keys().await, BTreeMap::new());
@@ -112,7 +113,7 @@ async fn the_fixture_is_what_38b947e_writes() {
     let released = released();
     let host = Host::new().await;
     let _program = host.run(released.join("quorate-registrator").to_str().unwrap());
-    eventually("all is written", async || {
+    eventually("all keys are written", async || {
         let keys = host.keys().await;
         ["/registrator/", "traefik/", SIGNATURES]
             .iter()

@@ -1,4 +1,4 @@
-//! Members that an earlier `quorate up` left running.
+//! Members that `quorate up` of an earlier build left running.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use quorate::plan::version::Minor;
 use super::released;
 use crate::common::{SECONDS, etcd::binary, load::Load, up::Up};
 
-/// An earlier `quorate up`; its members outlive it.
+/// `quorate up` of an earlier build. It is killed on drop, and its members keep running.
 struct Earlier(Child);
 
 impl Drop for Earlier {
@@ -46,24 +46,24 @@ fn members_under_38b947e_run_on_under_the_next_up() {
     drop(earlier);
 
     up.run();
-    up.wait("the cluster serves", SECONDS(60), |status| {
-        up.log().contains("the cluster serves") && status.is("Ready")
+    up.wait("the cluster is ready", SECONDS(60), |status| {
+        up.log().contains("the cluster is ready") && status.is("Ready")
     });
     std::thread::sleep(SECONDS(10));
     assert!(up.status().is("Ready"));
-    assert_eq!(processes(&up), before, "nobody was restarted or replaced");
-    assert_eq!(self::stored(&up), stored, "what is recorded stays as it was");
+    assert_eq!(processes(&up), before, "no member was restarted or replaced");
+    assert_eq!(self::stored(&up), stored, "the stored records are unchanged");
     let outcome = load.finish();
     assert_eq!((outcome.lost, outcome.rejected), (0, 0));
 }
 
-/// The ID and the process of each member, by its name.
+/// Returns the ID and PID of each member by name.
 fn processes(up: &Up) -> BTreeMap<String, (Option<String>, Option<i32>)> {
     let members = up.status().members.into_iter();
     members.map(|one| (one.name.clone(), (one.id, up.member_pid(&one.name)))).collect()
 }
 
-/// What is recorded of the cluster and of each member.
+/// Returns the contents of the cluster record and of each member's file.
 fn stored(up: &Up) -> Vec<String> {
     let members = up.names().into_iter().map(|name| up.member_dir(&name).join("member.yaml"));
     [up.dir().join("record.yaml")]

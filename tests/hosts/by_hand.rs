@@ -1,4 +1,4 @@
-//! Hosts whose etcd was started by hand.
+//! Adoption and migration of manually started etcd members on hosts.
 
 use std::{process::Command, sync::Arc, thread::sleep};
 
@@ -12,17 +12,17 @@ use crate::common::{
 };
 
 #[test]
-fn they_are_taken_in_one_member_at_a_time() {
+fn members_are_adopted_one_at_a_time() {
     let hosts = Hosts::prepare(3);
     let adopt = "size: 3, bootstrap: {adopt: true}";
-    assert_refused(&hosts.try_up(adopt, 3, 60), 3, "no etcd answers");
+    assert_refused(&hosts.try_up(adopt, 3, 60), 3, "no host has an etcd member that responds");
     hosts.start_by_hand(&[1, 2, 3]);
     hosts.begin_load(RATE);
     assert_refused(&hosts.try_up("size: 3", 3, 60), 1, "spec.bootstrap.adopt: true");
     assert_refused(
         &hosts.try_up(&format!("{adopt}, version: 3.7.3"), 3, 60),
         3,
-        "change the minor version before or afterwards",
+        "change the minor version before or after the adoption",
     );
     hosts.up(adopt, 3);
     assert!(hosts.wait_well().iter().all(|name| name.starts_with("demo-")));
@@ -30,14 +30,14 @@ fn they_are_taken_in_one_member_at_a_time() {
         assert_eq!(hosts.member_on(host).client_url, format!("http://{}:2379", hosts.address(host)));
         hosts.sh(host, "[ -f /var/lib/etcd/member/snap/db ]");
     }
-    assert!(!hosts.succeed(&["explain"]).contains("auto-compaction"), "it keeps its history");
+    assert!(!hosts.succeed(&["explain"]).contains("auto-compaction"), "auto-compaction stays disabled");
     hosts.up(&format!("{adopt}, tls: {{peer: {{mode: Managed}}, client: {{mode: Managed}}}}"), 3);
     assert_eq!(hosts.member_on(1).client_url, format!("https://{}:2382", hosts.address(1)));
-    end_planned(&hosts, "taken in, and moved to TLS");
+    end_planned(&hosts, "adoption and switch to TLS");
 }
 
 #[test]
-fn they_are_joined_from_other_hosts_and_serve_on_while_those_are_cut_off() {
+fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let hosts = Hosts::prepare(6);
     let urls = |numbers: [usize; 3]| numbers.map(|n| format!("http://{}:2379", hosts.address(n))).to_vec();
     let (old, new) = (urls([4, 5, 6]), urls([1, 2, 3]));
@@ -54,20 +54,20 @@ fn they_are_joined_from_other_hosts_and_serve_on_while_those_are_cut_off() {
     assert_eq!(by_hand.run("member list"), members);
     hosts.sh(6, "nft delete table ip closed");
     hosts.succeed(&["down", "--wipe", "--yes"]);
-    wait_until("the engine's lease ends", || by_hand.run("get /quorate/leader").is_empty());
+    wait_until("the leading agent's lease expires", || by_hand.run("get /quorate/leader").is_empty());
 
     hosts.up(&spec, 3);
     hosts.turn("cut", &[1, 2, 3]);
     sleep(SECONDS(60));
     hosts.turn("reconnect", &[1, 2, 3]);
-    hosts.wait("both serve again", at("BothServe"));
+    hosts.wait("source members and new members are serving again", at("BothServe"));
     let outcome = load.finish();
     assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
     watcher.finish();
 
     hosts.begin_load(RATE);
     hosts.carry_out(&["join", "finish"]);
-    end_planned(&hosts, "the old members are retired");
+    end_planned(&hosts, "removal of the source members");
     hosts.up(&format!("{spec}, auth: {{mode: Enabled}}"), 3);
     let out = hosts.folder.path().join("out");
     hosts.succeed(&["export", "--to", out.to_str().unwrap()]);

@@ -1,4 +1,4 @@
-//! Planned changes.
+//! Planned changes: adding and removing hosts, address changes, CA rotation and agent restarts.
 
 use super::{RATE, end_planned};
 use crate::common::hosts::{Hosts, MEMBERS, assert_refused};
@@ -9,7 +9,7 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     hosts.up("size: 3", 3);
     hosts.begin_load(RATE);
     let wrong = hosts.command(&["host", "add", &format!("host2={}", hosts.address(4))]);
-    assert_refused(&wrong, 3, "host2 is another host");
+    assert_refused(&wrong, 3, "host host2 already exists at");
     hosts.sh(4, "[ ! -e /var/lib/quorate/agents.pem ]");
     hosts.add(4);
     let engine = hosts.engine();
@@ -23,32 +23,33 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
     end_planned(&hosts, "a member moves");
 
-    // That of the engine's host, which no command reaches then; the spare is off, so that this one has a member.
+    // Change the address of the leading agent's host, which commands then cannot reach. Forget the spare
+    // first, so that the leading agent is on a host with a member.
     hosts.turn("off", &[engine]);
-    assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so nothing was stopped");
+    assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so no member was stopped");
     hosts.carry_out(&["host", "forget", &format!("host{engine}")]);
     let (members, engine) = (hosts.wait_well(), hosts.engine());
     let (old, new) = (hosts.address(engine), hosts.address(14));
     hosts.begin_load(RATE);
     hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
     hosts.succeed(&["host", "add", &format!("host{engine}={new}")]);
-    hosts.wait("it is reached there", |status| {
+    hosts.wait("the member is ready at its new address", |status| {
         status.is("Ready") && status.members.iter().any(|one| one.client_url.contains(&new))
     });
     assert_eq!(hosts.wait_well(), members);
     assert!(hosts.etcdctl(&["member", "list"]).contains(&format!("https://{new}:2380, https://{new}:2379")));
-    hosts.end_load("another address");
+    hosts.end_load("address change");
 }
 
 #[test]
-fn authorities_are_replaced() {
+fn cas_are_rotated() {
     let hosts = Hosts::start(3);
     let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
     let before = keys(1);
     hosts.begin_load(RATE);
     hosts.succeed(&["rotate-certificates"]);
     hosts.wait_told("Drop: ");
-    hosts.wait("it is over", |status| {
+    hosts.wait("the rotation is finished", |status| {
         status.is("Ready") && status.condition("CertificatesReady").unwrap().reason == "AsExpected"
     });
     end_planned(&hosts, "rotation");
@@ -60,9 +61,9 @@ fn authorities_are_replaced() {
     assert!(keys(2) == after && keys(3) == after);
 }
 
-/// As in a container, where etcd ends with its agent, and `up` finds an agent that runs.
+/// Mimics containers: etcd exits with its agent, and `up` finds the agents already running.
 #[test]
-fn agents_that_take_their_members_along_wait_for_their_turn() {
+fn agents_with_stop_member_stop_without_failing_writes() {
     let hosts = Hosts::prepare(3);
     let start = |host| {
         hosts.sh(
@@ -82,5 +83,5 @@ fn agents_that_take_their_members_along_wait_for_their_turn() {
         start(host);
         assert_eq!(hosts.wait_well(), members);
     }
-    end_planned(&hosts, "agents end");
+    end_planned(&hosts, "agent restarts");
 }

@@ -1,13 +1,13 @@
-//! Backups, restores, and a majority that is gone.
+//! Backup, restore and recovery from quorum loss on hosts.
 
 use super::RATE;
 use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded};
 
 #[test]
-fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() {
+fn a_backup_is_restored_in_place_and_into_a_new_cluster_that_hibernates() {
     let hosts = Hosts::prepare(3);
     hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
-    hosts.wait("the engine's host records", |status| status.is("Recording") && status.is("BackedUp"));
+    hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
     let store = hosts.folder.path().join("store").display().to_string();
     let value = || hosts.etcdctl(&["get", "key", "--print-value-only"]);
     hosts.etcdctl(&["put", "key", "kept"]);
@@ -15,7 +15,7 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() 
     hosts.etcdctl(&["put", "key", "spoilt"]);
 
     let old = hosts.member_on(2).name;
-    assert_refused(&hosts.command(&["restore", "--from", &store]), 3, "Add --yes");
+    assert_refused(&hosts.command(&["restore", "--from", &store]), 3, "again with --yes");
     hosts.succeed(&["restore", "--from", &store, "--yes"]);
     assert!(!hosts.wait_well().contains(&old));
     assert_eq!(value(), "kept\n");
@@ -26,7 +26,7 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() 
     });
     hosts.succeed(&["restore", "--from", &store, "--yes"]);
     hosts.wait_well();
-    assert_eq!(value(), "kept\n", "all disks were new");
+    assert_eq!(value(), "kept\n", "the restore works on empty disks");
 
     hosts.succeed(&["down", "--wipe", "--yes"]);
     assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");
@@ -34,7 +34,9 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() 
     hosts.wait_well();
     assert_eq!(value(), "kept\n");
 
-    assert!(succeeded(hosts.try_up("size: 3, asleep: true", 3, 120)).contains("the cluster sleeps"));
+    assert!(
+        succeeded(hosts.try_up("size: 3, asleep: true", 3, 120)).contains("the cluster is asleep; to wake")
+    );
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[2]));
     (1..=3).for_each(|host| hosts.wait_on(host, "pgrep -x quorate && sleep 1 && ! pgrep -x etcd"));
     hosts.up("size: 3", 3);
@@ -42,18 +44,18 @@ fn a_backup_comes_back_in_place_and_into_a_new_cluster_which_sleeps_and_wakes() 
 }
 
 #[test]
-fn the_last_host_goes_on_and_the_others_come_back_as_new_members() {
+fn the_last_host_recovers_and_the_others_rejoin_as_new_members() {
     let hosts = Hosts::start(3);
     let members = hosts.wait_well();
     hosts.begin_load(RATE);
-    assert_refused(&hosts.command(&["recover", "--yes"]), 3, "serves");
-    // The leader has all that was acknowledged.
+    assert_refused(&hosts.command(&["recover", "--yes"]), 3, "it still has a quorum");
+    // The leader has every acknowledged write.
     let leader = hosts.leader();
     let others: Vec<_> = (1..=3).filter(|host| *host != leader).collect();
     hosts.turn("off", &others);
-    assert_refused(&hosts.command(&["recover"]), 3, "are off and not just cut off");
+    assert_refused(&hosts.command(&["recover"]), 3, "are powered OFF, not just disconnected");
     hosts.sh(leader, "quorate recover --yes");
-    hosts.wait_told("no host is free");
+    hosts.wait_told("no spare host is available");
     hosts.turn("on", &others);
     assert!(hosts.wait_well().iter().all(|name| !members.contains(name)));
     hosts.end_load("recovered");

@@ -10,7 +10,7 @@ fn a_member_whose_data_is_gone_is_replaced() {
     let hosts = Hosts::start(3);
     hosts.begin_load(RATE);
     let replaced = |old: &str| {
-        hosts.wait("it is replaced", |status| {
+        hosts.wait("the member is replaced", |status| {
             status.is("Ready") && status.members.iter().all(|one| one.name != old)
         })
     };
@@ -23,8 +23,8 @@ fn a_member_whose_data_is_gone_is_replaced() {
     let old = hosts.member_on(3).name;
     hosts.sh(3, "mv /var/lib/quorate /var/lib/wiped");
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[3]));
-    hosts.wait_told("the agent of host3 does not answer");
-    assert_refused(&hosts.try_up("size: 3", 3, 60), 1, "mount its disk, or give");
+    hosts.wait_told("cannot reach the agent on host3");
+    assert_refused(&hosts.try_up("size: 3", 3, 60), 1, "mount its disk, or discard");
     hosts.add(3);
     replaced(&old);
     hosts.end_load("emptied").assert_most_acknowledged("emptied");
@@ -41,9 +41,9 @@ fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     hosts.begin_load(RATE);
 
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1]));
-    hosts.wait_told("is not the disk that it was made on");
-    assert_eq!(hosts.sh(1, &format!("ls -A {MEMBERS}")), "", "nothing is written in its place");
-    assert_eq!(hosts.succeed(&["host", "list"]).matches(" well").count(), 2);
+    hosts.wait_told("is not on the disk that the member was created on");
+    assert_eq!(hosts.sh(1, &format!("ls -A {MEMBERS}")), "", "nothing is written to the mount point");
+    assert_eq!(hosts.succeed(&["host", "list"]).matches(" healthy").count(), 2);
     hosts.sh(1, &mount);
     assert_eq!(hosts.wait_well(), members);
 
@@ -57,7 +57,7 @@ fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1]));
     hosts.sh(1, &format!("mkdir /srv/new; mount --bind /srv/new {MEMBERS}"));
     hosts.succeed(&["replace", &old]);
-    hosts.wait_told("the agent may not write");
+    hosts.wait_told("the agent cannot write to");
     hosts.sh(1, &format!("chown quorate: {MEMBERS}"));
     assert!(!hosts.wait_well().contains(&old));
     hosts.end_load("disks").assert_most_acknowledged("disks");

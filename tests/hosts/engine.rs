@@ -1,4 +1,4 @@
-//! The engine goes on elsewhere, whatever becomes of its host and of its keys.
+//! Another agent takes over when the leading agent's host fails, or its keys in etcd are deleted or changed.
 
 use std::{collections::BTreeSet, thread::sleep, time::Instant};
 
@@ -11,14 +11,14 @@ use crate::common::{
     hosts::Hosts,
 };
 
-/// Halts the agent as soon as it logs a step for which there is a file in `/srv`. On the hosts' file system `tail` polls, and
-/// steps are some twenty milliseconds apart.
+/// Suspends the agent as soon as it logs the success of a step that has a file in `/srv`. The poll interval
+/// is short because `tail` must poll on the hosts' file system, and steps are about 20 ms apart.
 const HALT: &str = r#"setsid -f nice -n -20 sh -c 'tail -n 0 -s 0.005 -f /var/log/quorate.log | while read -r line; do
-  step=${line#*INFO*done step=\"} && step=${step%%\"*}
+  step=${line#*INFO* step=\"} && step=${step%%\"*}
   [ -e "/srv/$step" ] && read -r pid </run/quorate-agent.pid && kill -STOP $pid && echo $step >/run/halted && break
 done' >/dev/null 2>&1"#;
 
-/// Takes the power of the engine's host once after each kind of step of a change.
+/// Power-cycles the leading agent's host once after each of the given kinds of step.
 fn die_after(
     hosts: &Hosts,
     count: usize,
@@ -32,7 +32,7 @@ fn die_after(
     begin();
     let began = Instant::now();
     while !hosts.shown().is_some_and(|(_, status)| status.is("Ready") && done(&status)) {
-        assert!(began.elapsed() < SECONDS(400), "{left:?} are left: {:#?}", hosts.shown());
+        assert!(began.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.shown());
         sleep(MILLIS(500));
         for host in (1..=count).filter(|_| hosts.shown().is_none()) {
             let step = hosts.sh(host, "cat /run/halted || true");
@@ -43,11 +43,11 @@ fn die_after(
             }
         }
     }
-    assert!(left.is_empty(), "no engine died after {left:?}");
+    assert!(left.is_empty(), "the leading agent was never killed after {left:?}");
 }
 
 #[test]
-fn its_host_dies_in_each_step_of_a_scale() {
+fn the_leading_agent_fails_at_each_step_of_scaling() {
     let hosts = Hosts::start(5);
     hosts.begin_load(RATE);
     for (size, steps) in [
@@ -67,7 +67,7 @@ fn its_host_dies_in_each_step_of_a_scale() {
 }
 
 #[test]
-fn its_host_dies_in_each_step_of_an_upgrade() {
+fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
     let hosts = Hosts::prepare(3);
     hosts.up(&format!("size: 3, version: {}", binary(Minor::V3_5).version), 3);
     let members = hosts.wait_well();
@@ -80,11 +80,12 @@ fn its_host_dies_in_each_step_of_an_upgrade() {
         || _ = hosts.try_up("size: 3", 3, 0),
         upgraded,
     );
-    // Apart, since each death above may take the leadership from the member that would have had to hand it over.
+    // Test MoveLeader separately, because the failures above may move leadership and make the step
+    // unnecessary.
     let leader = hosts.member_on(hosts.leader()).name;
     let restart = || {
         hosts.succeed(&["restart", &leader]);
-        hosts.wait("it has begun", |status| !status.is("Ready"));
+        hosts.wait("the restart has started", |status| !status.is("Ready"));
     };
     die_after(&hosts, 3, &["MoveLeader"], restart, upgraded);
     assert_eq!(hosts.wait_well(), members);
@@ -98,7 +99,7 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
     let members = hosts.wait_well();
     let get = |key| hosts.etcdctl(&["get", key, "--print-value-only"]);
     let back = || {
-        wait_until("the keys are back", || {
+        wait_until("the keys are restored", || {
             get("/quorate/register").contains("\"size\":3") && get("/quorate/leader").starts_with("host")
         })
     };
@@ -120,7 +121,7 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
         etcdctl.display()
     ));
     hosts.wait_told("NOSPACE");
-    // etcd grants no lease to the next one.
+    // With the alarm raised, etcd grants no lease to the next leading agent.
     let engine = hosts.engine();
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[engine]));
     hosts.wait_told("NOSPACE");

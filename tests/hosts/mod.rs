@@ -1,4 +1,4 @@
-//! Clusters over several hosts, each under a client that writes all the time.
+//! Clusters on several hosts, tested under a continuous write load.
 
 mod by_hand;
 mod changes;
@@ -10,10 +10,10 @@ mod setup;
 
 use crate::common::hosts::Hosts;
 
-/// Puts a second. Gaps are the benchmark's to measure.
+/// Puts per second. The rate is low because the benchmarks, not these tests, measure write gaps.
 const RATE: u32 = 20;
 
-/// Ends the load of planned changes, in which no put may fail after its retry.
+/// Stops the load and asserts that no put failed after its retry, as planned changes require.
 fn end_planned(hosts: &Hosts, what: &str) {
     let outcome = hosts.end_load(what);
     assert_eq!(outcome.rejected, 0, "{what}: {outcome}");

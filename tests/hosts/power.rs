@@ -1,4 +1,4 @@
-//! Hosts that lose power or their network. Nobody is replaced for that, and no command is needed.
+//! Hosts that lose power or network. The cluster recovers without a command and without replacing a member.
 
 use std::{thread::sleep, time::Instant};
 
@@ -9,16 +9,16 @@ use crate::common::{
 };
 
 #[test]
-fn a_host_is_off_for_a_minute_and_another_for_good() {
+fn a_host_is_off_for_a_minute_and_another_permanently() {
     let hosts = Hosts::start(4);
     let (members, leader) = (hosts.wait_well(), hosts.leader());
     hosts.begin_load(RATE);
     let off = Instant::now();
     hosts.turn("off", &[leader]);
-    hosts.wait_told(&format!("the agent of host{leader} does not answer"));
+    hosts.wait_told(&format!("cannot reach the agent on host{leader}"));
     sleep(SECONDS(60).saturating_sub(off.elapsed()));
     hosts.turn("on", &[leader]);
-    assert_eq!(hosts.wait_well(), members, "although there is a spare");
+    assert_eq!(hosts.wait_well(), members, "no member is replaced, although there is a spare host");
 
     let dead = hosts.member_on(3).name;
     hosts.turn("off", &[3]);
@@ -38,13 +38,17 @@ fn a_host_is_off_for_a_minute_and_another_for_good() {
 }
 
 #[test]
-fn the_engines_host_is_cut_off_and_hosts_reboot_together() {
+fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     let hosts = Hosts::start(3);
     let (members, engine) = (hosts.wait_well(), hosts.engine());
     hosts.begin_load(RATE);
     hosts.turn("cut", &[engine]);
-    hosts.wait_told(&format!("the agent of host{engine} does not answer"));
-    hosts.sh(engine, "grep 'runs the engine' /var/log/quorate.log | tail -n 1 | grep -q 'no more'");
+    hosts.wait_told(&format!("cannot reach the agent on host{engine}"));
+    hosts.sh(
+        engine,
+        "grep -E '(became|stepped down as) the leading agent' /var/log/quorate.log | tail -n 1 \
+         | grep -q 'stepped down'",
+    );
     hosts.turn("reconnect", &[engine]);
     assert_eq!(hosts.wait_well(), members);
 
@@ -53,8 +57,8 @@ fn the_engines_host_is_cut_off_and_hosts_reboot_together() {
     assert_eq!(hosts.wait_well(), members);
 
     hosts.turn("off", &[1, 2]);
-    hosts.wait_on(3, "quorate status 2>&1 | grep -q 'no agent runs the engine'");
-    assert!(hosts.succeed(&["status"]).contains("the agent of host1 does not answer"));
+    hosts.wait_on(3, "quorate status 2>&1 | grep -q 'there is no leading agent'");
+    assert!(hosts.succeed(&["status"]).contains("cannot reach the agent on host1"));
     hosts.turn("on", &[1, 2]);
     assert_eq!(hosts.wait_well(), members);
     hosts.end_load("reboots");

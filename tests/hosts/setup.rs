@@ -1,4 +1,4 @@
-//! From nothing to a cluster, and what is said before anything is formed.
+//! Installation on bare hosts, and the preflight checks before a cluster is created.
 
 use std::fs;
 
@@ -9,12 +9,12 @@ use crate::common::{
 };
 
 #[test]
-fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
+fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
     let hosts = Hosts::bare(3);
     assert!(hosts.up("size: 3", 3).contains(&format!("https://{}:2379", hosts.address(1))));
     let members = hosts.wait_well();
     assert!(hosts.succeed(&["explain"]).contains("--listen-peer-urls=https://0.0.0.0:2380"));
-    assert_eq!(hosts.succeed(&["host", "list"]).matches(" well").count(), 3);
+    assert_eq!(hosts.succeed(&["host", "list"]).matches(" healthy").count(), 3);
     assert_eq!(hosts.sh(2, "ps -o user= -C quorate,etcd | sort -u"), "quorate");
 
     let all = || hosts.etcdctl(&["get", "", "--prefix", "-w", "fields"]);
@@ -30,7 +30,7 @@ fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
     std::thread::sleep(SECONDS(5));
     assert_eq!(revision(all()), revision(before), "an idle cluster gets no writes");
 
-    // Twice, in case the test's own look was under way.
+    // Delete twice, in case the test's status poller was writing to the directory.
     for _ in 0..2 {
         quorate::files::remove_folder(&hosts.dir()).unwrap();
         std::thread::sleep(MILLIS(400));
@@ -38,7 +38,7 @@ fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
     assert!(hosts.sh(2, "quorate status").contains("3 of 3 members are ready"));
     hosts.sh(3, &format!("quorate restart {} --wait --timeout 60", members[0]));
 
-    // Another machine, with another build than one host has.
+    // Act as another admin machine, whose build differs from that on one host.
     let pids = |name: &str| [1, 2, 3].map(|host| hosts.sh(host, &format!("pgrep -x {name}")));
     let (etcd, agents) = (pids("etcd"), pids("quorate"));
     hosts.sh(2, "rm /usr/local/bin/quorate");
@@ -55,21 +55,28 @@ fn up_installs_and_forms_and_needs_the_admins_machine_no_more() {
 }
 
 #[test]
-fn what_stands_in_the_way_is_said_before_anything_is_formed() {
+fn what_stands_in_the_way_is_reported_before_the_cluster_forms() {
     let hosts = Hosts::prepare(3);
     let refused = |code, causes: &[&str]| {
         let output = hosts.try_up("size: 3", 3, 60);
         causes.iter().for_each(|cause| assert_refused(&output, code, cause));
         (1..=3).for_each(|host| _ = hosts.sh(host, "[ ! -e /var/lib/quorate/register.json ]"));
     };
-    assert_refused(&hosts.try_up("size: 5", 3, 60), 3, "5 members need 5 hosts, and there would be 3");
+    assert_refused(
+        &hosts.try_up("size: 5", 3, 60),
+        3,
+        "5 members need 5 hosts, but the cluster would have 3",
+    );
 
-    // The hosts share a kernel, and so its clock: this one's `date` is an hour ahead.
+    // The hosts share the kernel's clock, so fake the skew with a `date` that is an hour ahead.
     hosts.sh(1, "printf '#!/bin/sh\\nexec /bin/date -d +1hour \"$@\"' >/usr/local/bin/date; chmod +x /usr/local/bin/date");
     hosts.sh(2, "sed -i '1i AuthorizedKeysFile /none' /etc/ssh/sshd_config");
     let reboot = || ["off", "on"].map(|verb| hosts.turn(verb, &[2]));
     reboot();
-    refused(1, &["the clock of host1 is 60 min ahead", "host2: ssh does not get in", "Permission denied"]);
+    refused(
+        1,
+        &["the clock of host1 is 60 min ahead", "host2: cannot connect over SSH", "Permission denied"],
+    );
     hosts.sh(3, "[ ! -e /var/lib/quorate ]");
     hosts.sh(1, "rm /usr/local/bin/date");
     hosts.sh(2, "sed -i 1d /etc/ssh/sshd_config");
@@ -77,27 +84,24 @@ fn what_stands_in_the_way_is_said_before_anything_is_formed() {
 
     hosts.sh(2, "nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }; add rule inet t c tcp dport 2380 drop'");
     hosts.sh(3, "/usr/sbin/sshd -p 2379 -o PidFile=/run/other.pid");
-    refused(
-        1,
-        &["host1 does not reach port 2380 of host2", "port 2379 of host3 is taken by another program"],
-    );
+    refused(1, &["host1 cannot connect to port 2380 on host2", "port 2379 on host3 is already in use"]);
     hosts.sh(2, "nft flush ruleset");
     hosts.sh(3, "kill $(cat /run/other.pid)");
 
     hosts.sh(3, &format!("mkdir -p {MEMBERS}/demo-gpkfc/data"));
-    refused(1, &["host3 has the data of a former cluster"]);
+    refused(1, &["host3 has data from a previous cluster"]);
     hosts.sh(3, &format!("rm -r {MEMBERS}"));
 
-    // Once the first host has the register, nothing needs the command, and all hosts may reboot.
-    assert_refused(&hosts.try_up("size: 3", 3, 0), 5, "it goes on");
+    // Once the first host has the cluster state, the command may exit and all hosts may reboot.
+    assert_refused(&hosts.try_up("size: 3", 3, 0), 5, "the operation continues");
     ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1, 2, 3]));
     hosts.up("size: 3", 3);
     assert_refused(&hosts.command(&["scale", "5"]), 3, "add a host first");
     assert_refused(&hosts.command(&["scale", "4"]), 3, "spec.size");
     assert_refused(&hosts.command(&["host", "remove", "host2"]), 3, "add a host first");
-    assert_refused(&hosts.command(&["host", "forget", "host2"]), 3, "it is not dead");
-    assert_refused(&hosts.command(&["host", "remove", "host9"]), 4, "there are host1, host2, host3");
-    assert_refused(&hosts.command(&["replace", "nobody"]), 4, "there is no member nobody");
+    assert_refused(&hosts.command(&["host", "forget", "host2"]), 3, "it is still reachable");
+    assert_refused(&hosts.command(&["host", "remove", "host9"]), 4, "available: host1, host2, host3");
+    assert_refused(&hosts.command(&["replace", "nobody"]), 4, "member nobody not found");
     assert_refused(&hosts.command(&["down"]), 3, "on ALL hosts");
 
     let members = hosts.wait_well();
