@@ -1,4 +1,5 @@
-//! A cluster that is deleted and made again, and things of other people's in its way.
+//! Adoption of the volumes of a deleted cluster, manual edits, and conflicts with objects that the operator
+//! does not manage.
 
 use std::{
     fmt::Debug,
@@ -11,83 +12,86 @@ use kube::{ResourceExt, api::ListParams};
 use crate::{
     common::{HANG_TIMEOUT, SECONDS, load::connect},
     namespace::TestNamespace,
-    tls::{DISABLED, MOVED},
+    tls::{DISABLED, TLS_MIGRATION_TIMEOUT},
 };
 
 const ADOPT: &str = "size: 3\nbootstrap: {adopt: true}";
 
-/// What etcdctl says in the Pod of a member, without being told how to reach it.
+/// Runs etcdctl in a follower's Pod, without connection flags, and returns its output.
 pub fn etcdctl(namespace: &TestNamespace, args: &[&str]) -> String {
     let member = namespace.follower();
     let exec = ["exec", &member, "--container=etcd", "--", "etcdctl"];
     namespace.kubectl.must(&[&exec[..], args].concat(), "").trim().to_owned()
 }
 
-/// Looks again and again until it sees what it is to see, and answers that.
-pub fn until<T: Debug>(what: &str, look: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
+/// Polls `observe` until `done` accepts the result, and returns that result.
+pub fn until<T: Debug>(what: &str, observe: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
     let start = Instant::now();
     loop {
-        let seen = look();
+        let seen = observe();
         if done(&seen) {
             println!("{what} after {:.1} s", start.elapsed().as_secs_f64());
             return seen;
         }
-        assert!(start.elapsed() < HANG_TIMEOUT, "{what}: not within {HANG_TIMEOUT:?}, there is {seen:?}");
+        assert!(
+            start.elapsed() < HANG_TIMEOUT,
+            "{what}: timed out after {HANG_TIMEOUT:?}, last value: {seen:?}"
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// Whether a client that comes through the Service finds a key.
-fn has(namespace: &TestNamespace, key: &str) -> bool {
+/// Returns whether a client that connects through the Service finds the key.
+fn has_key(namespace: &TestNamespace, key: &str) -> bool {
     let urls = namespace.endpoints("demo");
     let ask = || namespace.wait_for(async { connect(urls().first()?).await?.get(key, None).await.ok() });
-    let answer = until("a member answered", ask, Option::is_some);
+    let answer = until("a member responded", ask, Option::is_some);
     answer.is_some_and(|answer| !answer.kvs().is_empty())
 }
 
 fn delete(namespace: &TestNamespace) {
     namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");
-    until("the Pods were gone", || namespace.pods(), Vec::is_empty);
-    until("the members were gone", || namespace.members(), Vec::is_empty);
+    until("the Pods were deleted", || namespace.pods(), Vec::is_empty);
+    until("the EtcdMembers were deleted", || namespace.members(), Vec::is_empty);
 }
 
 #[test]
-fn a_cluster_made_again_comes_back_with_its_data_if_a_person_says_so() {
-    // Under TLS, since nothing is said of it.
+fn a_recreated_cluster_adopts_its_data_only_on_request() {
+    // TLS is enabled by default.
     let namespace = TestNamespace::new("quorate-again");
     namespace.apply_spec("demo", "size: 3");
     namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
     let (id, names) = (namespace.status("demo").cluster_id, namespace.names());
     delete(&namespace);
-    assert_eq!(namespace.claims().len(), 3, "the volumes stay");
+    assert_eq!(namespace.claims().len(), 3, "the PVCs must be kept");
 
     namespace.apply("demo", DISABLED);
     namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
         status.condition("SpecApplied").is_some_and(|one| one.reason == "VolumesLeft")
     });
     std::thread::sleep(SECONDS(3));
-    assert!(namespace.members().is_empty(), "nothing is made over old data");
+    assert!(namespace.members().is_empty(), "no member may be created while old volumes exist");
 
-    // Its members know each other by URLs under TLS, so they come back that way, and only then leave it.
+    // The stored peer URLs use TLS, so the members restart with TLS and then migrate to plain text.
     namespace.apply("demo", &format!("{DISABLED}\nbootstrap: {{adopt: true}}"));
-    let took = namespace.wait("demo", "the former cluster", SECONDS(60), |status| {
+    let took = namespace.wait("demo", "the adopted cluster is available", SECONDS(60), |status| {
         status.is("Available") && status.cluster_id.is_some()
     });
-    println!("back over its volumes after {:.1} s", took.as_secs_f64());
+    println!("adopted the volumes after {:.1} s", took.as_secs_f64());
     assert_eq!(namespace.status("demo").cluster_id, id);
     assert_eq!(namespace.names(), names);
-    let took = namespace.wait("demo", "in plain text as its spec says", MOVED, |status| {
+    let took = namespace.wait("demo", "migrated to plain text", TLS_MIGRATION_TIMEOUT, |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && status.updated_members == 3
             && status.members.iter().all(|one| one.peer_url.starts_with("http://"))
             && status.members.iter().all(|one| one.client_url.starts_with("http://"))
     });
-    println!("in plain text after another {:.1} s", took.as_secs_f64());
-    assert_eq!(namespace.names(), names, "nobody was replaced");
+    println!("migrated to plain text after another {:.1} s", took.as_secs_f64());
+    assert_eq!(namespace.names(), names, "no member may be replaced");
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
-    assert!(has(&namespace, "before"));
+    assert!(has_key(&namespace, "before"));
 }
 
 #[test]
@@ -100,14 +104,14 @@ fn one_volume_that_is_left_is_enough() {
     namespace.apply("demo", ADOPT);
     let took = namespace.wait_ready("demo", 3);
     println!("three members from one volume after {:.1} s", took.as_secs_f64());
-    assert!(has(&namespace, "before"));
+    assert!(has_key(&namespace, "before"));
     let status = namespace.status("demo");
     assert!(status.members.iter().any(|one| one.name == names[2]), "{status:?}");
 }
 
-/// What a person edits of what the operator made is put back, and what it left open is theirs.
+/// The operator reverts manual edits of the fields that it sets, and keeps edits of other fields.
 #[test]
-fn what_is_edited_by_hand_is_put_back() {
+fn manual_edits_are_reverted() {
     let namespace = TestNamespace::with_cluster("quorate-edited", 3);
     let pods = namespace.pod_uids();
     let patch = |kind: &str, name: &str, change: &str| {
@@ -116,50 +120,54 @@ fn what_is_edited_by_hand_is_put_back() {
     let field = |kind: &str, name: &str, path: &str| {
         namespace.kubectl.must(&["get", kind, name, &format!("--output=jsonpath={{.{path}}}")], "")
     };
-    let put_back = |kind: &str, name: &str, path: &str, value: &str| {
-        let what = format!("{kind} {name}: {path} was {value} again");
+    let wait_reverted = |kind: &str, name: &str, path: &str, value: &str| {
+        let what = format!("{kind} {name}: {path} was reverted to {value}");
         until(&what, || field(kind, name, path), |now| now == value);
     };
     patch("pdb", "demo", r#"{"spec":{"minAvailable":0}}"#);
-    put_back("pdb", "demo", "spec.minAvailable", "2");
+    wait_reverted("pdb", "demo", "spec.minAvailable", "2");
     patch("service", "demo-peers", r#"{"spec":{"publishNotReadyAddresses":false}}"#);
-    put_back("service", "demo-peers", "spec.publishNotReadyAddresses", "true");
+    wait_reverted("service", "demo-peers", "spec.publishNotReadyAddresses", "true");
     patch("service", "demo", r#"{"spec":{"selector":{"app":"other"}}}"#);
-    put_back("service", "demo", "spec.selector.app", "");
+    wait_reverted("service", "demo", "spec.selector.app", "");
     patch("service", "demo", r#"{"spec":{"sessionAffinity":"ClientIP"}}"#);
     namespace.kubectl.must(&["delete", "pdb", "demo"], "");
     let budget = || namespace.kubectl.run(&["get", "pdb", "demo"], "").ok;
-    until("the PodDisruptionBudget was made again", budget, |there| *there);
-    assert_eq!(field("service", "demo", "spec.sessionAffinity"), "ClientIP", "what it says nothing of stays");
+    until("the PodDisruptionBudget was recreated", budget, |exists| *exists);
+    assert_eq!(field("service", "demo", "spec.sessionAffinity"), "ClientIP", "unmanaged fields must be kept");
     assert_eq!(namespace.pod_uids(), pods);
 }
 
 #[test]
-fn volumes_go_with_the_cluster_or_stay_as_the_policy_says_at_last() {
+fn volumes_go_or_stay_according_to_the_last_deletion_policy() {
     let namespace = TestNamespace::with_cluster("quorate-policy", 3);
     let owned = || {
         let list = namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list(&ListParams::default()));
-        list.expect("an answer").items.iter().filter(|one| !one.owner_references().is_empty()).count()
+        list.expect("the request succeeds")
+            .items
+            .iter()
+            .filter(|one| !one.owner_references().is_empty())
+            .count()
     };
-    assert_eq!(owned(), 0, "they stay where nothing is said");
+    assert_eq!(owned(), 0, "PVCs must be retained by default");
     for (policy, expected) in [("Delete", 3), ("Retain", 0), ("Delete", 3)] {
         namespace.apply("demo", &format!("size: 3\ndeletionPolicy: {policy}"));
         namespace.wait("demo", policy, SECONDS(10), |status| owned() == expected && status.is("SpecApplied"));
     }
     delete(&namespace);
-    until("the claims were gone", || namespace.claims(), Vec::is_empty);
+    until("the PVCs were deleted", || namespace.claims(), Vec::is_empty);
 }
 
 #[test]
-fn a_service_of_somebody_else_is_not_touched() {
+fn a_service_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-foreign");
     namespace.kubectl.must(&["create", "service", "clusterip", "demo", "--tcp=80:80"], "");
     namespace.apply("demo", "size: 3");
-    namespace.wait("demo", "the Service is named", SECONDS(20), |status| {
+    namespace.wait("demo", "a condition names the Service", SECONDS(20), |status| {
         status
             .conditions
             .iter()
-            .any(|one| one.message.contains("Service demo is there and is not the operator's"))
+            .any(|one| one.message.contains("Service demo already exists and is not managed by the operator"))
     });
     let ports =
         namespace.kubectl.must(&["get", "service", "demo", "--output=jsonpath={.spec.ports[*].port}"], "");
@@ -179,11 +187,11 @@ fn a_namespace_goes_without_hanging_even_when_etcd_is_dead() {
 }
 
 #[test]
-fn a_member_object_deleted_by_hand_is_made_again_over_its_volume() {
+fn a_member_object_that_is_deleted_is_recreated_from_its_volume() {
     let namespace = TestNamespace::with_cluster("quorate-object", 3);
     let name = namespace.follower();
     namespace.kubectl.must(&["delete", "etcdmember", &name], "");
-    namespace.wait("demo", "the same three again", SECONDS(60), |status| {
+    namespace.wait("demo", "the same three members are ready", SECONDS(60), |status| {
         status.is("Ready")
             && status.members.iter().any(|one| one.name == name)
             && namespace.members().len() == 3
@@ -191,11 +199,11 @@ fn a_member_object_deleted_by_hand_is_made_again_over_its_volume() {
 }
 
 #[test]
-fn evictions_never_take_the_quorum() {
+fn evictions_never_break_quorum() {
     let namespace = TestNamespace::with_cluster("quorate-evict", 3);
     let names = namespace.names();
-    // Kubernetes counts the healthy Pods a moment after they are.
-    until("an eviction was granted", || namespace.evict(&names[0]).ok, |granted| *granted);
+    // The PodDisruptionBudget's count of healthy Pods lags slightly behind their readiness.
+    until("an eviction was allowed", || namespace.evict(&names[0]).ok, |allowed| *allowed);
     let second = namespace.evict(&names[1]);
     assert!(!second.ok && second.err.contains("disruption budget"), "{}", second.err);
     namespace.wait_ready("demo", 3);

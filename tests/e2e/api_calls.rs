@@ -1,4 +1,5 @@
-//! How many writes the operator sends to the API server. The counters cover all clusters, so these tests run alone.
+//! The number of writes that the operator sends to the API server. The counters cover all clusters, so these
+//! tests run alone.
 
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use crate::{
     operator,
 };
 
-/// A new cluster is idle after this time: database sizes are written a minute after the last status, by a pass that comes
-/// at most 20 s later.
+/// A new cluster is idle after this time: database sizes are written a minute after the last status update,
+/// by a reconcile pass that runs at most 20 s later.
 const IDLE: Duration = Duration::from_secs(85);
 
 #[test]
@@ -34,8 +35,8 @@ fn an_idle_cluster_is_observed_without_a_write() {
     let asked = |call| operator::asked(&namespace.kubectl, call);
     let (status, ready) = (asked("status"), asked("ready"));
     std::thread::sleep(SECONDS(60));
-    assert!(asked("status") > status, "the operator observes the members");
-    assert_eq!(asked("ready"), ready, "only the kubelet checks their readiness");
+    assert!(asked("status") > status, "the operator must observe the members");
+    assert_eq!(asked("ready"), ready, "only the kubelet may check readiness");
     let calls = operator::between(&before, &operator::calls(&namespace.kubectl));
     assert_eq!(operator::mutating(&calls), 0, "{calls:?}");
 }

@@ -1,15 +1,15 @@
-//! An authority of a cluster's own that is lost or damaged.
+//! Loss and corruption of a CA that the operator manages.
 
 use k8s_openapi::api::core::v1::Secret;
 
 use crate::{
     common::keys::assert_told_nowhere,
     namespace::TestNamespace,
-    tls::{restarts, secret, soon},
+    tls::{eventually, restarts, secret},
 };
 
 #[test]
-fn an_authority_that_is_lost_or_damaged_is_told_and_not_started_over() {
+fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     let namespace = TestNamespace::new("quorate-tls-authority");
     namespace.apply_spec("demo", "size: 3");
     namespace.wait_ready("demo", 3);
@@ -20,12 +20,12 @@ fn an_authority_that_is_lost_or_damaged_is_told_and_not_started_over() {
     };
     let mut kept = namespace.wait_for(namespace.api::<Secret>().get("demo-peer-ca")).unwrap();
     namespace.kubectl.must(&["delete", "secret", "demo-peer-ca"], "");
-    soon("a lost authority is told", || ready("False"));
-    assert!(secret(&namespace, "demo-peer-ca").is_none(), "nothing is started over");
+    eventually("the lost CA is reported", || ready("False"));
+    assert!(secret(&namespace, "demo-peer-ca").is_none(), "the CA must not be regenerated");
     assert!(namespace.status("demo").is("Available"));
     (kept.metadata.uid, kept.metadata.resource_version, kept.metadata.managed_fields) = (None, None, None);
     namespace.wait_for(namespace.api::<Secret>().create(&Default::default(), &kept)).unwrap();
-    soon("it heals when it is put back", || ready("True"));
+    eventually("the condition clears after the Secret is restored", || ready("True"));
 
     let kept = secret(&namespace, "demo-client-ca").unwrap();
     let authority = format!("{}.crt", kept["issuer"].trim());
@@ -35,7 +35,7 @@ fn an_authority_that_is_lost_or_damaged_is_told_and_not_started_over() {
         namespace.kubectl.must(&patch, "");
     };
     write("garbage");
-    soon("an authority that is damaged is told", || {
+    eventually("the corrupt CA is reported", || {
         let status = namespace.status("demo");
         status
             .condition("CertificatesReady")
@@ -44,11 +44,11 @@ fn an_authority_that_is_lost_or_damaged_is_told_and_not_started_over() {
     assert_eq!(
         secret(&namespace, "demo-client-ca").unwrap()[&authority],
         "garbage",
-        "nothing is started over"
+        "the CA must not be regenerated"
     );
     assert!(namespace.status("demo").is("Available"));
     write(&kept[&authority]);
-    soon("it heals when it is put right", || ready("True"));
-    assert_eq!(restarts(&namespace), before, "nobody was restarted for any of it");
+    eventually("the condition clears after the Secret is fixed", || ready("True"));
+    assert_eq!(restarts(&namespace), before, "no member may be restarted");
     assert_told_nowhere(&namespace.kubectl, "quorate-system");
 }

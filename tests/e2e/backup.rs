@@ -1,4 +1,4 @@
-//! Backups on Kubernetes: taken by a Pod, proven, and the beginning of another cluster.
+//! Backups on Kubernetes: creation, verification, and restore into a new or an existing cluster.
 
 use std::{net::UdpSocket, time::Instant};
 
@@ -19,8 +19,9 @@ metadata: {name: backups}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ";
 
-/// A store that nobody can reach. There are keys, so that nobody asks a metadata address for some.
-const AWAY: &str = "
+/// A backup to an unreachable store. The Secret has access keys so that the S3 client does not query an
+/// instance metadata service for credentials.
+const UNREACHABLE_BACKUP: &str = "
 apiVersion: v1
 kind: Secret
 metadata: {name: away}
@@ -37,8 +38,8 @@ metadata: {name: nowhere}
 spec: {cluster: demo, store: {url: s3://backups/x, secretName: away}}
 ";
 
-/// One of a schedule that fails at once.
-const UNFIT: &str = "
+/// A scheduled backup that fails immediately because its Pod template is invalid.
+const INVALID_BACKUP: &str = "
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdBackup
 metadata: {name: unfit-NUMBER, labels: {quorate.dev/scheduled: 'true'}}
@@ -50,33 +51,33 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let namespace = TestNamespace::new("quorate-backup");
     let kubectl = &namespace.kubectl;
     kubectl.must(&["apply", "--filename", "-"], CLAIM);
-    // Under TLS, since nothing is said of it; and every minute, for the end of this test.
+    // TLS is enabled by default. The end of this test needs the schedule to run every minute.
     let policy = "backup: {store: {claimName: backups}, schedule: '* * * * *', keep: 1h, continuous: true}";
     namespace.apply_spec("demo", &format!("size: 3\n{policy}"));
     namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
-    // One more than a schedule keeps of those that failed.
+    // One more than the number of failed backups that a schedule keeps.
     for number in 0..4 {
-        kubectl.must(&["apply", "--filename", "-"], &UNFIT.replace("NUMBER", &number.to_string()));
+        kubectl.must(&["apply", "--filename", "-"], &INVALID_BACKUP.replace("NUMBER", &number.to_string()));
     }
 
     let said = namespace.quorate(&["backup", "demo"]);
     let place = format!("/backups/{}/demo/", kubectl.name());
     assert!(said.contains("verified  yes") && said.contains(&place), "{said}");
     let log = || kubectl.run(&["logs", "--selector=quorate.dev/records=demo", "--container=backup"], "").out;
-    until("changes are recorded", log, |log| log.contains("recording: everything"));
+    until("changes are recorded", log, |log| log.contains("recording changes, the change log is up to date"));
     assert_eq!(etcdctl(&namespace, &["put", "before", "between"]), "OK");
     let found = etcdctl(&namespace, &["get", "before", "--write-out=json"]);
     let revision = serde_json::from_str::<Value>(&found).unwrap()["header"]["revision"].clone();
     assert_eq!(etcdctl(&namespace, &["put", "before", "changed"]), "OK");
-    // Changes wait for ten seconds.
+    // The recorder buffers changes for ten seconds.
     std::thread::sleep(SECONDS(12));
 
     let from =
         format!("{{store: {{claimName: backups}}, cluster: {}/demo, at: '{revision}'}}", kubectl.name());
     namespace.apply_spec("second", &format!("size: 3\nbootstrap: {{from: {from}}}"));
     let took = namespace.wait_ready("second", 3);
-    println!("three members have the data of the backup after {:.1} s", took.as_secs_f64());
+    println!("restored the backup into three members after {:.1} s", took.as_secs_f64());
     let status = namespace.status("second");
     assert_ne!(status.cluster_id, namespace.status("demo").cluster_id);
     let restored = &status.condition("Restored").unwrap().message;
@@ -97,18 +98,18 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
 
     kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
 
-    // A backup that can't be had changes nothing, and is called off.
+    // A request to restore a backup that does not exist changes nothing and can be canceled.
     let members = namespace.names();
     let request = r#"quorate.dev/replace-data={"asked": "now", "from": {"store": {"claimName": "backups", "path": "none"}}}"#;
     kubectl.must(&["annotate", "etcd", "demo", request], "");
-    namespace.wait("demo", "the reason is told", SECONDS(30), |status| {
-        status.operation.as_ref().is_some_and(|one| one.reason.contains("there is no backup in it"))
+    namespace.wait("demo", "the missing backup is reported", SECONDS(30), |status| {
+        status.operation.as_ref().is_some_and(|one| one.reason.contains("no backups found"))
     });
     kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/replace-data-"], "");
     namespace.wait_ready("demo", 3);
     assert_eq!(namespace.names(), members);
 
-    // The cluster itself goes back to the backup, and serves until its other data do.
+    // Restore in place. The cluster keeps serving until a member serves the restored data.
     let time = said.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
     let (before, took) = (namespace.status("demo"), Instant::now());
     let restored = namespace.quorate(&["restore", "demo", "--at", time, "--yes"]);
@@ -117,15 +118,15 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     assert_ne!(namespace.status("demo").cluster_id, before.cluster_id);
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
-    assert_eq!(kubectl.must(&left, "").lines().count(), 3, "the former volumes are set aside");
+    assert_eq!(kubectl.must(&left, "").lines().count(), 3, "the previous volumes must be kept");
 
     let all =
         || namespace.wait_for(namespace.api::<EtcdBackup>().list(&ListParams::default())).unwrap().items;
-    let proven = |all: &Vec<EtcdBackup>| {
-        let proven = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.verified);
-        all.iter().any(|one| one.labels().contains_key("quorate.dev/scheduled") && proven(one))
+    let verified = |all: &Vec<EtcdBackup>| {
+        let verified = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.verified);
+        all.iter().any(|one| one.labels().contains_key("quorate.dev/scheduled") && verified(one))
     };
-    until("the schedule made a backup that was proven", all, proven);
+    until("a scheduled backup was verified", all, verified);
     assert!(all().iter().filter(|one| one.name_any().starts_with("unfit")).count() <= 3);
     namespace.wait("demo", "backed up and recorded", SECONDS(60), |status| {
         status.is("BackedUp") && status.is("Recording") && status.backup.is_some()
@@ -133,11 +134,11 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
 
     namespace.apply_spec("demo", "size: 3");
     let recorders = || kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "");
-    until("the recorder is gone", recorders, String::is_empty);
+    until("the recorder was deleted", recorders, String::is_empty);
     let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
-    until("no backup runs", all, |all| all.iter().all(over));
-    kubectl.must(&["apply", "--filename", "-"], AWAY);
-    namespace.wait("demo", "a store that is away is told", SECONDS(60), |status| !status.is("BackedUp"));
+    until("no backup is running", all, |all| all.iter().all(over));
+    kubectl.must(&["apply", "--filename", "-"], UNREACHABLE_BACKUP);
+    namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| !status.is("BackedUp"));
     let status = namespace.status("demo");
     let message = &status.condition("BackedUp").unwrap().message;
     assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
@@ -145,10 +146,10 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
 }
 
 #[test]
-fn a_backup_in_s3_comes_back_in_another_namespace() {
+fn a_backup_in_s3_is_restored_in_another_namespace() {
     let (home, other) =
         (TestNamespace::with_cluster("quorate-s3", 3), TestNamespace::new("quorate-s3-other"));
-    // The address that this machine has in the Pods' network. Nothing is sent to find it.
+    // Find this machine's address in the Pod network. Connecting a UDP socket sends no packet.
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect((home.address(&home.leader()), 2379)).unwrap();
     let buckets = tempfile::tempdir().unwrap();

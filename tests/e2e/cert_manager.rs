@@ -1,5 +1,5 @@
-//! The authorities that issue certificates are replaced. This waits for minutes, so it begins before the tests of the rest
-//! of TLS, whose names come later.
+//! CA rotation. The test takes minutes, so the module name sorts before those of the other TLS tests, which
+//! makes it start first.
 
 use std::{
     cell::{Cell, RefCell},
@@ -13,20 +13,22 @@ use crate::{
     common::keys::assert_told_nowhere,
     load_report::planned,
     namespace::TestNamespace,
-    tls::{BESIDE, der, secret, shown},
+    tls::{MANAGED_WITH_PLAINTEXT, der, presented_certificate, secret},
 };
 
-/// Two rolls, and two minutes before and after the second authority signs.
+/// Allows for two rolling restarts, plus two minutes before and after the new CA starts issuing certificates.
 const ROTATED: Duration = Duration::from_secs(420);
 
-/// A process of a member: its Pod, the certificate that it showed first, and when its Secret was seen to have another one.
+/// A member's etcd process: the Pod UID, the first certificate that it presented, and when its Secret was
+/// first seen with a different certificate.
 type Process = Option<(String, Vec<u8>, Option<Instant>)>;
 
-/// Whether a process that goes on shows another certificate, and how long after it was made: etcd reads its own at each
-/// connection, once the kubelet has brought it into the Pod.
-fn swaps(namespace: &TestNamespace, member: &str, known: &mut Process) -> Option<Duration> {
+/// Returns the time since the certificate was reissued, once the same process presents the new one. etcd
+/// reads its certificate for each connection, so the delay is the time that the kubelet takes to update the
+/// volume.
+fn reload_delay(namespace: &TestNamespace, member: &str, known: &mut Process) -> Option<Duration> {
     let pod = namespace.pod_uid(member)?;
-    let shows = shown(namespace, member)?;
+    let shows = presented_certificate(namespace, member)?;
     if known.as_ref().is_none_or(|(of, ..)| *of != pod) {
         *known = Some((pod, shows.clone(), None));
     }
@@ -39,9 +41,9 @@ fn swaps(namespace: &TestNamespace, member: &str, known: &mut Process) -> Option
 }
 
 #[test]
-fn authorities_are_made_anew_under_load() {
+fn cas_are_rotated_under_load() {
     let namespace = TestNamespace::new("quorate-tls-rotation");
-    namespace.apply("demo", BESIDE);
+    namespace.apply("demo", MANAGED_WITH_PLAINTEXT);
     namespace.wait_ready("demo", 3);
     let names = namespace.names();
     let signs = |status: &ClusterStatus| {
@@ -51,15 +53,15 @@ fn authorities_are_made_anew_under_load() {
             .map(|side| (side.authority, side.step))
     };
     let before = signs(&namespace.status("demo"));
-    // Two times of two minutes, for clients to fetch what they are to trust and to show; the other loads don't wait so long.
+    // The rotation pauses twice for two minutes, so that clients can fetch the new CA and certificates.
     let load = namespace.load(20);
     let now = format!("quorate.dev/rotateCertificates={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
     let (swapped, process, asked) = (Cell::new(None), RefCell::default(), Cell::new(Instant::now()));
-    let took = namespace.wait("demo", "new authorities", ROTATED, |status| {
+    let took = namespace.wait("demo", "CA rotation", ROTATED, |status| {
         if swapped.get().is_none() && asked.get().elapsed() > Duration::from_secs(1) {
             asked.set(Instant::now());
-            swapped.set(swaps(&namespace, &names[0], &mut process.borrow_mut()));
+            swapped.set(reload_delay(&namespace, &names[0], &mut process.borrow_mut()));
         }
         let now = signs(status);
         let done = |(now, old): (&(Option<String>, _), &(Option<String>, _))| now.0 != old.0;
@@ -69,18 +71,18 @@ fn authorities_are_made_anew_under_load() {
             && status.is("Ready")
             && status.is("CertificatesReady")
     });
-    println!("new authorities: {:.1} s", took.as_secs_f64());
-    let swapped: Duration = swapped.get().expect("a process that showed a renewed certificate");
-    println!("a member showed clients its renewed certificate after {:.1} s", swapped.as_secs_f64());
-    planned("new authorities", &load.finish());
-    assert_eq!(namespace.names(), names, "nobody was replaced");
+    println!("CA rotation: {:.1} s", took.as_secs_f64());
+    let swapped: Duration = swapped.get().expect("a running member must present its renewed certificate");
+    println!("a member presented its renewed certificate after {:.1} s", swapped.as_secs_f64());
+    planned("CA rotation", &load.finish());
+    assert_eq!(namespace.names(), names, "no member may be replaced");
     for side in ["peer", "client"] {
         let kept = secret(&namespace, &format!("demo-{side}-ca")).unwrap();
         let certificates: Vec<_> = kept.iter().filter(|(name, _)| name.ends_with(".crt")).collect();
         let [(_, authority)] = certificates.as_slice() else { panic!("{:?}", kept.keys()) };
         for member in &names {
             let trusted = &secret(&namespace, &format!("{member}-tls")).unwrap()[&format!("{side}-ca.crt")];
-            assert_eq!(trusted, *authority, "{member} trusts the new one of {side} and no other");
+            assert_eq!(trusted, *authority, "{member} must trust only the new {side} CA");
         }
     }
     assert_told_nowhere(&namespace.kubectl, "quorate-system");

@@ -7,23 +7,23 @@ use tempfile::TempDir;
 use crate::{
     common::load::Load,
     namespace::{TestNamespace, addresses, port},
-    tls::{secret, soon},
+    tls::{eventually, secret},
 };
 
-/// The ports of a member for clients: in plain text, and under TLS.
+/// A member's client ports for plain text and for TLS.
 const PLAIN: i32 = 2379;
 const TLS: i32 = 2384;
 
-/// Where clients are on their way to.
+/// The direction of a TLS migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum To {
     Tls,
     PlainText,
 }
 
-/// What clients under TLS of a cluster `demo` need, as soon as its Secret is there.
+/// Waits for the client Secret of the cluster `demo` and writes the TLS client's files to `folder`.
 pub fn fetch(namespace: &TestNamespace, folder: &Path) {
-    soon("there is a Secret for clients", || secret(namespace, "demo-client").is_some());
+    eventually("the client Secret exists", || secret(namespace, "demo-client").is_some());
     let held = secret(namespace, "demo-client").unwrap();
     let name = format!("demo.{}.svc", namespace.kubectl.name());
     for (file, text) in [
@@ -36,9 +36,8 @@ pub fn fetch(namespace: &TestNamespace, folder: &Path) {
     }
 }
 
-/// Begins to put keys by the ports of the client Service: by the ones that are wanted in the end as soon as they are there.
-/// The folder is where those clients look for certificates; as long as there are none, they stay with plain text. A
-/// move takes long, and other loads do not wait for it.
+/// Starts a write load through the client Service, which switches to the target port as soon as it appears.
+/// The clients read their certificates from `folder`, and use plain text until the certificates are there.
 pub fn load(namespace: &TestNamespace, rate: u32, to: To, folder: &TempDir) -> Load {
     let path = folder.path().to_owned();
     let authorities = path.join("ca.crt");

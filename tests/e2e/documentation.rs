@@ -1,4 +1,4 @@
-//! The page for people who begin runs as it stands, and a real API server takes the examples.
+//! Runs the Kubernetes getting-started guide as written, and validates the examples on a real API server.
 
 use std::path::{Path, PathBuf};
 
@@ -9,13 +9,13 @@ use crate::common::{
     shell::Shell,
 };
 
-/// The namespace that the page uses; here it gets one of its own.
+/// The namespace in the guide. The test substitutes a unique one.
 const NAMESPACE: &str = "etcd-demo";
 
-/// Deletes the namespace of the page, also when a command of it failed.
-struct Left(String);
+/// Deletes the guide's namespace when dropped, even if a command failed.
+struct NamespaceCleanup(String);
 
-impl Drop for Left {
+impl Drop for NamespaceCleanup {
     fn drop(&mut self) {
         let arguments = ["delete", "namespace", &self.0, "--ignore-not-found", "--wait=false"];
         let _ = std::process::Command::new(program()).args(arguments).status();
@@ -23,10 +23,10 @@ impl Drop for Left {
 }
 
 #[test]
-fn the_page_for_people_who_begin_runs() {
+fn the_getting_started_guide_runs() {
     crate::common::volumes::keep_open();
     let name = format!("{NAMESPACE}-{}", std::process::id());
-    let _left = Left(name.clone());
+    let _cleanup = NamespaceCleanup(name.clone());
     let folder = tempfile::tempdir().unwrap();
     let kubectl = program().parent().unwrap().to_owned();
     Shell {
@@ -39,24 +39,24 @@ fn the_page_for_people_who_begin_runs() {
     .run(&Page::read("docs/getting-started/kubernetes.md"));
 }
 
-/// The manifests of a folder of the examples.
+/// Returns the manifests in a directory of examples.
 fn manifests(folder: &str) -> Vec<PathBuf> {
     let files = std::fs::read_dir(Path::new(ROOT).join(folder)).unwrap().flatten().map(|entry| entry.path());
     files.filter(|path| path.extension().is_some_and(|one| one == "yaml")).collect()
 }
 
 #[test]
-fn the_server_takes_every_example() {
+fn the_api_server_accepts_every_example() {
     let namespace = Namespace::create("quorate-e2e-examples");
-    // One of them names the namespace that it belongs to.
+    // One example sets its namespace explicitly.
     let text = |path: &Path| {
         std::fs::read_to_string(path)
             .unwrap()
             .replace(&format!("namespace: {NAMESPACE}"), &format!("namespace: {}", namespace.name()))
     };
     let all: Vec<_> = ["examples", "examples/kubernetes"].into_iter().flat_map(manifests).collect();
-    assert!(all.len() >= 8, "only {all:?}");
-    // EtcdHosts is for `quorate up` alone.
+    assert!(all.len() >= 8, "too few examples: {all:?}");
+    // Only `quorate up` reads EtcdHosts.
     for path in all.into_iter().filter(|path| !text(path).contains("kind: EtcdHosts")) {
         let said = namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &text(&path));
         assert!(said.ok, "{}: {}", path.display(), said.err);

@@ -1,4 +1,4 @@
-//! What the client Service points at, watched as things change: never at a member that does not serve.
+//! Watches the endpoints of the client Service, which must never include a member that is not serving.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,11 +18,11 @@ use crate::{
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// The URLs of the addresses that are ready, by the slices they are in.
+    /// The URLs of the ready endpoints, by EndpointSlice.
     now: BTreeMap<String, BTreeSet<String>>,
-    /// How many there were at the least since that was asked last.
+    /// The minimum number of ready endpoints since the last call of `Served::fewest`.
     fewest: Option<usize>,
-    /// How many became ready.
+    /// How many times an endpoint became ready.
     met: usize,
     wrong: Vec<String>,
 }
@@ -33,11 +33,11 @@ impl Seen {
     }
 }
 
-/// A watch that lasts as long as the process.
+/// A watch on the client Service. It runs until the process exits.
 pub struct Served(Arc<Mutex<Seen>>);
 
 impl Served {
-    /// Begins to watch the client Service of `demo`, a cluster in plain text, which need not be there yet.
+    /// Starts watching the client Service of the plain-text cluster `demo`, which need not exist yet.
     pub fn watch(namespace: &TestNamespace) -> Self {
         let seen: Arc<Mutex<Seen>> = Arc::default();
         let (shared, namespace) = (Arc::clone(&seen), namespace.kubectl.name().to_owned());
@@ -45,14 +45,14 @@ impl Served {
         Self(seen)
     }
 
-    /// The smallest number of addresses that were ready at a time, from the last time this was asked until now.
+    /// Returns the minimum number of ready endpoints since the previous call.
     pub fn fewest(&self) -> usize {
         let mut seen = self.0.lock().unwrap();
         let now = seen.urls().len();
         seen.fewest.replace(now).unwrap_or(now)
     }
 
-    /// Waits until so many addresses are ready: a cluster is it a moment before its Service knows.
+    /// Waits until this many endpoints are ready. The Service lags slightly behind the cluster's status.
     pub fn wait_for(&self, addresses: usize) {
         let start = std::time::Instant::now();
         while self.0.lock().unwrap().urls().len() != addresses {
@@ -61,7 +61,8 @@ impl Served {
         }
     }
 
-    /// Checks that every address was that of a voter of a cluster that had formed, and that there were so many.
+    /// Asserts that every ready endpoint was a voter of a formed cluster, and that at least `at_least`
+    /// endpoints became ready.
     pub fn assert_only_voters(&self, at_least: usize) {
         let seen = self.0.lock().unwrap();
         println!("{} addresses became ready in the client Service", seen.met);
@@ -71,7 +72,7 @@ impl Served {
 }
 
 async fn follow(namespace: &str, seen: &Mutex<Seen>) {
-    let client = Client::try_default().await.expect("KUBECONFIG names a cluster");
+    let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
     let clusters: Api<EtcdCluster> = Api::namespaced(client.clone(), namespace);
     let config = watcher::Config::default().labels("kubernetes.io/service-name=demo");
     let mut events = Box::pin(watcher(Api::<EndpointSlice>::namespaced(client, namespace), config));
@@ -100,24 +101,25 @@ async fn follow(namespace: &str, seen: &Mutex<Seen>) {
         if new.is_empty() {
             continue;
         }
-        // At once: what was not so yet may be so a moment later.
+        // Check immediately, because a violation may last only a moment.
         let mut wrong = Vec::new();
-        let formed = clusters.get_opt("demo").await.expect("an answer");
+        let formed = clusters.get_opt("demo").await.expect("the request succeeds");
         if !formed.is_some_and(|one| one.annotations().contains_key(labels::FORMED)) {
-            wrong.push(format!("{new:?} are ready, and the cluster has not formed"));
+            wrong.push(format!("{new:?} are ready, but the cluster has not formed"));
         }
         for url in &new {
             match learner(url).await {
                 Some(false) => {}
-                Some(true) => wrong.push(format!("{url} is ready, and a learner")),
-                None => wrong.push(format!("{url} is ready, and does not answer")),
+                Some(true) => wrong.push(format!("{url} is ready, but is a learner")),
+                None => wrong.push(format!("{url} is ready, but does not respond")),
             }
         }
         seen.lock().unwrap().wrong.extend(wrong);
     }
 }
 
-/// Whether a member is a learner; nothing if it does not serve within some seconds, in which a busy machine may let it wait.
+/// Returns whether a member is a learner, or `None` if it does not respond. The timeout allows for a busy
+/// machine.
 async fn learner(url: &str) -> Option<bool> {
     let ask = async {
         loop {

@@ -1,10 +1,11 @@
-//! Members that share a node, as after drains, and a node that is free: one without a kubelet, which the scheduler takes for well.
+//! Members that share a node, as they may after drains, move to a free node when they are replaced. The free
+//! node has no kubelet, but looks healthy to the scheduler.
 
 use std::process::Command;
 
 use crate::{adoption::until, namespace::TestNamespace};
 
-/// A Node of the test's own, which bears the name of the namespace and takes only Pods that tolerate it.
+/// A fake Node, named after the namespace, that accepts only Pods that tolerate its taint.
 struct FreeNode<'a>(&'a TestNamespace);
 
 impl<'a> FreeNode<'a> {
@@ -28,7 +29,7 @@ impl<'a> FreeNode<'a> {
         free
     }
 
-    /// Says that the node is alive, as its kubelet would every ten seconds.
+    /// Renews the node's Lease, as a kubelet does every ten seconds.
     fn renew(&self) {
         let (name, now) = (self.0.kubectl.name(), jiff::Timestamp::now());
         let lease = format!(
@@ -44,7 +45,7 @@ impl Drop for FreeNode<'_> {
         let (kubectl, name) = (&self.0.kubectl, self.0.kubectl.name());
         kubectl.run(&["delete", "node", name], "");
         kubectl.run(&["delete", "lease", name, "--namespace=kube-node-lease", "--ignore-not-found"], "");
-        // No kubelet ends them.
+        // Force the deletion, because there is no kubelet to confirm it.
         kubectl.run(
             &["delete", "pods", "--all", "--field-selector", &format!("spec.nodeName={name}"), "--force"],
             "",
@@ -64,7 +65,7 @@ fn a_member_that_is_replaced_goes_to_a_free_node() {
         free.renew();
         namespace.kubectl.must(&["get", "node", node, "--output=jsonpath={.spec.taints[*].key}"], "")
     };
-    until("the free node took Pods", taints, |keys| keys == node);
+    until("the free node became schedulable", taints, |keys| keys == node);
     let (crowded, names) = (namespace.follower(), namespace.names());
     let replace = ["replace", &crowded, "--namespace", node];
     let replaced = Command::new(env!("CARGO_BIN_EXE_quorate")).args(replace).output().unwrap();
@@ -79,6 +80,6 @@ fn a_member_that_is_replaced_goes_to_a_free_node() {
             .collect()
     };
     let scheduled = |nodes: &Vec<String>| nodes.iter().any(|node| !node.is_empty());
-    assert_eq!(until("the new Pod had a node", placed, scheduled), [node]);
-    assert!(namespace.status("demo").is("Available"), "the others serve meanwhile");
+    assert_eq!(until("the new Pod was scheduled", placed, scheduled), [node]);
+    assert!(namespace.status("demo").is("Available"), "the other members must keep serving");
 }

@@ -1,4 +1,4 @@
-//! StatefulSets that are joined. Each has the URLs and flags that a chart or an operator gives to its members.
+//! Migration from StatefulSets. Each source cluster uses the URLs and flags of a known chart or operator.
 
 use std::{process::Command, time::Duration};
 
@@ -13,13 +13,14 @@ use crate::{
         users::user,
     },
     namespace::{TestNamespace, rate_or},
-    tls::{secret, soon},
+    tls::{eventually, secret},
 };
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// Starts three members with the Secret `old` at `/old`. In `url`, `NAME` stands for the Pod.
+/// Starts a source cluster of three members with the Secret `old` mounted at `/old`. `NAME` in `url` is
+/// replaced by the Pod name.
 fn start_old(namespace: &TestNamespace, url: &str, more: &[String]) {
     let (own, scheme) = (url.replace("NAME", "$(NAME)"), url.split(':').next().unwrap());
     let all = ["old-0", "old-1", "old-2"]
@@ -72,14 +73,14 @@ fn etcdctl(namespace: &TestNamespace, pod: &str, words: &str) -> String {
 }
 
 fn finish(namespace: &TestNamespace) {
-    namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
+    namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
     namespace.quorate(&["join", "finish", "--wait"]);
     namespace.kubectl.must(&["delete", "statefulset", "old"], "");
 }
 
-/// As etcd-io/etcd-operator makes it, too.
+/// etcd-io/etcd-operator also creates clusters like this one.
 #[test]
-fn one_in_plain_text_moves_in_and_out_again() {
+fn one_in_plain_text_is_migrated_and_exported() {
     let namespace = TestNamespace::new("quorate-join");
     let url = format!("http://NAME.old.{}.svc.cluster.local", namespace.kubectl.name());
     start_old(&namespace, &url, &[]);
@@ -92,14 +93,14 @@ fn one_in_plain_text_moves_in_and_out_again() {
         })
     };
     namespace.apply("demo", &spec(1));
-    refused("demo", "no etcd answers at");
+    refused("demo", "cannot reach etcd at");
     assert!(namespace.members().is_empty());
 
     let load = namespace.load_at(namespace.endpoints("old"), Default::default(), 10);
     let listed = || etcdctl(&namespace, "old-0", "member list");
     let old = listed();
     namespace.apply("tried", &spec(2379));
-    namespace.wait("tried", "one serves", LIMIT, |status| {
+    namespace.wait("tried", "a new member is ready", LIMIT, |status| {
         status.members.iter().any(|one| one.ready && one.name.starts_with("tried"))
     });
     namespace.quorate(&["join", "abandon", "tried", "--wait"]);
@@ -107,11 +108,11 @@ fn one_in_plain_text_moves_in_and_out_again() {
     assert_eq!((listed(), &*etcdctl(&namespace, "old-0", "get --prefix /quorate")), (old, ""));
 
     namespace.apply("demo", &spec(2379));
-    namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
-    // As `kubectl replace` does.
+    namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
+    // `kubectl replace` also drops this annotation.
     namespace.kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/join-"], "");
     namespace.apply("second", &spec(2379));
-    refused("second", "is joining them");
+    refused("second", "is migrating these members");
     let uid = namespace.kubectl.must(&["get", "etcd", "second", "--output=jsonpath={.metadata.uid}"], "");
     let join = namespace.status("demo").join.unwrap();
     let [formed, record] = [
@@ -119,13 +120,16 @@ fn one_in_plain_text_moves_in_and_out_again() {
         format!("quorate.dev/join={uid}/{}", json!(join)),
     ];
     namespace.kubectl.must(&["annotate", "etcd", "second", &formed, &record], "");
-    namespace.wait("second", "a record by hand is refused too", LIMIT, |status| {
-        status.conditions.iter().any(|one| one.status == "Unknown" && one.message.contains("is joining them"))
+    namespace.wait("second", "a manually copied migration record is also rejected", LIMIT, |status| {
+        status
+            .conditions
+            .iter()
+            .any(|one| one.status == "Unknown" && one.message.contains("is migrating these members"))
     });
     assert_eq!(namespace.members().len(), 2);
     namespace.kubectl.must(&["delete", "etcd", "second"], "");
     let new = namespace.endpoints("demo");
-    soon("the Service has the new members", || new().len() == 2);
+    eventually("the Service has the new members", || new().len() == 2);
     let moved = Load::at(new, rate_or(10));
     let before = load.finish();
     finish(&namespace);
@@ -146,15 +150,15 @@ fn one_in_plain_text_moves_in_and_out_again() {
     );
     for outcome in [before, moved.finish()] {
         println!("{outcome}");
-        outcome.assert_most_acknowledged("moving");
+        outcome.assert_most_acknowledged("migration");
         assert_eq!(outcome.lost, 0);
     }
     assert_eq!((namespace.members().len(), namespace.pods().len()), (0, 3));
 }
 
-/// As Bitnami's chart has it: a password for root, signed tokens, and the Service among each member's URLs.
+/// Mirrors Bitnami's chart: a root password, JWT tokens, and the Service among each member's client URLs.
 #[test]
-fn one_with_a_password_moves_in_and_is_upgraded_and_backed_up() {
+fn one_with_a_password_is_migrated_upgraded_and_backed_up() {
     let (namespace, keys) = (TestNamespace::new("quorate-join-login"), certificates("DNS:none"));
     let key = format!("--from-file=jwt-token.pem={}", keys.path().join("ca.key").display());
     namespace
@@ -188,7 +192,7 @@ podTemplate:
     namespace.wait("demo", "upgraded", LIMIT, |status| {
         status.is("Ready") && status.version.as_deref() == Some("3.6.16")
     });
-    soon("the user has its Secret", || secret(&namespace, "billing-etcd").is_some());
+    eventually("the user's Secret exists", || secret(&namespace, "billing-etcd").is_some());
     let held = secret(&namespace, "billing-etcd").unwrap();
     let get = format!(
         "--endpoints={} --user=billing:{} get /billing/a --print-value-only",
@@ -200,9 +204,9 @@ podTemplate:
     namespace.wait("demo", "a verified backup", LIMIT, |status| status.backup.is_some());
 }
 
-/// As cozystack's operator has it: names without the cluster's domain, and here under TLS.
+/// Mirrors cozystack's operator, whose DNS names lack the cluster domain, with TLS enabled.
 #[test]
-fn one_under_tls_moves_in_with_its_authority() {
+fn one_with_tls_is_migrated_with_its_ca() {
     let namespace = TestNamespace::new("quorate-join-tls");
     let service = format!("old.{}.svc", namespace.kubectl.name());
     let keys = certificates(&format!("DNS:*.{service},DNS:*.{service}.cluster.local"));
@@ -212,11 +216,11 @@ fn one_under_tls_moves_in_with_its_authority() {
     start_old(&namespace, &format!("https://NAME.{service}"), &tls_flags("/old".as_ref(), "/old".as_ref()));
     let files = "--cacert=/old/ca.crt --cert=/old/tls.crt --key=/old/tls.key";
     namespace.apply("demo", &format!("size: 3\nbootstrap: {{join: {{endpoints: ['https://old-0.{service}:2379'], tls: {{secretName: old}}}}}}"));
-    namespace.wait("demo", "both serve", LIMIT, at("BothServe"));
+    namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
     etcdctl(&namespace, "old-0", &format!("{files} --endpoints=https://demo:2379 put old client"));
     finish(&namespace);
     let rotates = |status: &quorate::plan::status::ClusterStatus| {
         status.condition("CertificatesReady").is_some_and(|one| one.reason == "Rotating")
     };
-    namespace.wait("demo", "peers get an authority of their own", LIMIT, rotates);
+    namespace.wait("demo", "the rotation to a separate peer CA starts", LIMIT, rotates);
 }

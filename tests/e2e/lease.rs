@@ -1,4 +1,4 @@
-//! Leader election and Events on a real API server: `tests/leader_election` has a fake one.
+//! Leader election and Events on a real API server. `tests/leader_election` uses a fake one.
 
 use std::{
     io::{Read, Write},
@@ -27,14 +27,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{common::HANG_TIMEOUT, namespace::TestNamespace};
 
-/// A client that counts its calls, as the operator's does.
+/// Returns a client that counts its calls, like the operator's, and its metrics.
 async fn connected() -> (Client, Arc<Metrics>) {
     let metrics = Arc::new(Metrics::of_operator());
     (client::connect(Arc::clone(&metrics)).await.unwrap(), metrics)
 }
 
 #[test]
-fn a_real_server_hands_over_and_refuses_what_is_old() {
+fn a_released_lease_is_taken_over_and_stale_writes_are_rejected() {
     let namespace = TestNamespace::new("quorate-e2e-lease");
     namespace.wait_for(hand_over(namespace.kubectl.name()));
 }
@@ -61,13 +61,13 @@ async fn hand_over(namespace: &str) {
     let spec = leases.get("quorate").await.unwrap().spec.unwrap();
     assert_eq!((spec.holder_identity.as_deref(), spec.lease_transitions), (Some("b"), Some(1)));
 
-    // A write on what was read before the hand-over is refused, as the fake refuses it.
+    // The server rejects a write based on a resourceVersion from before the takeover, as the fake one does.
     let version = held.metadata.resource_version;
     let old = json!({ "metadata": { "resourceVersion": version }, "spec": { "holderIdentity": "a" } });
     let said = leases.patch("quorate", &PatchParams::default(), &Patch::Merge(old)).await.unwrap_err();
     assert!(matches!(&said, kube::Error::Api(status) if status.code == 409), "{said}");
 
-    // Whoever is written into it by hand, leads no more.
+    // The leader steps down when the holder is changed manually.
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
     let lost = timeout(HANG_TIMEOUT, second.hold()).await.unwrap();
@@ -79,7 +79,8 @@ async fn hand_over(namespace: &str) {
     }
 }
 
-/// Checks that the holder of `held` released the Lease, so that the next holder did not have to wait for it to expire.
+/// Checks that the holder of `held` released the Lease, so that the next holder did not have to wait for it
+/// to expire.
 async fn assert_released(leases: &Api<Lease>, held: &Lease) {
     let holder = |lease: &Lease| lease.spec.as_ref().unwrap().holder_identity.clone().unwrap_or_default();
     let version = held.metadata.resource_version.as_deref().unwrap();
@@ -93,7 +94,7 @@ async fn assert_released(leases: &Api<Lease>, held: &Lease) {
     }
 }
 
-/// A program that is killed when the test ends.
+/// An operator process that is killed when the test ends.
 struct Operator {
     child: Child,
     address: String,
@@ -150,7 +151,7 @@ impl Operator {
                 self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
                 return (status, said);
             }
-            assert!(start.elapsed() < HANG_TIMEOUT, "it runs on after {HANG_TIMEOUT:?}");
+            assert!(start.elapsed() < HANG_TIMEOUT, "the operator did not exit within {HANG_TIMEOUT:?}");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -166,7 +167,7 @@ async fn take_over(namespace: &str) {
     let mut first = Operator::start(namespace, "first");
     first.until("/metrics", "\nquorate_leader 1\n").await;
     let mut second = Operator::start(namespace, "second");
-    // Who stands by is ready: a roll-out would never end otherwise.
+    // A standby replica must be ready, or a rollout of the Deployment would never finish.
     second.until("/readyz", "200 OK").await;
     second.until("/healthz", "200 OK").await;
     sleep(Duration::from_secs(3)).await;
@@ -185,11 +186,11 @@ async fn take_over(namespace: &str) {
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
     let (status, said) = second.ended().await;
     assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("is held by \"somebody\""), "{said}");
+    assert!(said.contains("is no longer held by this replica (current holder: \"somebody\")"), "{said}");
 }
 
 #[test]
-fn events_reach_people_and_repetitions_become_a_series() {
+fn events_are_published_and_repetitions_become_a_series() {
     let namespace = TestNamespace::new("quorate-e2e-events");
     namespace.wait_for(events_of_an_object(namespace.kubectl.name()));
 }

@@ -1,4 +1,4 @@
-//! The life of a cluster: made, scaled under load, its Pods and volumes lost, deleted and made again.
+//! The lifecycle of a cluster: creation, scaling under load, node drains and deletion.
 
 use std::time::{Duration, Instant};
 
@@ -41,8 +41,8 @@ fn a_cluster_is_made_scaled_and_deleted() {
     assert!(fewest >= 2, "the client Service had only {fewest} addresses");
     namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground", "--timeout=60s"], "");
     let left = namespace.kubectl.must(&["get", "pods", "--output=name"], "");
-    assert_eq!(left, "", "kubectl returned before they were gone");
-    assert_eq!(namespace.claims().len(), 3, "the volumes stay");
+    assert_eq!(left, "", "kubectl returned before the Pods were deleted");
+    assert_eq!(namespace.claims().len(), 3, "the PVCs must be kept");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn the_leader_is_removed_without_a_gap() {
     let namespace = TestNamespace::with_cluster("quorate-leader", 3);
     namespace.scale(5);
     namespace.wait_ready("demo", 5);
-    // Of members that are all well the youngest go first.
+    // When all members are healthy, the youngest are removed first.
     let youngest = namespace.members().into_iter().max_by_key(|one| one.spec.serial).unwrap();
     let youngest = youngest.metadata.name.unwrap();
     let status = namespace.status("demo");
@@ -59,30 +59,32 @@ fn the_leader_is_removed_without_a_gap() {
         let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
         let id = u64::from_str_radix(&id, 16).unwrap();
         namespace.wait_for(async {
-            connect(&url).await.unwrap().move_leader(id).await.expect("the leader hands over");
+            connect(&url).await.unwrap().move_leader(id).await.expect("leadership is transferred");
         });
     }
-    namespace
-        .wait("demo", "the youngest leads", SECONDS(20), |status| status.leader.as_ref() == Some(&youngest));
+    namespace.wait("demo", "the youngest member is the leader", SECONDS(20), |status| {
+        status.leader.as_ref() == Some(&youngest)
+    });
     let load = namespace.load(RATE);
     let start = Instant::now();
     namespace.scale(3);
     namespace.wait_ready("demo", 3);
-    println!("5 to 3, the leader among those that go: {:.1} s", start.elapsed().as_secs_f64());
+    println!("5 to 3, removing the leader: {:.1} s", start.elapsed().as_secs_f64());
     std::thread::sleep(Duration::from_secs(1));
     planned("5 to 3 with the leader", &load.finish());
-    assert!(!namespace.names().contains(&youngest), "the leader was not among those that went");
+    assert!(!namespace.names().contains(&youngest), "the leader was not removed");
     namespace.wait_for_claims();
 }
 
-/// Evicts every Pod that is there, one after the other, as `kubectl drain` does: again and again until it is granted.
+/// Evicts each Pod in turn, retrying until the eviction is allowed, as `kubectl drain` does. Returns the
+/// number of rejected evictions.
 fn drain(namespace: &TestNamespace) -> usize {
     let mut refused = 0;
     for name in namespace.pods() {
         let start = Instant::now();
         while namespace.pods().contains(&name) && !namespace.evict(&name).ok {
             refused += 1;
-            assert!(start.elapsed() < SECONDS(60), "the eviction of {name} is never granted");
+            assert!(start.elapsed() < SECONDS(60), "the eviction of {name} was never allowed");
             std::thread::sleep(Duration::from_millis(200));
         }
         let ready = namespace.pods().iter().filter(|pod| namespace.pod_ready(pod)).count();
@@ -92,7 +94,7 @@ fn drain(namespace: &TestNamespace) -> usize {
 }
 
 #[test]
-fn a_drain_while_members_change_never_takes_the_quorum() {
+fn a_drain_during_membership_changes_never_breaks_quorum() {
     let namespace = TestNamespace::with_cluster("quorate-drain", 3);
     for (what, size) in [("3 to 5", 5), ("5 to 3", 3), ("a member replaced", 3)] {
         let load = namespace.load(RATE);
@@ -105,7 +107,7 @@ fn a_drain_while_members_change_never_takes_the_quorum() {
         namespace.wait_ready("demo", size);
         std::thread::sleep(Duration::from_secs(1));
         let outcome = load.finish();
-        let what = format!("{what}, every Pod evicted meanwhile, {refused} times refused");
+        let what = format!("{what} during a drain, {refused} evictions rejected");
         unplanned(&what, start.elapsed(), &outcome);
     }
 }

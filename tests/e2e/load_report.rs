@@ -1,17 +1,18 @@
-//! What a load met, printed, and what is promised of it.
+//! Prints the outcome of a write load and asserts the guarantees for it.
 
 use std::time::Duration;
 
 use crate::common::load::{Load, Outcome};
 
-/// Prints what a load met while something was lost or taken; whatever that was, no acknowledged write may be gone.
+/// Reports a load that ran during a failure. No acknowledged write may be lost, and most writes must succeed.
 pub fn unplanned(what: &str, took: Duration, outcome: &Outcome) {
     println!("{what}: {:.1} s, {outcome}", took.as_secs_f64());
     nothing_lost(what, outcome);
     outcome.assert_most_acknowledged(what);
 }
 
-/// The same for a failure of all members. The load must be served again.
+/// Reports a load that ran while all members failed. Writes must resume, and no acknowledged write may be
+/// lost.
 pub fn interrupted(what: &str, took: Duration, load: Load) {
     load.wait_for_write();
     let outcome = load.finish();
@@ -19,8 +20,8 @@ pub fn interrupted(what: &str, took: Duration, load: Load) {
     nothing_lost(what, &outcome);
 }
 
-/// The same for a planned change, in which no put fails after a retry where the machine has time: one in 500 may. The
-/// gap is printed only.
+/// Reports a load that ran during a planned change. On an idle machine no put fails after a retry, but one in
+/// 500 may fail to allow for a busy machine. The longest gap between writes is printed and not checked.
 pub fn planned(what: &str, outcome: &Outcome) {
     println!("{what}: {outcome}");
     nothing_lost(what, outcome);
@@ -29,5 +30,5 @@ pub fn planned(what: &str, outcome: &Outcome) {
 }
 
 fn nothing_lost(what: &str, outcome: &Outcome) {
-    assert_eq!(outcome.lost, 0, "{what}: acknowledged writes are gone");
+    assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
 }

@@ -1,4 +1,5 @@
-//! Pods, volumes and data that are lost: what comes back by itself, what is replaced, and what only a person can mend.
+//! Loss of Pods, volumes and data: automatic restarts, member replacement, and manual recovery from quorum
+//! loss.
 
 use std::{
     path::PathBuf,
@@ -16,11 +17,11 @@ use crate::{
     namespace::TestNamespace,
 };
 
-/// Within this time a member whose data was lost is replaced.
-const REPLACED: Duration = Duration::from_secs(20);
+/// The time within which a member that lost its data must be replaced.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Whether a cluster of three is ready, with `name` among its members or not.
-fn whole(name: &str, there: bool) -> impl Fn(&ClusterStatus) -> bool {
+/// Returns a check that three members are ready and that `name` is among them, or is not if `there` is false.
+fn all_ready(name: &str, there: bool) -> impl Fn(&ClusterStatus) -> bool {
     move |status| {
         status.is("Ready")
             && status.ready_members == 3
@@ -29,16 +30,16 @@ fn whole(name: &str, there: bool) -> impl Fn(&ClusterStatus) -> bool {
 }
 
 #[test]
-fn a_deleted_pod_comes_back_on_its_data() {
+fn a_deleted_pod_is_recreated_with_its_data() {
     let namespace = TestNamespace::with_cluster("quorate-pod", 3);
     for role in ["follower", "leader"] {
         let name = if role == "leader" { namespace.leader() } else { namespace.follower() };
         let before = namespace.pod_uid(&name);
         let load = namespace.load(RATE);
         namespace.delete_pod(&name);
-        let took = namespace.wait("demo", "another Pod of the same name", SECONDS(60), |status| {
+        let took = namespace.wait("demo", "the Pod is recreated", SECONDS(60), |status| {
             let uid = namespace.pod_uid(&name);
-            uid.is_some() && uid != before && whole(&name, true)(status)
+            uid.is_some() && uid != before && all_ready(&name, true)(status)
         });
         unplanned(&format!("Pod of the {role} deleted"), took, &load.finish());
     }
@@ -51,15 +52,15 @@ fn a_member_whose_volume_is_lost_is_replaced() {
         let name = if role == "leader" { namespace.leader() } else { namespace.follower() };
         let load = namespace.load(RATE);
         namespace.delete_with_data(&name);
-        let took = namespace.wait("demo", "a new member", REPLACED, whole(&name, false));
-        unplanned(&format!("Pod and claim of the {role} deleted"), took, &load.finish());
+        let took = namespace.wait("demo", "a new member", REPLACEMENT_TIMEOUT, all_ready(&name, false));
+        unplanned(&format!("Pod and PVC of the {role} deleted"), took, &load.finish());
     }
     assert_one_state(&namespace, "two volumes lost");
     assert_eq!(namespace.claims().len(), 3);
 }
 
 #[test]
-fn without_a_quorum_of_data_nothing_is_touched_and_a_person_is_told() {
+fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     let namespace = TestNamespace::with_cluster("quorate-quorum", 3);
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
     let mut before = namespace.names();
@@ -68,27 +69,27 @@ fn without_a_quorum_of_data_nothing_is_touched_and_a_person_is_told() {
         namespace.delete_with_data(name);
     }
     let took = namespace.wait("demo", "QuorumLost", SECONDS(15), |status| status.is("QuorumLost"));
-    println!("quorum lost: said after {:.1} s", took.as_secs_f64());
+    println!("quorum loss reported after {:.1} s", took.as_secs_f64());
     std::thread::sleep(SECONDS(10));
     let status = namespace.status("demo");
     let lost = status.condition("QuorumLost").unwrap();
     assert_eq!(lost.reason, "MajorityDataLost", "{lost:?}");
     assert!(
-        lost.message.contains("nothing is removed or wiped") && lost.message.contains(&before[2]),
+        lost.message.contains("no member is removed or wiped") && lost.message.contains(&before[2]),
         "{lost:?}"
     );
-    // Whose data is gone, and both ways out of it.
-    for words in [before[0].as_str(), &before[1], "put them back", "`quorate recover`"] {
+    // The message names the members that lost their data and both ways to recover.
+    for words in [before[0].as_str(), &before[1], "put them in place", "`quorate recover`"] {
         assert!(lost.message.contains(words), "{words:?} is not in {lost:?}");
     }
     assert!(!status.is("Available") && !status.is("Ready"), "{status:?}");
     let mut members: Vec<_> = namespace.members().iter().map(ResourceExt::name_any).collect();
     members.sort();
-    assert_eq!(members, before, "no member was removed or added");
+    assert_eq!(members, before, "no member may be removed or added");
     assert_eq!(
         namespace.claims(),
         [before[2].clone()],
-        "the data that is left is not touched, and none is made up"
+        "the remaining PVC must be kept, and no PVC may be created"
     );
     assert!(
         namespace.events().iter().any(|event| event.contains("MajorityDataLost")),
@@ -98,13 +99,17 @@ fn without_a_quorum_of_data_nothing_is_touched_and_a_person_is_told() {
 
     let took = Instant::now();
     let said = namespace.quorate(&["recover", "demo", "--yes"]);
-    println!("three members go on with what one had after {:.1} s", took.elapsed().as_secs_f64());
+    println!("recovered three members from one after {:.1} s", took.elapsed().as_secs_f64());
     assert!(said.contains("quorate.dev/former-data-of=demo"), "{said}");
     assert_ne!(namespace.status("demo").cluster_id, status.cluster_id);
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
     let left = namespace.kubectl.must(&left, "");
-    assert_eq!(left.trim(), format!("persistentvolumeclaim/{}", before[2]), "its volume is set aside");
+    assert_eq!(
+        left.trim(),
+        format!("persistentvolumeclaim/{}", before[2]),
+        "the survivor's PVC must be kept"
+    );
 }
 
 #[test]
@@ -120,10 +125,10 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
     let took = took + namespace.wait_ready("demo", 3);
     interrupted("all Pods deleted", took, load);
     assert_one_state(&namespace, "all Pods deleted");
-    assert_eq!(namespace.names(), before, "nobody was replaced");
+    assert_eq!(namespace.names(), before, "no member may be replaced");
 }
 
-/// Where a member's volume lies on this machine.
+/// Returns the directory on this machine that backs a member's volume.
 fn folder(namespace: &TestNamespace, member: &str) -> PathBuf {
     let volume = namespace.kubectl.must(&["get", "pvc", member, "--output=jsonpath={.spec.volumeName}"], "");
     let path = namespace.kubectl.must(&["get", "pv", &volume, "--output=jsonpath={.spec.hostPath.path}"], "");
@@ -141,19 +146,19 @@ fn empty(folder: &PathBuf) {
     }
 }
 
-/// Kills a member's container, so that the kubelet starts it again in the same Pod.
+/// Kills a member's container, so that the kubelet restarts it in the same Pod.
 fn kill(member: &str) {
     let pattern = format!("--name={member} ");
     let killed = std::process::Command::new("pkill").args(["-KILL", "-f", "--", &pattern]).status().unwrap();
-    assert!(killed.success(), "no process of {member}");
+    assert!(killed.success(), "found no process for {member}");
 }
 
 #[test]
-fn an_emptied_folder_never_loses_an_acknowledged_write() {
+fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
     let namespace = TestNamespace::with_cluster("quorate-emptied", 3);
-    // The first that was made, then the leader: each replaced before the next.
+    // The oldest member first, then the leader. Each is replaced before the next volume is emptied.
     for (n, running) in [true, false].into_iter().enumerate() {
-        let name = if n == 0 { first_made(&namespace) } else { namespace.leader() };
+        let name = if n == 0 { oldest_member(&namespace) } else { namespace.leader() };
         let load = namespace.load(RATE);
         std::thread::sleep(SECONDS(1));
         let folder = folder(&namespace, &name);
@@ -162,15 +167,15 @@ fn an_emptied_folder_never_loses_an_acknowledged_write() {
             kill(&name);
         }
         let what =
-            if running { "folder emptied under a running etcd" } else { "folder emptied, etcd killed" };
-        let took = namespace.wait("demo", what, SECONDS(30), whole(&name, false));
+            if running { "volume emptied while etcd is running" } else { "volume emptied, etcd killed" };
+        let took = namespace.wait("demo", what, SECONDS(30), all_ready(&name, false));
         unplanned(what, took, &load.finish());
         assert_one_state(&namespace, what);
     }
 }
 
-/// The founder that was made first: with its data gone it could found a cluster of its own.
-fn first_made(namespace: &TestNamespace) -> String {
+/// Returns the oldest founding member, which could bootstrap a separate cluster after losing its data.
+fn oldest_member(namespace: &TestNamespace) -> String {
     let first = namespace.members().into_iter().min_by_key(|one| one.spec.serial).expect("members");
     first.metadata.name.expect("a name")
 }

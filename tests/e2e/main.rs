@@ -1,11 +1,12 @@
-//! A real Kubernetes, with the operator installed from `deploy/quorate.yaml`: `make e2e`, on the cluster of `KUBECONFIG`.
+//! End-to-end tests with the operator installed from `deploy/quorate.yaml`. `make e2e` runs them on the
+//! Kubernetes cluster that `KUBECONFIG` selects.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a test says that it failed"
+    reason = "tests report failures by panicking"
 )]
 
 mod adoption;

@@ -1,4 +1,4 @@
-//! A database that is full.
+//! Recovery from a full database.
 
 use std::{cell::RefCell, collections::BTreeSet};
 
@@ -6,16 +6,16 @@ use crate::{
     adoption::etcdctl,
     common::{SECONDS, load::connect},
     namespace::TestNamespace,
-    tls::soon,
+    tls::eventually,
 };
 
 #[test]
-fn members_leave_the_service_to_be_defragmented_and_writes_come_back() {
+fn members_leave_the_service_to_be_defragmented_and_writes_resume() {
     let namespace = TestNamespace::new("quorate-full");
     namespace.apply("demo", "size: 3\netcd: {quotaBackendBytes: 16777216, autoCompactionMode: revision, autoCompactionRetention: '10'}");
     namespace.wait_ready("demo", 3);
     let (pods, served) = (namespace.pod_uids(), namespace.endpoints("demo"));
-    soon("all are in the Service", || served().len() == 3);
+    eventually("all members are in the Service", || served().len() == 3);
     let all = served();
     namespace.wait_for(async {
         let mut client = connect(&all[0]).await.unwrap();
@@ -28,12 +28,17 @@ fn members_leave_the_service_to_be_defragmented_and_writes_come_back() {
                 return;
             }
         }
-        panic!("the database never was full");
+        panic!("the database never reached its quota");
     });
     let left = RefCell::new(BTreeSet::new());
-    namespace.wait("demo", "each left the Service, and the alarm ended", SECONDS(60), |status| {
-        left.borrow_mut().extend(all.iter().filter(|url| !served().contains(url)));
-        left.borrow().len() == 3 && status.is("Ready") && !status.is("Degraded")
-    });
+    namespace.wait(
+        "demo",
+        "each member left the Service, and the alarm was cleared",
+        SECONDS(60),
+        |status| {
+            left.borrow_mut().extend(all.iter().filter(|url| !served().contains(url)));
+            left.borrow().len() == 3 && status.is("Ready") && !status.is("Degraded")
+        },
+    );
     assert_eq!((&*etcdctl(&namespace, &["put", "again", "yes"]), namespace.pod_uids()), ("OK", pods));
 }

@@ -1,15 +1,15 @@
-//! What the operator tells of each cluster by name, which alerts and dashboard rest on.
+//! The operator's per-cluster and per-member metrics, on which the alerts and the dashboard depend.
 
 use std::time::{Duration, Instant};
 
 use crate::{common::SECONDS, namespace::TestNamespace, operator};
 
 #[test]
-fn each_cluster_and_member_is_told_of_until_it_is_gone() {
+fn each_cluster_and_member_has_metrics_until_it_is_deleted() {
     let namespace = TestNamespace::with_cluster("quorate-metrics", 3);
     let of_cluster = format!(r#"etcd_namespace="{}",etcd_cluster="demo""#, namespace.kubectl.name());
-    let told = || operator::metrics(&namespace.kubectl);
-    let text = told();
+    let scrape = || operator::metrics(&namespace.kubectl);
+    let text = scrape();
     let mut wanted = vec![
         format!("quorate_cluster_size_wanted{{{of_cluster}}} 3\n"),
         format!("quorate_cluster_has_leader{{{of_cluster}}} 1\n"),
@@ -24,8 +24,8 @@ fn each_cluster_and_member_is_told_of_until_it_is_gone() {
     }
     namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");
     let start = Instant::now();
-    while told().contains(&of_cluster) {
-        assert!(start.elapsed() < SECONDS(60), "the cluster is gone, and the operator still tells of it");
+    while scrape().contains(&of_cluster) {
+        assert!(start.elapsed() < SECONDS(60), "the operator still exports metrics of the deleted cluster");
         std::thread::sleep(Duration::from_millis(500));
     }
 }

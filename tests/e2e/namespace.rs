@@ -1,4 +1,4 @@
-//! A namespace on a real Kubernetes with clusters in it: what people do with kubectl, and what they see.
+//! A test namespace on a real Kubernetes cluster, with helpers that change and inspect its etcd clusters.
 
 use std::{
     path::PathBuf,
@@ -23,20 +23,20 @@ use crate::common::{
     load::{Endpoints, Load},
 };
 
-/// How often the status is looked at. Every look is a call to an API server that has little of the processor.
+/// How often the status is polled. Each poll is a call to an API server that has little CPU to spare.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A wait is given its usual duration on an idle machine, and counts as a hang after this multiple of it.
+/// A wait is given its usual duration on an idle machine, and times out after this multiple of it.
 const TIMEOUT_FACTOR: u32 = 4;
 
-/// TLS has tests of its own; the others compare plain figures, and need no certificates for that.
+/// Disables TLS. TLS has its own tests, and the other tests are simpler without certificates.
 pub const IN_PLAIN_TEXT: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
-/// Dozens of etcd processes share the machine. Each that keeps to one processor takes a fifth less of it.
-const ONE_PROCESSOR: &str = "extraEnv: {GOMAXPROCS: \"1\"}";
+/// Dozens of etcd processes share the machine, and each uses a fifth less CPU when limited to one core.
+const ONE_CPU: &str = "extraEnv: {GOMAXPROCS: \"1\"}";
 
-/// A namespace, and a client for it.
+/// A namespace and a Kubernetes client for it.
 pub struct TestNamespace {
-    /// kubectl in the namespace.
+    /// Runs kubectl in the namespace.
     pub kubectl: Namespace,
     runtime: tokio::runtime::Runtime,
     client: Client,
@@ -44,18 +44,18 @@ pub struct TestNamespace {
 }
 
 impl TestNamespace {
-    /// A new namespace in which only restricted Pods are admitted.
+    /// Creates a namespace that enforces the restricted Pod Security Standard.
     pub fn new(prefix: &str) -> Self {
         crate::common::volumes::keep_open();
         let kubectl = Namespace::create(prefix);
         let label = "pod-security.kubernetes.io/enforce=restricted";
         kubectl.must(&["label", "namespace", kubectl.name(), label], "");
         let runtime = runtime();
-        let client = runtime.block_on(Client::try_default()).expect("KUBECONFIG names a cluster");
+        let client = runtime.block_on(Client::try_default()).expect("KUBECONFIG selects a cluster");
         Self { kubectl, runtime, client, began: Instant::now() }
     }
 
-    /// A cluster of a size in a new namespace, once all of it is ready.
+    /// Creates a namespace with the cluster `demo`, and waits until all members are ready.
     pub fn with_cluster(prefix: &str, size: i64) -> Self {
         let namespace = Self::new(prefix);
         namespace.apply("demo", &format!("size: {size}"));
@@ -63,7 +63,7 @@ impl TestNamespace {
         namespace
     }
 
-    /// The objects of a kind.
+    /// Returns the API for a resource kind in this namespace.
     pub fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope>,
@@ -72,22 +72,23 @@ impl TestNamespace {
         Api::namespaced(self.client.clone(), self.kubectl.name())
     }
 
-    /// Runs something that has to be awaited.
+    /// Blocks on a future.
     pub fn wait_for<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }
 
-    /// Applies a cluster with a spec in YAML's block style with two spaces; in plain text unless the spec speaks of TLS.
+    /// Applies an EtcdCluster. `spec` is block-style YAML, indented by two spaces. TLS is disabled unless
+    /// `spec` has a `tls` field.
     pub fn apply(&self, name: &str, spec: &str) {
         let tls = if spec.contains("tls: ") { "" } else { IN_PLAIN_TEXT };
         let spec = match spec.trim().split_once("etcd: {") {
-            Some((before, options)) => format!("{before}etcd: {{{ONE_PROCESSOR}, {options}"),
-            None => format!("{}\netcd: {{{ONE_PROCESSOR}}}", spec.trim()),
+            Some((before, options)) => format!("{before}etcd: {{{ONE_CPU}, {options}"),
+            None => format!("{}\netcd: {{{ONE_CPU}}}", spec.trim()),
         };
         self.apply_spec(name, &format!("{spec}\n{tls}"));
     }
 
-    /// Applies a cluster with exactly this spec.
+    /// Applies an EtcdCluster with exactly this spec.
     pub fn apply_spec(&self, name: &str, spec: &str) {
         let spec = spec.trim().replace('\n', "\n  ");
         let manifest = format!(
@@ -96,7 +97,7 @@ impl TestNamespace {
         self.kubectl.must(&["apply", "--filename", "-"], &manifest);
     }
 
-    /// Runs `quorate` on the namespace, which has to succeed.
+    /// Runs `quorate` for this namespace, asserts that it succeeds, and returns its stdout.
     pub fn quorate(&self, args: &[&str]) -> String {
         let mut command = Command::new("timeout");
         command.args(["240", env!("CARGO_BIN_EXE_quorate")]);
@@ -106,18 +107,18 @@ impl TestNamespace {
         said
     }
 
-    /// Scales the cluster as people do.
+    /// Scales the cluster `demo` with `kubectl scale`.
     pub fn scale(&self, size: i64) {
         self.kubectl.must(&["scale", "etcd", "demo", &format!("--replicas={size}")], "");
     }
 
-    /// The status; nothing while there is none.
+    /// Returns the status of a cluster, or the default if it has none yet.
     pub fn status(&self, name: &str) -> ClusterStatus {
-        let found = self.wait_for(self.api::<EtcdCluster>().get_opt(name)).expect("an answer");
+        let found = self.wait_for(self.api::<EtcdCluster>().get_opt(name)).expect("the request succeeds");
         found.and_then(|cluster| cluster.status).unwrap_or_default()
     }
 
-    /// Waits for a status, and answers how long it took.
+    /// Waits until `done` accepts the status, and returns the time taken.
     pub fn wait(
         &self,
         name: &str,
@@ -133,30 +134,33 @@ impl TestNamespace {
                 return took;
             }
             let limit = HANG_TIMEOUT.max(limit * TIMEOUT_FACTOR);
-            assert!(took < limit, "{what}: not within {limit:?}\n{}", self.picture(name, &status));
+            assert!(took < limit, "{what}: timed out after {limit:?}\n{}", self.diagnostics(name, &status));
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Waits until the claims are those of the members: one that is deleted stays until its Pod is gone.
+    /// Waits until only the members' PVCs exist. A deleted PVC remains until its Pod is gone.
     pub fn wait_for_claims(&self) {
         let start = Instant::now();
         while self.claims() != self.names() {
             let claims = self.claims();
-            assert!(start.elapsed() < Duration::from_secs(60), "the claims of others are there: {claims:?}");
+            assert!(
+                start.elapsed() < Duration::from_secs(60),
+                "the PVCs do not match the members: {claims:?}"
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Waits until a cluster of that size is ready, as of its newest spec.
+    /// Waits until the cluster is ready with `size` members.
     pub fn wait_ready(&self, name: &str, size: i64) -> Duration {
         self.wait(name, &format!("{size} ready"), Duration::from_secs(60), |status| {
             status.is("Ready") && status.ready_members == size && status.size == size
         })
     }
 
-    /// What a person would look at when something takes too long.
-    fn picture(&self, name: &str, status: &ClusterStatus) -> String {
+    /// Returns the status, objects and Events to print when a wait times out.
+    fn diagnostics(&self, name: &str, status: &ClusterStatus) -> String {
         let said = |args: &[&str]| self.kubectl.run(args, "").out;
         format!(
             "{}\n{}\n{}\n{}",
@@ -167,70 +171,73 @@ impl TestNamespace {
         )
     }
 
-    /// The names of the members, by the status.
+    /// Returns the member names from the status.
     pub fn names(&self) -> Vec<String> {
         self.status("demo").members.into_iter().map(|one| one.name).collect()
     }
 
-    /// The name of the leader.
+    /// Returns the name of the leader.
     pub fn leader(&self) -> String {
         self.status("demo").leader.expect("a leader")
     }
 
-    /// The name of a member that does not lead.
+    /// Returns the name of a follower.
     pub fn follower(&self) -> String {
         let status = self.status("demo");
         let follows = |name: &String| Some(name) != status.leader.as_ref();
         status.members.iter().map(|one| one.name.clone()).find(follows).expect("a follower")
     }
 
-    /// The names of the Pods there are, those that end left out.
+    /// Returns the names of the Pods that are not terminating.
     pub fn pods(&self) -> Vec<String> {
-        let list = self.wait_for(self.api::<Pod>().list_metadata(&ListParams::default())).expect("an answer");
+        let list = self
+            .wait_for(self.api::<Pod>().list_metadata(&ListParams::default()))
+            .expect("the request succeeds");
         let stays = |pod: &&PartialObjectMeta<Pod>| pod.metadata.deletion_timestamp.is_none();
         list.items.iter().filter(stays).map(ResourceExt::name_any).collect()
     }
 
-    /// The names of the claims there are.
+    /// Returns the names of the PVCs.
     pub fn claims(&self) -> Vec<String> {
         let list = self.wait_for(self.api::<PersistentVolumeClaim>().list_metadata(&ListParams::default()));
-        list.expect("an answer").items.iter().map(ResourceExt::name_any).collect()
+        list.expect("the request succeeds").items.iter().map(ResourceExt::name_any).collect()
     }
 
-    /// The address of a member's Pod.
+    /// Returns the IP address of a member's Pod.
     pub fn address(&self, member: &str) -> String {
-        let pod = self.wait_for(self.api::<Pod>().get(member)).expect("an answer");
+        let pod = self.wait_for(self.api::<Pod>().get(member)).expect("the request succeeds");
         pod.status.and_then(|status| status.pod_ip).expect("an address")
     }
 
-    /// The UID of a Pod.
+    /// Returns the UID of a Pod, or `None` if it is missing or terminating.
     pub fn pod_uid(&self, name: &str) -> Option<String> {
-        let pod = self.wait_for(self.api::<Pod>().get_metadata_opt(name)).expect("an answer");
+        let pod = self.wait_for(self.api::<Pod>().get_metadata_opt(name)).expect("the request succeeds");
         pod.filter(|pod| pod.metadata.deletion_timestamp.is_none()).and_then(|pod| pod.metadata.uid)
     }
 
-    /// The UIDs of the Pods of the members, in the order of their names.
+    /// Returns the UIDs of the members' Pods, in the order of `names`.
     pub fn pod_uids(&self) -> Vec<Option<String>> {
         self.names().iter().map(|name| self.pod_uid(name)).collect()
     }
 
-    /// Whether Kubernetes calls a Pod ready.
+    /// Returns whether a Pod's `Ready` condition is true.
     pub fn pod_ready(&self, name: &str) -> bool {
-        let pod = self.wait_for(self.api::<Pod>().get_opt(name)).expect("an answer");
+        let pod = self.wait_for(self.api::<Pod>().get_opt(name)).expect("the request succeeds");
         let conditions =
             pod.and_then(|pod| pod.status).and_then(|status| status.conditions).unwrap_or_default();
         conditions.iter().any(|one| one.type_ == "Ready" && one.status == "True")
     }
 
-    /// The EtcdMembers there are.
+    /// Returns the EtcdMembers.
     pub fn members(&self) -> Vec<EtcdMember> {
         let list = self.wait_for(self.api::<EtcdMember>().list(&ListParams::default()));
-        list.expect("an answer").items
+        list.expect("the request succeeds").items
     }
 
-    /// The notes of the Events about the cluster.
+    /// Returns the Events of EtcdClusters as `reason: message`.
     pub fn events(&self) -> Vec<String> {
-        let list = self.wait_for(self.api::<Event>().list(&ListParams::default())).expect("an answer");
+        let list =
+            self.wait_for(self.api::<Event>().list(&ListParams::default())).expect("the request succeeds");
         let about = |event: &Event| event.involved_object.kind.as_deref() == Some("EtcdCluster");
         list.items
             .into_iter()
@@ -241,12 +248,12 @@ impl TestNamespace {
             .collect()
     }
 
-    /// Deletes a Pod, as `kubectl delete pod` does without waiting.
+    /// Deletes a Pod without waiting.
     pub fn delete_pod(&self, name: &str) {
         self.kubectl.must(&["delete", "pod", name, "--wait=false"], "");
     }
 
-    /// Asks for the eviction of a Pod, once.
+    /// Requests the eviction of a Pod, without retrying.
     pub fn evict(&self, name: &str) -> Said {
         let namespace = self.kubectl.name();
         let body = format!(
@@ -256,18 +263,18 @@ impl TestNamespace {
         self.kubectl.run(&["create", "--raw", &path, "--filename", "-"], &body)
     }
 
-    /// Deletes a Pod with its claim.
+    /// Deletes a member's Pod and PVC.
     pub fn delete_with_data(&self, name: &str) {
         self.kubectl.must(&["delete", "pvc", name, "--wait=false"], "");
         self.kubectl.must(&["delete", "pod", name, "--wait=false", "--grace-period=0", "--force"], "");
     }
 
-    /// The addresses behind the client Service that are ready, kept up to date by a watch.
+    /// Returns the URLs of a Service's ready endpoints, kept up to date by a watch.
     pub fn endpoints(&self, service: &str) -> Endpoints {
         self.endpoints_by(service, ready)
     }
 
-    /// The same with URLs as they are made of each slice.
+    /// Like `endpoints`, but `urls` derives the URLs from each EndpointSlice.
     pub fn endpoints_by(
         &self,
         service: &str,
@@ -280,10 +287,11 @@ impl TestNamespace {
         let config = watcher::Config::default().labels(&selector);
         let shared = Arc::clone(&known);
         let namespace = self.kubectl.name().to_owned();
-        // A thread of its own, which ends with the process: the load asks while the test waits for something else.
+        // The watch needs its own thread, because the load reads the endpoints while the test is blocked.
+        // The thread runs until the process exits.
         std::thread::spawn(move || {
             runtime().block_on(async move {
-                let client = Client::try_default().await.expect("KUBECONFIG names a cluster");
+                let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
                 let mut events =
                     Box::pin(watcher(Api::<EndpointSlice>::namespaced(client, &namespace), config));
                 loop {
@@ -306,16 +314,20 @@ impl TestNamespace {
         Arc::new(move || known.lock().unwrap().values().flatten().cloned().collect())
     }
 
-    /// Begins to put `rate` keys a second through the addresses of the client Service.
+    /// Starts writing `rate` keys per second to the endpoints of the client Service.
     pub fn load(&self, rate: u32) -> Load {
         self.load_at(self.endpoints("demo"), PathBuf::new(), rate)
     }
 
-    /// The same at such endpoints; `tls` is the folder with what clients under TLS need.
+    /// Like `load`, with the given endpoints. `tls` is the directory with the TLS client's files.
     pub fn load_at(&self, endpoints: Endpoints, tls: PathBuf, rate: u32) -> Load {
         let start = Instant::now();
         while endpoints().len() < 3 {
-            assert!(start.elapsed() < HANG_TIMEOUT, "the client Service has {:?}", endpoints());
+            assert!(
+                start.elapsed() < HANG_TIMEOUT,
+                "the client Service has too few endpoints: {:?}",
+                endpoints()
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
         Load::secured(endpoints, tls, rate_or(rate))
@@ -324,30 +336,28 @@ impl TestNamespace {
 
 impl Drop for TestNamespace {
     fn drop(&mut self) {
-        println!("{} was there for {:.0} s", self.kubectl.name(), self.began.elapsed().as_secs_f64());
+        println!("namespace {} existed for {:.0} s", self.kubectl.name(), self.began.elapsed().as_secs_f64());
     }
 }
 
-/// Waits until every namespace that is being deleted is gone: the operator has work with what is in it.
+/// Waits until no namespace is terminating, because the operator makes API calls for the objects in those.
 pub fn until_all_gone() {
     let start = Instant::now();
     runtime().block_on(async {
-        let api = Api::<v1::Namespace>::all(Client::try_default().await.expect("KUBECONFIG names a cluster"));
+        let api =
+            Api::<v1::Namespace>::all(Client::try_default().await.expect("KUBECONFIG selects a cluster"));
         loop {
-            let list = api.list_metadata(&ListParams::default()).await.expect("an answer");
+            let list = api.list_metadata(&ListParams::default()).await.expect("the request succeeds");
             if list.items.iter().all(|one| one.metadata.deletion_timestamp.is_none()) {
                 return;
             }
-            assert!(
-                start.elapsed() < Duration::from_secs(120),
-                "namespaces that were deleted are still there"
-            );
+            assert!(start.elapsed() < Duration::from_secs(120), "deleted namespaces are still terminating");
             tokio::time::sleep(3 * POLL_INTERVAL).await;
         }
     });
 }
 
-/// Where a test has the machine for itself, `QUORATE_E2E_RATE` says how many puts a second.
+/// Returns the puts per second from `QUORATE_E2E_RATE`, or `usual`. Set the variable when a test runs alone.
 pub fn rate_or(usual: u32) -> u32 {
     std::env::var("QUORATE_E2E_RATE").ok().and_then(|rate| rate.parse().ok()).unwrap_or(usual)
 }
@@ -356,12 +366,12 @@ pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// The plain URLs of the addresses of a slice that are ready.
+/// Returns the plain-text URLs of the ready endpoints in an EndpointSlice.
 pub fn ready(slice: &EndpointSlice) -> Vec<String> {
     addresses(slice).map(|address| format!("http://{address}:2379")).collect()
 }
 
-/// The addresses of a slice that are ready.
+/// Returns the addresses of the ready endpoints in an EndpointSlice.
 pub fn addresses(slice: &EndpointSlice) -> impl Iterator<Item = &String> {
     slice
         .endpoints
@@ -370,7 +380,7 @@ pub fn addresses(slice: &EndpointSlice) -> impl Iterator<Item = &String> {
         .flat_map(|one| &one.addresses)
 }
 
-/// Where a port of the client Service ends at the addresses of a slice.
+/// Returns the target port of a named Service port in an EndpointSlice.
 pub fn port(slice: &EndpointSlice, name: &str) -> Option<i32> {
     let ports = slice.ports.iter().flatten();
     ports.filter(|port| port.name.as_deref() == Some(name)).find_map(|port| port.port)

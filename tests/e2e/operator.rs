@@ -7,7 +7,7 @@ use crate::common::kubectl::Namespace;
 /// The namespace of the operator.
 const SYSTEM: &str = "quorate-system";
 
-/// Calls to the API server by verb and resource, as the replica that leads counted them since it started.
+/// Returns the leading replica's API server calls since it started, by verb and resource.
 pub fn calls(kubectl: &Namespace) -> BTreeMap<(String, String), u64> {
     let mut calls = BTreeMap::new();
     for line in lines(&metrics(kubectl), "quorate_kubernetes_calls_total{") {
@@ -17,7 +17,7 @@ pub fn calls(kubectl: &Namespace) -> BTreeMap<(String, String), u64> {
     calls
 }
 
-/// How often any member was asked by a call of this kind, as the replica that leads counted it since it started.
+/// Returns how many etcd requests of this kind the leading replica has sent since it started.
 pub fn asked(kubectl: &Namespace, call: &str) -> u64 {
     let metrics = metrics(kubectl);
     let all = lines(&metrics, "quorate_etcd_request_duration_seconds_count{");
@@ -37,7 +37,7 @@ fn count(line: &str) -> u64 {
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
-/// What was counted between two looks.
+/// Returns the increase of each counter that changed.
 pub fn between(
     before: &BTreeMap<(String, String), u64>,
     after: &BTreeMap<(String, String), u64>,
@@ -49,13 +49,13 @@ pub fn between(
     after.iter().filter_map(grown).collect()
 }
 
-/// How many of these calls change something; renewals of the Lease are left out.
+/// Returns the number of writes among the calls, excluding Lease renewals.
 pub fn mutating(calls: &BTreeMap<(String, String), u64>) -> u64 {
     let changes = |verb: &str| !["get", "list", "watch"].contains(&verb);
     calls.iter().filter(|((verb, kind), _)| changes(verb) && kind != "leases").map(|(_, count)| count).sum()
 }
 
-/// The metrics of the replica that leads.
+/// Returns the metrics of the leading replica.
 pub fn metrics(kubectl: &Namespace) -> String {
     let pods = kubectl.must(
         &["get", "pods", "--namespace", SYSTEM, "--selector=app.kubernetes.io/name=quorate", "--output=name"],
@@ -69,5 +69,5 @@ pub fn metrics(kubectl: &Namespace) -> String {
             return said.out;
         }
     }
-    panic!("no replica of the operator leads: {pods}");
+    panic!("no operator replica is the leader: {pods}");
 }

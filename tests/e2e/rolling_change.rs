@@ -1,4 +1,4 @@
-//! Changes of a cluster that runs: flags, versions, wrong images and flags, a restart of all.
+//! Rolling updates and restarts: changed flags and versions, and wrong images and flags.
 
 use std::time::Duration;
 
@@ -15,32 +15,34 @@ use crate::{
     namespace::TestNamespace,
 };
 
-/// Within this time three Pods are made anew, one after the other.
-const ROLLED: Duration = Duration::from_secs(120);
-/// Within this time a spec that is put back has healed.
-const HEALED: Duration = Duration::from_secs(60);
-/// What one roll may do to the raft term: the leader hands over once, and one election may be needed beside.
+/// The time within which three Pods must be recreated, one at a time.
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time within which the cluster must recover after the spec is reverted.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The raft terms that a rolling update may use: one leadership transfer and possibly one election.
 const TERMS: u64 = 2;
 
-/// Raft's term, by the leader.
+/// Returns the leader's raft term.
 fn term(namespace: &TestNamespace) -> u64 {
     let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
-    namespace.wait_for(async { connect(&url).await.unwrap().status().await.expect("an answer").raft_term() })
+    namespace.wait_for(async {
+        connect(&url).await.unwrap().status().await.expect("the request succeeds").raft_term()
+    })
 }
 
-/// A cluster that is rolled, and what its clients are offered meanwhile.
+/// Runs rolling updates on a cluster while watching the endpoints of its client Service.
 struct Rolled<'a> {
     namespace: &'a TestNamespace,
     served: Served,
 }
 
 impl Rolled<'_> {
-    /// Applies a spec under load, and waits until every member is made from it, one at a time.
+    /// Applies a spec under load, and checks that the members are updated one at a time.
     fn to(&self, what: &str, spec: &str, done: impl Fn(&TestNamespace) -> bool) {
         self.through(what, spec, |_| {}, done);
     }
 
-    /// The same, with something that happens as soon as it has begun.
+    /// Like `to`, but calls `meanwhile` right after applying the spec.
     fn through(
         &self,
         what: &str,
@@ -49,53 +51,54 @@ impl Rolled<'_> {
         done: impl Fn(&TestNamespace) -> bool,
     ) {
         let namespace = self.namespace;
-        // It takes long, and other loads do not wait for it.
         let load = namespace.load(50);
         let before = term(namespace);
         self.served.wait_for(3);
         self.served.fewest();
         namespace.apply("demo", spec);
         meanwhile(namespace);
-        let took = namespace.wait("demo", what, ROLLED, |status| {
+        let took = namespace.wait("demo", what, ROLLOUT_TIMEOUT, |status| {
             status.updated_members == 3 && status.is("Ready") && status.is("SpecApplied") && done(namespace)
         });
         std::thread::sleep(SECONDS(1));
         let (fewest, terms) = (self.served.fewest(), term(namespace) - before);
-        println!("{what}: {:.1} s, {terms} terms, at least {fewest} members open", took.as_secs_f64());
+        println!("{what}: {:.1} s, {terms} terms, at least {fewest} ready endpoints", took.as_secs_f64());
         planned(what, &load.finish());
-        assert!(fewest >= 2, "{what}: only {fewest} members were open to clients at a time");
-        assert!(terms <= TERMS, "{what}: {terms} terms of raft");
+        assert!(fewest >= 2, "{what}: the client Service had only {fewest} ready endpoints");
+        assert!(terms <= TERMS, "{what}: used {terms} raft terms");
     }
 }
 
-/// How many members were made with the flag.
+/// Returns how many members have the changed `snapshotCount`.
 fn flagged(namespace: &TestNamespace) -> usize {
     namespace.members().iter().filter(|one| one.spec.options.snapshot_count == Some(5000)).count()
 }
 
-/// Pauses a roll that has reached a member, and lets it go on.
+/// Pauses a rolling update after it has reached a member, and then resumes it.
 fn paused(namespace: &TestNamespace, spec: &str) {
-    let begun = namespace.wait("demo", "the first member is changed", ROLLED, |_| flagged(namespace) > 0);
+    let begun =
+        namespace.wait("demo", "the first member is updated", ROLLOUT_TIMEOUT, |_| flagged(namespace) > 0);
     namespace.apply("demo", &format!("{spec}\npaused: true"));
-    let told = namespace.wait("demo", "paused", SECONDS(10), |status| status.is("Paused"));
+    let reported = namespace.wait("demo", "paused", SECONDS(10), |status| status.is("Paused"));
     let (changed, pods) = (flagged(namespace), namespace.pod_uids());
-    println!("paused {:.1} s after {begun:.1?}, {changed} changed", told.as_secs_f64());
-    assert!((1..3).contains(&changed), "{changed} are changed");
-    // Without the pause the next member would be changed by then.
+    println!("paused {:.1} s after {begun:.1?}, {changed} members updated", reported.as_secs_f64());
+    assert!((1..3).contains(&changed), "{changed} members are updated");
+    // Without the pause, the next member would be updated within this time.
     std::thread::sleep(SECONDS(8));
-    assert_eq!(flagged(namespace), changed, "members are changed in a pause");
+    assert_eq!(flagged(namespace), changed, "a member was updated during the pause");
     assert!(
         namespace.pod_uids().iter().flatten().all(|uid| pods.contains(&Some(uid.clone()))),
-        "Pods are made"
+        "a Pod was created during the pause"
     );
     namespace.apply("demo", spec);
 }
 
-/// Takes the version out of the manifest: nobody asked for another one, so no member is touched.
-fn version_stays_without_its_line(namespace: &TestNamespace, flags: &str) {
+/// Removes `spec.version` and checks that the version stays the same and no member is restarted.
+fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
     let before = (namespace.pod_uids(), namespace.status("demo").version);
     namespace.apply("demo", &format!("size: 3\n{flags}"));
-    let cluster = namespace.wait_for(namespace.api::<EtcdCluster>().get("demo")).expect("an answer");
+    let cluster =
+        namespace.wait_for(namespace.api::<EtcdCluster>().get("demo")).expect("the request succeeds");
     assert_eq!(cluster.spec.version, None);
     namespace.wait("demo", "a spec without a version", SECONDS(10), |status| {
         status.observed_generation == cluster.metadata.generation && status.is("Ready")
@@ -123,13 +126,13 @@ fn flags_and_versions_roll_under_load() {
     for version in ["3.6.16", "3.7.3", "3.6.16"] {
         let runs = |namespace: &TestNamespace| namespace.status("demo").version.as_deref() == Some(version);
         rolled.to(&format!("to {version}"), &format!("size: 3\nversion: {version}\n{flags}"), runs);
-        version_stays_without_its_line(&namespace, flags);
+        assert_version_kept_when_unset(&namespace, flags);
     }
-    assert_eq!(namespace.names(), names, "nobody was replaced");
+    assert_eq!(namespace.names(), names, "no member may be replaced");
 }
 
-/// A container beside etcd, as restricted Pods may have one, whose image nobody has.
-const BESIDE: &str = "size: 3
+/// A sidecar that satisfies the restricted Pod Security Standard, but whose image cannot be pulled.
+const BAD_SIDECAR: &str = "size: 3
 podTemplate:
   spec:
     containers:
@@ -137,57 +140,58 @@ podTemplate:
       image: localhost:1/beside:v0.0.0
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
-/// Applies a spec that can't work, which reaches one member; the words are in the condition beside that member's name. Then
-/// it is put back.
+/// Applies a spec that cannot work and checks that the rolling update stops at one member, with that member's
+/// name and `words` in the condition. Then reverts the spec.
 fn stops_at_one(namespace: &TestNamespace, what: &str, spec: &str, words: &[&str]) {
     let was = namespace.pod_uids();
     let untouched = || namespace.pod_uids().iter().filter(|uid| uid.is_some() && was.contains(uid)).count();
     namespace.apply("demo", spec);
-    // As it was then: a container that is tried again runs for a moment.
+    // Keep the matching status, because a crash-looping container runs briefly at each restart.
     let seen = std::cell::RefCell::default();
-    let stopped = namespace.wait("demo", &format!("{what}: the roll stopped"), ROLLED, |status| {
-        seen.replace(status.clone());
-        let stopped = status.condition("Progressing").filter(|one| one.reason == "RolloutStopped");
-        stopped.is_some_and(|one| words.iter().all(|word| one.message.contains(word)))
-    });
+    let stopped =
+        namespace.wait("demo", &format!("{what}: the rolling update stopped"), ROLLOUT_TIMEOUT, |status| {
+            seen.replace(status.clone());
+            let stopped = status.condition("Progressing").filter(|one| one.reason == "RolloutStopped");
+            stopped.is_some_and(|one| words.iter().all(|word| one.message.contains(word)))
+        });
     let status = seen.into_inner();
     let said = &status.condition("Progressing").unwrap().message;
     assert!(status.is("Available") && status.ready_members >= 2, "{what}: {status:?}");
-    assert_eq!(untouched(), 2, "{what}: two were not touched");
+    assert_eq!(untouched(), 2, "{what}: two members must be unchanged");
     let uids = namespace.pod_uids();
     let at = namespace.names().into_iter().zip(&uids).find(|(_, uid)| !was.contains(uid)).unwrap().0;
     for word in words.iter().copied().chain([at.as_str()]) {
         assert!(said.contains(word), "{what}: {word:?} is not in {said:?}");
     }
     namespace.apply("demo", "size: 3");
-    let healed = namespace.wait("demo", &format!("{what}: healed"), HEALED, |status| {
+    let recovered = namespace.wait("demo", &format!("{what}: recovered"), RECOVERY_TIMEOUT, |status| {
         status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
     });
     println!(
-        "{what}, at a running cluster: stopped after {:.1} s, healed {:.1} s after it was put back",
+        "{what}: the rolling update stopped after {:.1} s, recovered {:.1} s after the revert",
         stopped.as_secs_f64(),
-        healed.as_secs_f64()
+        recovered.as_secs_f64()
     );
-    assert_eq!(untouched(), 2, "{what}: two were not touched");
+    assert_eq!(untouched(), 2, "{what}: two members must be unchanged");
 }
 
 #[test]
-fn all_are_restarted_one_by_one_and_what_is_wrong_stops_at_one() {
+fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     let namespace = TestNamespace::with_cluster("quorate-again", 3);
     let was = namespace.pod_uids();
     let load = namespace.load(RATE);
     let now = format!("quorate.dev/restartedAt={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
-    let took = namespace.wait("demo", "all restarted", ROLLED, |status| {
+    let took = namespace.wait("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !was.contains(uid))
     });
     println!("quorate.dev/restartedAt: {:.1} s", took.as_secs_f64());
     planned("all restarted", &load.finish());
 
     let ends = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}";
-    stops_at_one(&namespace, "an etcd that ends with 1", ends, &["auth: invalid auth options"]);
+    stops_at_one(&namespace, "a flag that makes etcd exit", ends, &["auth: invalid auth options"]);
     let nowhere = "size: 3\nimage: localhost:1/etcd:v0.0.0";
     stops_at_one(&namespace, "a wrong image", nowhere, &["localhost:1/etcd:v0.0.0"]);
-    // etcd itself serves beside it.
-    stops_at_one(&namespace, "a second container that can't be had", BESIDE, &["[beside]"]);
+    // etcd itself keeps serving in this Pod.
+    stops_at_one(&namespace, "a sidecar image that cannot be pulled", BAD_SIDECAR, &["[beside]"]);
 }

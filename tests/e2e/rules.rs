@@ -1,4 +1,4 @@
-//! The definitions on a real API server.
+//! The CRDs and their validation rules on a real API server.
 
 use std::time::{Duration, Instant};
 
@@ -16,17 +16,17 @@ use crate::{
     namespace::runtime,
 };
 
-const DEFINITION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crds/quorate.dev_etcdclusters.yaml");
-/// A cluster that the operator only looks at.
+const CRD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crds/quorate.dev_etcdclusters.yaml");
+/// A paused cluster, for which the operator creates no members.
 const PAUSED: &str = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {name: demo}\n\
     spec: {size: 3, paused: true, tls: {peer: {mode: Disabled}, client: {mode: Disabled}}}\n";
 const DEMO: &str = include_str!("../../examples/demo.yaml");
 
 #[test]
-fn the_server_gives_every_verdict_of_the_table() {
+fn the_api_server_agrees_with_every_validation_case() {
     let namespace = Namespace::create("quorate-e2e-rules");
     let wrong: Vec<_> = runtime().block_on(async {
-        let client = Client::try_default().await.expect("KUBECONFIG names a cluster");
+        let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
         let judged = cases::all()
             .into_iter()
             .enumerate()
@@ -38,15 +38,15 @@ fn the_server_gives_every_verdict_of_the_table() {
 
 async fn judge(client: &Client, namespace: &Namespace, number: usize, mut case: Case) -> Result<(), String> {
     if let Some(before) = &case.before {
-        // Each has an object of its own, since they run at the same time.
+        // The cases run concurrently, so each needs its own object.
         case.name = format!("change-{number}");
-        // It is there for its spec only: dozens of clusters would have to share the node.
-        let (before, after) = (only_looked_at(before), only_looked_at(&case.after));
+        // Only the spec matters. Pausing avoids running dozens of clusters on one node.
+        let (before, after) = (paused(before), paused(&case.after));
         (case.before, case.after) = (Some(before.clone()), after);
         apply(client, namespace, &case, &before, "").await?;
     }
     let answer = match case.verdict {
-        // What kubectl does not pass on, the server can't judge.
+        // kubectl drops these fields before the server sees them, so the case must go through kubectl.
         Verdict::Dropped(_) => {
             let said =
                 namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &case.manifest(&case.after));
@@ -68,7 +68,8 @@ async fn judge(client: &Client, namespace: &Namespace, number: usize, mut case: 
     right.then_some(()).ok_or_else(|| format!("{before:?} -> {after}\n  {verdict:?}\n  {answer:?}"))
 }
 
-/// Applies a spec as `kubectl apply --server-side` does, without a new process of it for each of hundreds.
+/// Applies a spec like `kubectl apply --server-side`, without starting a process for each of hundreds of
+/// cases.
 async fn apply(
     client: &Client,
     namespace: &Namespace,
@@ -86,7 +87,7 @@ async fn apply(
     client.request_text(request).await.map(drop).map_err(|error| error.to_string())
 }
 
-fn only_looked_at(spec: &str) -> String {
+fn paused(spec: &str) -> String {
     let spec = spec.trim();
     match spec.strip_prefix('{') {
         Some(rest) if !spec.contains("paused") => format!("{{paused: true, {rest}"),
@@ -95,10 +96,10 @@ fn only_looked_at(spec: &str) -> String {
 }
 
 #[test]
-fn a_cluster_keeps_a_version_that_nobody_may_choose() {
+fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     let namespace = Namespace::create("quorate-e2e-kept");
-    // Under a name of its own: it lacks a rule at first, and others use the real one meanwhile.
-    let text = std::fs::read_to_string(DEFINITION).unwrap();
+    // Use a renamed copy of the CRD, because it lacks a rule at first and other tests use the real one.
+    let text = std::fs::read_to_string(CRD).unwrap();
     let text = text.replace("etcdcluster", "oldcluster").replace("EtcdCluster", "OldCluster");
     let mut definition: Value = yaml::from_str(&text).unwrap();
     for field in ["shortNames", "categories"] {
@@ -126,7 +127,7 @@ fn a_cluster_keeps_a_version_that_nobody_may_choose() {
     assert!(apply(&now).ok);
     let begun = Instant::now();
     while apply(&old("other")).ok {
-        assert!(begun.elapsed() < limit, "a new one is still let in");
+        assert!(begun.elapsed() < limit, "a new object with the old version is still accepted");
         namespace.must(&["delete", kind, "other"], "");
     }
     let refused = apply(&old("other")).err;
@@ -162,10 +163,10 @@ fn scaling_follows_the_rules() {
 }
 
 #[test]
-fn people_see_the_status_and_the_fields() {
+fn kubectl_shows_the_status_columns_and_explains_the_fields() {
     let namespace = Namespace::create("quorate-e2e-columns");
     namespace.must(&["apply", "--filename", "-"], PAUSED);
-    // The operator shows once that it touches nothing, and then no more.
+    // The operator writes the status of a paused cluster only once.
     namespace.must(&["wait", "--for=condition=Paused", "etcd/demo", "--timeout=30s"], "");
     let status = serde_json::json!({ "status": {
         "size": 3, "readyMembers": 2, "ready": "2/3", "db": "20Ki", "version": "3.6.16", "leader": "demo-x4k2p",
@@ -210,7 +211,7 @@ fn people_see_the_status_and_the_fields() {
 }
 
 #[test]
-fn a_status_of_quorate_is_kept_as_it_is() {
+fn the_api_server_stores_a_status_unchanged() {
     let namespace = Namespace::create("quorate-e2e-status");
     namespace.must(&["apply", "--filename", "-"], PAUSED);
     let status = quorate::plan::status::ClusterStatus {
@@ -224,7 +225,7 @@ fn a_status_of_quorate_is_kept_as_it_is() {
         ..Default::default()
     };
     let patch = serde_json::json!({ "status": status }).to_string();
-    // Tried only, since the operator is about to write one of its own.
+    // Use a dry run, because the operator is about to write its own status.
     let patch = ["patch", "etcd", "demo", "--subresource=status", "--type=merge", "--patch", &patch];
     let kept = namespace.must(&[&patch[..], &["--dry-run=server", "--output=json"]].concat(), "");
     let kept: quorate::api::EtcdCluster = serde_json::from_str(&kept).unwrap();

@@ -1,4 +1,4 @@
-//! Storage that grows: by expansion where the class can, by members on new volumes where it can't.
+//! Storage growth: volume expansion if the StorageClass allows it, and member replacement otherwise.
 
 use std::cell::Cell;
 
@@ -11,7 +11,7 @@ use crate::{
     storage::{Volumes, spec},
 };
 
-/// What the claims of a cluster ask for, and what their volumes offer.
+/// Returns the requested size and the capacity of each PVC.
 fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
     let claims =
         namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list(&Default::default())).unwrap();
@@ -23,14 +23,14 @@ fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
     sizes.collect()
 }
 
-/// Waits until `SpecApplied` is false with these words.
-fn told(namespace: &TestNamespace, words: &[&str]) {
+/// Waits until `SpecApplied` is false and its message contains all `words`.
+fn wait_not_applied(namespace: &TestNamespace, words: &[&str]) {
     let took = namespace.wait("demo", &words.join(" … "), SECONDS(30), |status| {
         let applied = status.condition("SpecApplied");
         applied
             .is_some_and(|one| one.status == "False" && words.iter().all(|word| one.message.contains(word)))
     });
-    println!("told after {:.1} s: {}", took.as_secs_f64(), words.join(" … "));
+    println!("reported after {:.1} s: {}", took.as_secs_f64(), words.join(" … "));
 }
 
 #[test]
@@ -40,19 +40,24 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     namespace.wait_ready("demo", 3);
     let names = namespace.names();
     namespace.apply("demo", &spec("standard", "2Gi"));
-    told(
+    wait_not_applied(
         &namespace,
-        &["storage class \"standard\" can't expand", "1Gi", "2Gi", "storage.resizePolicy: Replace"],
+        &[
+            "StorageClass \"standard\" does not allow volume expansion",
+            "1Gi",
+            "2Gi",
+            "set spec.storage.resizePolicy to Replace",
+        ],
     );
     assert!(namespace.status("demo").is("Available"));
-    assert_eq!(namespace.names(), names, "nobody is replaced unasked");
+    assert_eq!(namespace.names(), names, "no member may be replaced without resizePolicy: Replace");
 
     let load = namespace.load(RATE);
     let policy = format!("{}\n  resizePolicy: Replace", spec("standard", "2Gi"));
     namespace.apply("demo", &policy);
-    told(&namespace, &["members have the storage of the spec; still to be replaced"]);
+    wait_not_applied(&namespace, &["members have the desired storage; still to be replaced"]);
     let fewest = Cell::new(3);
-    let took = namespace.wait("demo", "all on larger volumes", SECONDS(180), |status| {
+    let took = namespace.wait("demo", "all members have larger volumes", SECONDS(180), |status| {
         fewest.set(fewest.get().min(status.ready_members));
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3
     });
@@ -70,7 +75,7 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
 }
 
 #[test]
-fn claims_grow_in_place_where_the_class_expands_volumes() {
+fn pvcs_are_expanded_in_place_if_the_storage_class_allows_it() {
     let namespace = TestNamespace::new("quorate-expand");
     let volumes = Volumes::expandable(&namespace);
     for number in 0..3 {
@@ -83,14 +88,15 @@ fn claims_grow_in_place_where_the_class_expands_volumes() {
     };
     let (names, pods) = (namespace.names(), uids(&namespace));
     namespace.apply("demo", &format!("{}\n  resizePolicy: Replace", spec(namespace.kubectl.name(), "2Gi")));
-    told(&namespace, &["asks for 2Gi and its volume still has 1Gi"]);
-    // More than there is, and the spec is put back: Kubernetes lets a request go no lower than just above the volume.
+    wait_not_applied(&namespace, &["requests 2Gi, but its capacity is still 1Gi"]);
+    // Revert the spec before the expansion finishes. Kubernetes only lets the request drop to just above the
+    // capacity.
     namespace.apply("demo", &volumes.spec());
     namespace.wait("demo", "the old size again", SECONDS(30), |status| status.is("SpecApplied"));
     assert!(sizes(&namespace).iter().all(|(asked, _)| asked == "1073741825"), "{:?}", sizes(&namespace));
     namespace.apply("demo", &format!("{}\n  resizePolicy: Replace", spec(namespace.kubectl.name(), "2Gi")));
-    told(&namespace, &["asks for 2Gi and its volume still has 1Gi"]);
-    // What the driver of the class does.
+    wait_not_applied(&namespace, &["requests 2Gi, but its capacity is still 1Gi"]);
+    // Simulate the storage driver finishing the expansion.
     for number in 0..3 {
         let (volume, claim) = (format!("{}-{number}", namespace.kubectl.name()), volumes.holder(number));
         let capacity = r#"{"capacity":{"storage":"2Gi"}}"#;
@@ -98,9 +104,9 @@ fn claims_grow_in_place_where_the_class_expands_volumes() {
         let status = format!("{{\"status\":{capacity}}}");
         namespace.kubectl.must(&["patch", "pvc", &claim, "--subresource=status", "--patch", &status], "");
     }
-    namespace.wait("demo", "all have grown", SECONDS(30), |status| {
+    namespace.wait("demo", "all volumes are expanded", SECONDS(30), |status| {
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3
     });
     assert_eq!(sizes(&namespace), vec![("2Gi".to_owned(), "2Gi".to_owned()); 3]);
-    assert_eq!((namespace.names(), uids(&namespace)), (names, pods), "nobody was restarted");
+    assert_eq!((namespace.names(), uids(&namespace)), (names, pods), "no member may be restarted");
 }

@@ -1,15 +1,15 @@
-//! A cluster without Pods, and what changes meanwhile.
+//! Hibernation (`spec.asleep`), and changes made while the cluster is asleep.
 
 use quorate::pki::Certificate;
 
 use crate::{
     adoption::etcdctl,
     namespace::TestNamespace,
-    tls::{secret, soon},
+    tls::{eventually, secret},
 };
 
 #[test]
-fn a_cluster_wakes_with_its_data_and_with_the_names_and_labels_of_today() {
+fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {
     let namespace = TestNamespace::new("quorate-sleep");
     let apply = |asleep: bool, team: &str| {
         let claim = format!(
@@ -29,7 +29,7 @@ fn a_cluster_wakes_with_its_data_and_with_the_names_and_labels_of_today() {
     let names = namespace.names();
     etcdctl(&namespace, &["put", "kept", "yes"]);
     apply(true, "blue");
-    soon("no Pod is left", || namespace.pods().is_empty() && namespace.status("demo").is("Asleep"));
+    eventually("no Pod is left", || namespace.pods().is_empty() && namespace.status("demo").is("Asleep"));
     let address = r#"{"status":{"loadBalancer":{"ingress":[{"hostname":"balancer.example.org"}]}}}"#;
     namespace.kubectl.must(&["patch", "service", "demo", "--subresource=status", "--patch", address], "");
     apply(false, "blue");

@@ -1,22 +1,22 @@
-//! Volumes that are full, or on a node that does not come back. Made by the test, as a local provisioner does.
+//! Full volumes, deleted volumes and lost nodes. The tests create the volumes, as a local provisioner would.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
 
 use crate::{common::SECONDS, load_report::unplanned, namespace::TestNamespace};
 
-/// Volumes of a storage class of the test's own, in folders of this machine, which is the only node.
+/// A test's StorageClass and its volumes, backed by directories on this machine, which is the only node.
 pub struct Volumes<'a> {
     namespace: &'a TestNamespace,
     folder: PathBuf,
 }
 
 impl<'a> Volumes<'a> {
-    /// Makes the class, which bears the name of the namespace.
+    /// Creates a StorageClass named after the namespace.
     fn new(namespace: &'a TestNamespace) -> Self {
         Self::of_class(namespace, false)
     }
 
-    /// The same with a class that says it expands volumes; nobody does.
+    /// Like `new`, but the StorageClass allows volume expansion. No driver performs the expansion.
     pub fn expandable(namespace: &'a TestNamespace) -> Self {
         Self::of_class(namespace, true)
     }
@@ -32,7 +32,8 @@ impl<'a> Volumes<'a> {
         Self { namespace, folder: std::env::temp_dir().join(name) }
     }
 
-    /// Makes a volume; `node` is the only one that has it, by its label `kubernetes.io/hostname`.
+    /// Creates a volume and returns its directory. `node` pins the volume to a `kubernetes.io/hostname`
+    /// label.
     pub fn add(&self, number: usize, node: Option<&str>) -> PathBuf {
         let folder = self.folder.join(number.to_string());
         fs::create_dir_all(&folder).unwrap();
@@ -55,12 +56,12 @@ impl<'a> Volumes<'a> {
         folder
     }
 
-    /// The spec of a cluster of three over this class.
+    /// Returns the spec of a three-member cluster that uses this StorageClass.
     pub fn spec(&self) -> String {
         spec(self.namespace.kubectl.name(), "1Gi")
     }
 
-    /// The member that has a volume.
+    /// Returns the name of the member whose PVC is bound to the volume.
     pub fn holder(&self, number: usize) -> String {
         let volume = format!("{}-{number}", self.namespace.kubectl.name());
         let claim = "--output=jsonpath={.spec.claimRef.name}";
@@ -89,7 +90,7 @@ pub fn spec(class: &str, size: &str) -> String {
 }
 
 #[test]
-fn a_full_volume_is_named_and_its_member_kept() {
+fn a_full_volume_is_reported_and_its_member_kept() {
     let namespace = TestNamespace::new("quorate-full");
     let volumes = Volumes::new(&namespace);
     let folders: Vec<_> = (0..3).map(|number| volumes.add(number, None)).collect();
@@ -107,57 +108,57 @@ fn a_full_volume_is_named_and_its_member_kept() {
         .output()
         .unwrap();
     assert!(String::from_utf8_lossy(&filled.stderr).contains("No space left"), "{filled:?}");
-    let told = namespace.wait("demo", "no space left on device, in a condition", SECONDS(30), |status| {
+    let reported = namespace.wait("demo", "no space left on device, in a condition", SECONDS(30), |status| {
         let degraded = status.condition("Degraded");
         degraded.is_some_and(|one| {
             one.message.contains("no space left on device") && one.message.contains(&member)
         })
     });
-    println!("a full volume: told after {:.1} s", told.as_secs_f64());
+    println!("a full volume: reported after {:.1} s", reported.as_secs_f64());
     assert!(namespace.status("demo").is("Available"));
     fs::remove_file(ballast).unwrap();
     let took = namespace.wait_ready("demo", 3);
-    unplanned("a full volume, then room again", told + took, &load.finish());
-    assert_eq!(namespace.names(), names, "nobody is replaced");
+    unplanned("a full volume, then space freed", reported + took, &load.finish());
+    assert_eq!(namespace.names(), names, "no member may be replaced");
 }
 
-/// A Node without a kubelet, on which nothing can run.
-fn ghost(name: &str) -> String {
+/// Returns the manifest of a Node that has no kubelet and accepts no Pods.
+fn fake_node(name: &str) -> String {
     format!(
         "apiVersion: v1\nkind: Node\nmetadata: {{name: {name}, labels: {{kubernetes.io/hostname: {name}}}}}\n\
-         spec: {{taints: [{{key: ghost, effect: NoSchedule}}]}}\n"
+         spec: {{taints: [{{key: fake_node, effect: NoSchedule}}]}}\n"
     )
 }
 
-/// What the only node is called by volumes.
-fn call_node(namespace: &TestNamespace, name: &str) {
+/// Sets the only node's `kubernetes.io/hostname` label, which the volumes' node affinity matches.
+fn set_hostname_label(namespace: &TestNamespace, name: &str) {
     let label = format!("kubernetes.io/hostname={name}");
     namespace.kubectl.must(&["label", "node", "node1", "--overwrite", &label], "");
 }
 
 #[test]
-fn a_member_on_a_node_that_is_gone_for_good_is_replaced() {
+fn a_member_on_a_permanently_lost_node_is_replaced() {
     let namespace = TestNamespace::new("quorate-node");
     let node = format!("{}-node", namespace.kubectl.name());
     let volumes = Volumes::new(&namespace);
-    // As long as the members start, the node bears the name of the one that will be lost.
+    // While the members start, the real node has the hostname label of the node that will be lost.
     volumes.add(0, Some(&node));
     volumes.add(1, None);
     volumes.add(2, None);
-    call_node(&namespace, &node);
+    set_hostname_label(&namespace, &node);
     namespace.apply("demo", &volumes.spec());
     namespace.wait_ready("demo", 3);
-    call_node(&namespace, "node1");
-    namespace.kubectl.must(&["apply", "--filename", "-"], &ghost(&node));
+    set_hostname_label(&namespace, "node1");
+    namespace.kubectl.must(&["apply", "--filename", "-"], &fake_node(&node));
     let (lost, names) = (volumes.holder(0), namespace.names());
     volumes.add(3, None);
     let load = namespace.load(100);
     namespace.delete_pod(&lost);
-    namespace.wait("demo", "its Pod can't be scheduled", SECONDS(30), |status| {
-        status.condition("Degraded").is_some_and(|one| one.message.contains("can't be scheduled"))
+    namespace.wait("demo", "the unschedulable Pod is reported", SECONDS(30), |status| {
+        status.condition("Degraded").is_some_and(|one| one.message.contains("cannot be scheduled"))
     });
     std::thread::sleep(SECONDS(10));
-    assert_eq!(namespace.names(), names, "the node may come back, so its member is waited for");
+    assert_eq!(namespace.names(), names, "the member must be kept while its node may return");
     let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
     namespace.kubectl.must(&["taint", "node", &node, taint], "");
     let took = namespace.wait("demo", "a new member", SECONDS(60), |status| {
@@ -166,9 +167,9 @@ fn a_member_on_a_node_that_is_gone_for_good_is_replaced() {
     unplanned("a node taken out of service", took, &load.finish());
     namespace.kubectl.must(&["delete", "node", &node], "");
 
-    // The next one is on a node that nobody ever sees again.
+    // The next member is on a node whose Node object no longer exists.
     let gone = format!("{}-gone", namespace.kubectl.name());
-    call_node(&namespace, &gone);
+    set_hostname_label(&namespace, &gone);
     volumes.add(4, Some(&gone));
     let names = namespace.names();
     namespace
@@ -179,12 +180,12 @@ fn a_member_on_a_node_that_is_gone_for_good_is_replaced() {
             && status.ready_members == 3
             && status.members.iter().any(|one| !names.contains(&one.name))
     });
-    call_node(&namespace, "node1");
+    set_hostname_label(&namespace, "node1");
     volumes.add(5, None);
     replaced(&namespace, &volumes.holder(4), "a node that was deleted");
 }
 
-/// Waits until a member is replaced by another one after its Pod was deleted.
+/// Deletes a member's Pod and waits until the member is replaced.
 fn replaced(namespace: &TestNamespace, lost: &str, what: &str) {
     let load = namespace.load(50);
     namespace.delete_pod(lost);
@@ -203,16 +204,16 @@ fn a_member_whose_volume_was_deleted_is_replaced() {
     namespace.wait_ready("demo", 3);
     let taken = (0..4).find(|number| !volumes.holder(*number).is_empty()).unwrap();
     let (volume, lost) = (format!("{}-{taken}", namespace.kubectl.name()), volumes.holder(taken));
-    // As after a disk that is thrown away: the claim keeps the name of a volume that is no more.
+    // Simulate a discarded disk: the PVC still refers to a volume that no longer exists.
     namespace.kubectl.must(&["delete", "pv", &volume, "--wait=false"], "");
     let unprotected = r#"--patch={"metadata":{"finalizers":null}}"#;
     namespace.kubectl.must(&["patch", "pv", &volume, "--type=merge", unprotected], "");
     let phase = || namespace.kubectl.must(&["get", "pvc", &lost, "--output=jsonpath={.status.phase}"], "");
     let start = std::time::Instant::now();
     while phase() != "Lost" {
-        assert!(start.elapsed() < SECONDS(30), "the claim is {}", phase());
+        assert!(start.elapsed() < SECONDS(30), "the PVC's phase is {}", phase());
         std::thread::sleep(SECONDS(1));
     }
-    assert!(namespace.names().contains(&lost), "etcd runs on as long as its Pod does");
+    assert!(namespace.names().contains(&lost), "the member must be kept while its Pod is running");
     replaced(&namespace, &lost, "a volume that was deleted");
 }

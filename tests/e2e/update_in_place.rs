@@ -1,4 +1,4 @@
-//! What of a Pod template changes Pods while they run, and what becomes of a change that no Pod takes.
+//! Pod template changes that are applied to running Pods, and changes that the API server rejects.
 
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ fn pods(namespace: &TestNamespace) -> Vec<Pod> {
         .collect()
 }
 
-/// The limit of memory that the kubelet has set, which follows the spec of a Pod.
+/// Returns the memory limit that the kubelet has applied, which lags behind the Pod's spec.
 fn memory(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|one| one.name == "etcd")?;
     Some(status.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone())
 }
 
 #[test]
-fn labels_and_resources_restart_nobody_and_what_no_pod_takes_reaches_one_member() {
+fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member() {
     let namespace = TestNamespace::new("quorate-soft");
     namespace.apply("demo", &template("red", "512Mi"));
     namespace.wait_ready("demo", 3);
@@ -49,21 +49,21 @@ fn labels_and_resources_restart_nobody_and_what_no_pod_takes_reaches_one_member(
     });
     planned("labels and resources", &load.finish());
     let after = pods(&namespace);
-    assert_eq!(uids(&after), before, "no Pod is another one");
+    assert_eq!(uids(&after), before, "no Pod may be recreated");
     let restarts = after.iter().flat_map(|pod| pod.status.clone().unwrap().container_statuses.unwrap());
-    assert_eq!(restarts.map(|one| one.restart_count).sum::<i32>(), 0, "no container was restarted");
+    assert_eq!(restarts.map(|one| one.restart_count).sum::<i32>(), 0, "no container may be restarted");
     println!("labels, annotations and memory of three Pods changed in place: {:.1} s", took.as_secs_f64());
 
-    // A label whose value Kubernetes does not take: no Pod can be made with it.
+    // Kubernetes rejects this label value, so no Pod can be created with it.
     namespace.apply("demo", &template("'not a label'", "768Mi"));
-    namespace.wait("demo", "the roll stops at one member", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "the rolling update stops at one member", UPDATE_TIMEOUT, |status| {
         status.condition("Progressing").is_some_and(|one| one.reason == "RolloutStopped")
             && status.ready_members == 2
     });
     let kept = pods_left(&namespace).iter().filter(|uid| before.contains(*uid)).count();
-    assert_eq!(kept, 2, "the others are as they were");
+    assert_eq!(kept, 2, "two members must be unchanged");
     namespace.apply("demo", &template("green", "768Mi"));
-    namespace.wait("demo", "it heals", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "recovered", UPDATE_TIMEOUT, |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && pods(&namespace).iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))
@@ -71,9 +71,9 @@ fn labels_and_resources_restart_nobody_and_what_no_pod_takes_reaches_one_member(
 }
 
 #[test]
-fn a_limit_that_was_taken_away_is_gone_from_every_pod() {
+fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     let namespace = TestNamespace::new("quorate-limit");
-    // It demands a limit of every container, that of the guard included.
+    // The ResourceQuota requires a CPU limit on every container, including the one that installs the guard.
     namespace.kubectl.must(&["create", "quota", "limits", "--hard=limits.cpu=20"], "");
     let limits = |limits: &str| {
         format!(
@@ -83,7 +83,7 @@ fn a_limit_that_was_taken_away_is_gone_from_every_pod() {
     namespace.apply("demo", &limits("cpu: 1, memory: 512Mi"));
     namespace.wait_ready("demo", 3);
     namespace.apply("demo", &limits("cpu: 1"));
-    namespace.wait("demo", "no Pod has a limit of memory", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "no Pod has a memory limit", UPDATE_TIMEOUT, |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && pods(&namespace).iter().all(|pod| memory(pod).is_none())

@@ -8,7 +8,7 @@ use crate::{
         users::{refused, user},
     },
     namespace::TestNamespace,
-    tls::{secret, soon},
+    tls::{eventually, secret},
 };
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
@@ -20,7 +20,8 @@ fn reasons(namespace: &TestNamespace) -> String {
         .must(&["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[0].reason}"], "")
 }
 
-/// The Secret of the user `billing` of a namespace, as a question: may it put this key?
+/// Returns a function that reports whether the user `billing` of the namespace `of` may put a key into the
+/// cluster in `home`.
 fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> bool + use<'n> {
     let (held, folder) = (secret(of, "billing-etcd").unwrap(), tempfile::tempdir().unwrap());
     let (name, port) = held["endpoints"].trim_start_matches("https://").split_once(':').unwrap();
@@ -42,7 +43,7 @@ fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> b
 }
 
 #[test]
-fn users_get_their_keys_and_lose_them_while_the_cluster_is_upgraded() {
+fn user_access_is_granted_and_revoked_across_an_upgrade() {
     let [home, other] = ["quorate-users", "quorate-guest"].map(TestNamespace::new);
     for (text, words) in refused() {
         let said = home.kubectl.run(&APPLY, &text);
@@ -54,7 +55,7 @@ fn users_get_their_keys_and_lose_them_while_the_cluster_is_upgraded() {
         &APPLY,
         &user("billing", "{prefix: /guest/, may: ReadWrite}").replace("cluster: demo", &elsewhere),
     );
-    soon("there is no cluster yet", || reasons(&home) == "NoCluster");
+    eventually("the missing cluster is reported", || reasons(&home) == "NoCluster");
     let apply = |version: &str, allowed: &str| {
         home.apply("demo", &format!("size: 3\nversion: {version}\ntls: {{}}\nauth: {{mode: Enabled, allowedNamespaces: [{allowed}]}}"));
         home.wait("demo", version, LIMIT, |status| {
@@ -63,10 +64,10 @@ fn users_get_their_keys_and_lose_them_while_the_cluster_is_upgraded() {
         home.wait_ready("demo", 3);
     };
     apply("3.5.35", "");
-    soon("the user is there", || reasons(&home) == "Granted");
+    eventually("the user is granted access", || reasons(&home) == "Granted");
     assert_eq!((&*reasons(&other), secret(&other, "billing-etcd").is_some()), ("NoCluster", false));
     apply("3.5.35", other.kubectl.name());
-    soon("the guest is there", || reasons(&other) == "Granted");
+    eventually("the user in the other namespace is granted access", || reasons(&other) == "Granted");
     let (own, guest) = (client(&home, &home), client(&home, &other));
     assert_eq!(
         [own("/billing/a"), own("/guest/a"), guest("/billing/a"), guest("/guest/a")],
@@ -76,12 +77,12 @@ fn users_get_their_keys_and_lose_them_while_the_cluster_is_upgraded() {
     other.kubectl.must(&["delete", "etcduser", "billing"], "");
     apply("3.6.16", other.kubectl.name());
     assert_eq!([own("/billing/a"), guest("/guest/a")], [true, false]);
-    soon("its Secret goes", || secret(&other, "billing-etcd").is_none());
+    eventually("the deleted user's Secret is deleted", || secret(&other, "billing-etcd").is_none());
     let member =
         home.kubectl.run(&["exec", &home.leader(), "--container=etcd", "--", "etcdctl", "get", "a"], "");
     assert!(
         member.err.contains("permission denied"),
-        "no member keeps the role that its snapshot took: {}",
+        "a member must not keep the role that it needed for its snapshot: {}",
         member.err
     );
 }

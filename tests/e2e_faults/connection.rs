@@ -13,27 +13,27 @@ use hyper::http::header;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
-    script::{Call, Dice, Fault, Lists, Script},
+    script::{Call, Fault, Lists, Rng, Script},
     watches,
 };
 
 pub type Answer = kube::Result<Response<kube::client::Body>>;
 
-/// Changes while calls are on their way.
+/// The mutable state that concurrent calls share.
 #[derive(Debug, Default)]
 struct State {
     script: Script,
-    dice: Dice,
+    rng: Rng,
     pid: Option<u32>,
-    /// The writes that came in.
+    /// The number of writes received.
     writes: usize,
-    /// Those of them that the server has not answered yet.
+    /// The number of writes that the server has not responded to yet.
     underway: usize,
     carried_out: Vec<String>,
     faults: usize,
     dead: bool,
     recorded: Lists,
-    /// The watches that are still to be told that what they follow is too old.
+    /// The paths whose next watch fails with 410 Expired.
     expired: BTreeSet<String>,
     followed: BTreeSet<String>,
 }
@@ -41,113 +41,113 @@ struct State {
 #[derive(Debug)]
 pub struct Connection(Mutex<State>);
 
-/// What is to be done about a call, decided at once for those that come in together.
-enum Fate {
+/// What the proxy does with a call. It is decided under the lock, so concurrent calls have a definite order.
+enum Action {
     Pass,
     Recorded(Vec<u8>),
     Meet(Fault),
     Expired,
     Never,
-    /// Whether it is carried out before.
+    /// Kill the operator, after forwarding the call if the flag is set.
     Die(bool),
 }
 
 impl Connection {
     pub fn new(seed: u64, script: Script) -> Self {
-        Self(Mutex::new(State { script, dice: Dice(seed), ..State::default() }))
+        Self(Mutex::new(State { script, rng: Rng(seed), ..State::default() }))
     }
 
-    /// Whom to kill.
+    /// Sets the process to kill.
     pub fn of(&self, pid: u32) {
         self.0.lock().unwrap().pid = Some(pid);
     }
 
-    /// The writes that were carried out.
+    /// Returns the writes that succeeded.
     pub fn writes(&self) -> Vec<String> {
         self.0.lock().unwrap().carried_out.clone()
     }
 
-    /// How many calls met a fault.
+    /// Returns the number of injected faults.
     pub fn faults(&self) -> usize {
         self.0.lock().unwrap().faults
     }
 
-    /// What its lists were answered.
+    /// Returns the responses to the operator's list calls.
     pub fn recorded(&self) -> Lists {
         self.0.lock().unwrap().recorded.clone()
     }
 
-    /// From now on everything gets through. Whoever watches is told to list anew, as an API server tells whoever may
-    /// have missed something.
-    pub fn calm(&self) {
+    /// Stops injecting faults. The next watch of each kind fails with 410 Expired, as on an API server when a
+    /// client may have missed events, so the operator lists again.
+    pub fn stop_faults(&self) {
         let mut state = self.0.lock().unwrap();
         state.script = Script::default();
         state.expired = state.followed.clone();
     }
 
-    /// From now on nothing gets through, and nothing is answered.
+    /// Stops forwarding and answering calls.
     pub fn cut_off(&self) {
         self.0.lock().unwrap().dead = true;
     }
 
-    fn fate(&self, call: &Call) -> Fate {
+    fn action(&self, call: &Call) -> Action {
         let mut state = self.0.lock().unwrap();
         let state = &mut *state;
         if state.dead {
-            return Fate::Never;
+            return Action::Never;
         }
         if call.watches() {
             let kind = call.path.split('?').next().unwrap_or_default().to_owned();
             state.followed.insert(kind.clone());
-            return if state.expired.remove(&kind) { Fate::Expired } else { Fate::Pass };
+            return if state.expired.remove(&kind) { Action::Expired } else { Action::Pass };
         }
         if call.lists()
             && let Some(old) = state.script.stale.remove(&call.path)
         {
-            return Fate::Recorded(old);
+            return Action::Recorded(old);
         }
         if call.writes() {
             state.writes += 1;
             match state.script.kill {
                 Some(kill) if kill.at == state.writes => {
-                    // Nothing of this process is carried out from here on, but this one.
+                    // No later call of this process is forwarded.
                     state.dead = true;
-                    return Fate::Die(kill.carried_out);
+                    return Action::Die(kill.carried_out);
                 }
                 _ => {}
             }
             if state.script.lost == Some(state.writes) {
-                return Fate::Meet(Fault::Cut(true));
+                return Action::Meet(Fault::Cut(true));
             }
         }
-        if state.dice.below(100) < state.script.faults {
+        if state.rng.below(100) < state.script.faults {
             state.faults += 1;
-            return Fate::Meet(Fault::any(&mut state.dice, call.writes()));
+            return Action::Meet(Fault::any(&mut state.rng, call.writes()));
         }
-        Fate::Pass
+        Action::Pass
     }
 
-    /// Lets a call meet its fate.
+    /// Forwards a call or injects a fault, according to the script.
     pub async fn carry(self: Arc<Self>, call: Call, answer: impl Future<Output = Answer> + Send) -> Response {
-        match self.fate(&call) {
-            Fate::Pass => self.pass(&call, answer).await,
-            Fate::Recorded(old) => json(200, old),
-            Fate::Expired => status(410),
-            Fate::Never => std::future::pending().await,
-            Fate::Die(first) => {
-                // Two writes may come in together, and the one before this one counts as carried out.
+        match self.action(&call) {
+            Action::Pass => self.pass(&call, answer).await,
+            Action::Recorded(old) => json(200, old),
+            Action::Expired => status(410),
+            Action::Never => std::future::pending().await,
+            Action::Die(first) => {
+                // Two writes may arrive together, and the earlier one must complete before the kill.
                 while self.0.lock().unwrap().underway > 0 {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
                 if first {
                     self.pass(&call, answer).await;
                 }
-                let pid = self.0.lock().unwrap().pid.expect("a process that writes has begun");
-                // Two writes that came in together both end the process: the second finds nobody.
+                let pid = self.0.lock().unwrap().pid.expect("the PID is set before the first write");
+                // The process may have exited already.
                 let _ = kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL);
                 std::future::pending().await
             }
-            Fate::Meet(fault) => {
+            Action::Meet(fault) => {
                 let (Fault::Answer(_, first) | Fault::Cut(first) | Fault::Silence(first)) = fault;
                 if first {
                     self.pass(&call, answer).await;
@@ -170,11 +170,11 @@ impl Connection {
         parts.headers.remove(header::CONTENT_LENGTH);
         parts.headers.remove(header::TRANSFER_ENCODING);
         if call.watches() {
-            let (watches, dice) = {
+            let (watches, rng) = {
                 let mut state = self.0.lock().unwrap();
-                (state.script.watches, Dice(state.dice.below(u64::MAX)))
+                (state.script.watches, Rng(state.rng.below(u64::MAX)))
             };
-            return Response::from_parts(parts, watches::follow(body, watches, dice));
+            return Response::from_parts(parts, watches::follow(body, watches, rng));
         }
         let Ok(body) = body.collect().await else { cut() };
         let body = body.to_bytes();
@@ -190,7 +190,8 @@ impl Connection {
     }
 }
 
-/// Ends the connection without a word: its task unwinds, and no hook prints anything about it.
+/// Closes the connection without a response, by unwinding its task. `resume_unwind` skips the panic hook, so
+/// nothing is printed.
 fn cut() -> ! {
     resume_unwind(Box::new("the connection is cut"))
 }

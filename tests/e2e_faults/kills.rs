@@ -1,4 +1,4 @@
-//! An operator that dies again and again in the middle of its work, and never remembers anything.
+//! The operator is killed repeatedly in the middle of its work, and loses its in-memory state each time.
 
 use quorate::kubernetes::labels::REPLACE_DATA;
 use serde_json::json;
@@ -11,8 +11,8 @@ use crate::{
     script::Script,
 };
 
-/// Forms a cluster of three, makes it five and three again, and does something more, by processes of that script. `ids` is how
-/// many members etcd has had in the end.
+/// Creates a cluster of three, scales it to five and back, and runs `more`, all with operator processes that
+/// follow `script`. `ids` is the expected number of distinct etcd member IDs over the whole run.
 fn through(
     scenario: &Scenario,
     script: impl Fn(usize) -> Script + 'static,
@@ -31,13 +31,13 @@ fn through(
     }
     more(scenario, &mut crash_loop);
     scenario.write();
-    scenario.tell(&format!("{} processes ended in all", crash_loop.killed()));
+    scenario.report(&format!("{} processes killed in total", crash_loop.killed()));
     drop(crash_loop);
     let _free = scenario.operator(Script::default());
     let observed = scenario.settled(3, SECONDS(60));
-    assert_eq!(scenario.member_ids(), ids, "members were removed that had to stay\n{observed:#?}");
+    assert_eq!(scenario.member_ids(), ids, "members were replaced unnecessarily\n{observed:#?}");
     scenario.nothing_lost();
-    scenario.tell("settled");
+    scenario.report("settled");
 }
 
 #[test]
@@ -47,22 +47,23 @@ fn the_operator_is_killed_after_each_write_under_tls() {
         scenario.namespace.apply("demo", &format!("{TLS}\netcd: {{snapshotCount: 5000}}"));
         crash_loop.until("a flag", |observed| observed.ready(3) && observed.updated() == 3);
     };
-    // Three that stay, and two that came and went.
-    through(&scenario, |_| Script::dying(1, true), roll, 5);
+    // Three remaining members, and two that were added and removed.
+    through(&scenario, |_| Script::kill_at(1, true), roll, 5);
 }
 
 #[test]
-fn the_operator_is_killed_before_its_second_write_and_answers_get_lost() {
+fn the_operator_is_killed_before_its_second_write_and_responses_are_lost() {
     let scenario = Scenario::under_tls("quorate-kill-before");
-    // What a process does after it did not hear of its first write is what the next one, which never made it, would do.
-    let script = |run: usize| Script { lost: run.is_multiple_of(3).then_some(1), ..Script::dying(2, false) };
+    // Every third process also loses the response to its first write, which the server has applied.
+    let script =
+        |run: usize| Script { lost: run.is_multiple_of(3).then_some(1), ..Script::kill_at(2, false) };
     let replace = |scenario: &Scenario, crash_loop: &mut CrashLoop<'_>| {
         let old = scenario.namespace.follower();
         scenario.replace(&old);
         let gone = |observed: &Observation| !observed.members.iter().any(|(name, _)| *name == old);
         crash_loop.until("replace", |observed| gone(observed) && observed.ready(3));
     };
-    // One that was replaced beside those.
+    // Five as in the other test, plus one replacement.
     through(&scenario, script, replace, 6);
 }
 
@@ -74,14 +75,15 @@ fn the_operator_is_killed_after_each_write_of_a_recovery() {
     scenario.write();
     let from = json!({"store": {"claimName": scenario.namespace.leader()}});
     drop(operator);
-    // As `quorate restore` and `quorate recover` ask. From here on: the intent, the seed, the record, the learners.
+    // The same request that `quorate restore` and `quorate recover` make. The operator then writes the
+    // intent, the seed member, the cluster record and the learners.
     let request = format!("{REPLACE_DATA}={}", json!({"asked": "now", "from": from}));
     scenario.namespace.kubectl.must(&["annotate", "etcd", "demo", &request], "");
     scenario.expect_another_cluster();
-    let mut crash_loop = CrashLoop::new(&scenario, |_| Script::dying(1, true));
+    let mut crash_loop = CrashLoop::new(&scenario, |_| Script::kill_at(1, true));
     let id = |observed: &Observation| observed.cluster.as_ref()?.status.as_ref()?.cluster_id.clone();
     let after = crash_loop.until("recover", |observed| id(observed) != id(&before) && observed.ready(3));
     scenario.nothing_lost();
     assert!(after.members.is_disjoint(&before.members) && after.members.len() == 3, "{after:#?}");
-    assert!(after.claims.is_superset(&before.claims), "the former volumes stay\n{after:#?}");
+    assert!(after.claims.is_superset(&before.claims), "the previous volumes must be kept\n{after:#?}");
 }

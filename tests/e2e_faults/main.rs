@@ -1,7 +1,7 @@
-//! The operator as it is, on a real Kubernetes, behind an API server that does everything a bad day can bring.
+//! Fault injection between the unmodified operator and a real API server.
 //!
-//! A proxy in this process stands between the two: it kills the operator at a chosen write, loses answers, makes up
-//! errors, cuts watches and gives out old lists. What there is in the end is looked at past it.
+//! A proxy in this process kills the operator at a chosen write, drops responses, injects errors, cuts
+//! watches and returns stale lists. The tests bypass the proxy when they check the results.
 //!
 //! Each test starts its own operator, so `scripts/test` scales the installed operator to zero meanwhile.
 
@@ -10,7 +10,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a test says that it failed"
+    reason = "tests report failures by panicking"
 )]
 
 #[path = "../common/mod.rs"]

@@ -1,4 +1,4 @@
-//! What there is of a cluster, seen past the operator: the objects in Kubernetes, and etcd's own member list.
+//! Observes a cluster independently of the operator: its Kubernetes objects and etcd's member list.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,21 +14,21 @@ use quorate::{
 
 use crate::{common::load::connect, namespace::TestNamespace};
 
-/// How long etcd may take to answer.
+/// How long etcd may take to respond.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What etcd says of its members.
+/// etcd's cluster ID and member list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listed {
     pub cluster: u64,
-    /// ID, name, and whether it is a learner.
+    /// Each member's ID, name and learner flag.
     pub members: BTreeSet<(u64, String, bool)>,
 }
 
-/// Name and UID.
+/// The name and UID of each object.
 pub type Objects = BTreeSet<(String, String)>;
 
-/// What there was at one moment.
+/// The state of a cluster at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Observation {
     pub cluster: Option<EtcdCluster>,
@@ -50,7 +50,7 @@ where
         + std::fmt::Debug,
 {
     let api: Api<K> = namespace.api();
-    api.list(&ListParams::default()).await.expect("an answer").items
+    api.list(&ListParams::default()).await.expect("the request succeeds").items
 }
 
 fn objects<K: ResourceExt>(all: &[K]) -> Objects {
@@ -62,14 +62,14 @@ fn names(objects: &Objects) -> Vec<&str> {
 }
 
 impl Observation {
-    /// Observes now.
+    /// Observes the cluster `demo`.
     pub fn of(namespace: &TestNamespace) -> Self {
         namespace.wait_for(async {
             let pods: Vec<Pod> = all(namespace).await;
             let ips = pods.iter().filter_map(|pod| pod.status.as_ref()?.pod_ip.clone());
             let addresses: Vec<_> = ips.map(|ip| format!("http://{ip}:2379")).collect();
             Self {
-                cluster: namespace.api::<EtcdCluster>().get_opt("demo").await.expect("an answer"),
+                cluster: namespace.api::<EtcdCluster>().get_opt("demo").await.expect("the request succeeds"),
                 members: objects(&all::<EtcdMember>(namespace).await),
                 claims: objects(&all::<PersistentVolumeClaim>(namespace).await),
                 services: objects(&all::<Service>(namespace).await),
@@ -82,13 +82,13 @@ impl Observation {
         })
     }
 
-    /// etcd's ID of the cluster, as it is written down.
+    /// Returns the etcd cluster ID recorded in the EtcdCluster's annotation.
     pub fn recorded(&self) -> Option<u64> {
         let written = self.cluster.as_ref()?.annotations().get(labels::FORMED)?;
         u64::from_str_radix(written.split_once('/')?.1, 16).ok()
     }
 
-    /// Whether the status says that a cluster of that size is ready, as of its newest spec.
+    /// Returns whether the status is up to date with the spec and reports `size` ready members.
     pub fn ready(&self, size: i64) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         let Some(status) = &cluster.status else { return false };
@@ -97,13 +97,13 @@ impl Observation {
             && (status.size, status.ready_members) == (size, size)
     }
 
-    /// How many members are as the spec says.
+    /// Returns how many members match the spec.
     pub fn updated(&self) -> i64 {
         let status = self.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
         status.map_or(0, |status| status.updated_members)
     }
 
-    /// What is not as it should be of a cluster of that size which has settled.
+    /// Describes each difference from a settled cluster of `size` members.
     pub fn wrong(&self, size: i64) -> Vec<String> {
         let mut wrong = Vec::new();
         let status = self.cluster.as_ref().and_then(|cluster| cluster.status.clone()).unwrap_or_default();
@@ -111,18 +111,22 @@ impl Observation {
         if !self.ready(size) {
             wrong.push(format!("the status is {}", serde_json::to_string(&status).unwrap()));
         }
-        let kinds = [("EtcdMembers", &self.members), ("Pods", &self.pods), ("claims", &self.claims)];
+        let kinds = [("EtcdMembers", &self.members), ("Pods", &self.pods), ("PVCs", &self.claims)];
         for (kind, there) in kinds {
             if names(there) != wanted {
-                wrong.push(format!("the {kind} are {:?}, and the members {wanted:?}", names(there)));
+                wrong.push(format!("the {kind} are {:?}, but the members are {wanted:?}", names(there)));
             }
         }
         if names(&self.services) != ["demo", "demo-peers"] || self.budgets.len() != 1 {
-            wrong.push(format!("Services {:?}, budgets {:?}", names(&self.services), names(&self.budgets)));
+            wrong.push(format!(
+                "Services {:?}, PodDisruptionBudgets {:?}",
+                names(&self.services),
+                names(&self.budgets)
+            ));
         }
         let secrets = self.wanted_secrets(&wanted);
         if names(&self.secrets) != secrets {
-            wrong.push(format!("the Secrets are {:?}, and not {secrets:?}", names(&self.secrets)));
+            wrong.push(format!("the Secrets are {:?}, expected {secrets:?}", names(&self.secrets)));
         }
         let etcd = self.etcd.clone().unwrap_or_default();
         let mut voters: Vec<_> = etcd
@@ -133,11 +137,11 @@ impl Observation {
             .collect();
         voters.sort_unstable();
         if voters != wanted || etcd.members.len() != voters.len() {
-            wrong.push(format!("etcd lists {:x?}, and the members are {wanted:?}", etcd.members));
+            wrong.push(format!("etcd lists {:x?}, but the members are {wanted:?}", etcd.members));
         }
         if self.recorded() != Some(etcd.cluster) {
             wrong.push(format!(
-                "etcd's ID is {:x}, and {:x?} is written down",
+                "etcd's cluster ID is {:x}, but {:x?} is recorded",
                 etcd.cluster,
                 self.recorded()
             ));
@@ -145,7 +149,7 @@ impl Observation {
         wrong
     }
 
-    /// The names of the Secrets that a cluster with these members has, in their order: none in plain text.
+    /// Returns the sorted names of the Secrets expected for these members. A plain-text cluster has none.
     fn wanted_secrets(&self, members: &[&str]) -> Vec<String> {
         let tls = self.cluster.as_ref().and_then(|cluster| cluster.spec.tls.as_ref());
         let mode = tls.and_then(|tls| tls.peer.as_ref()?.mode.as_deref());
@@ -159,7 +163,8 @@ impl Observation {
     }
 }
 
-/// The list of whoever answers. One that a quorum confirms comes first, because a member that was removed has an old one.
+/// Returns the member list of the first member that passes a linearizable read. A removed member would return
+/// a stale list.
 async fn listed(addresses: &[String]) -> Option<Listed> {
     for address in addresses {
         let answer = async {

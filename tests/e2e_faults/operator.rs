@@ -1,4 +1,4 @@
-//! The operator as a child process, whose only way to the API server is a connection of the proxy.
+//! Runs the operator as a child process that can reach the API server only through the proxy.
 
 use std::{
     fs::File,
@@ -11,19 +11,20 @@ use tempfile::TempDir;
 
 use crate::{connection::Connection, proxy::Proxy, script::Script};
 
-/// How much of its log is shown when a test fails.
+/// How many log lines are printed when a test fails.
 const SHOWN: usize = 40;
 
 pub struct Operator {
     child: Child,
     log: PathBuf,
-    /// Its way to the API server.
+    /// The process's connection through the proxy.
     pub connection: Arc<Connection>,
     _dir: TempDir,
 }
 
 impl Operator {
-    /// Starts one that looks after namespaces. With an identity it takes part in the election of a leader, in the first.
+    /// Starts an operator that manages `namespaces`. With an `identity`, it takes part in leader election in
+    /// the first namespace.
     pub fn start(proxy: &Proxy, namespaces: &[&str], script: Script, identity: Option<&str>) -> Self {
         let (connection, server) = proxy.connect(script);
         let dir = tempfile::tempdir().unwrap();
@@ -46,17 +47,17 @@ impl Operator {
         Self { child, log, connection, _dir: dir }
     }
 
-    /// How it ended, once it has.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    /// Ends it at once.
+    /// Kills the process.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
     }
 
-    /// What it logged.
+    /// Returns the process's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! More objects than one answer of the API server has.
+//! Lists that span several pages.
 
 use std::{fmt::Write, time::Instant};
 
@@ -12,21 +12,22 @@ use crate::{
     script::Script,
 };
 
-/// Two pages, and a piece of a third.
+/// Two full pages and one more object.
 const CLUSTERS: usize = 101;
 
-/// How many clusters there are whose status tells of their newest spec.
-fn told(namespace: &TestNamespace) -> usize {
-    let list =
-        namespace.wait_for(namespace.api::<EtcdCluster>().list(&ListParams::default())).expect("an answer");
-    let told = |one: &&EtcdCluster| {
+/// Returns how many clusters have a status that is up to date with their spec.
+fn reconciled(namespace: &TestNamespace) -> usize {
+    let list = namespace
+        .wait_for(namespace.api::<EtcdCluster>().list(&ListParams::default()))
+        .expect("the request succeeds");
+    let reconciled = |one: &&EtcdCluster| {
         one.status.as_ref().and_then(|status| status.observed_generation) == one.metadata.generation
     };
-    list.items.iter().filter(told).count()
+    list.items.iter().filter(reconciled).count()
 }
 
 #[test]
-fn what_is_on_later_pages_is_looked_after() {
+fn clusters_on_later_pages_are_reconciled() {
     let namespace = TestNamespace::new("quorate-pages");
     let mut manifest = String::new();
     for n in 0..CLUSTERS {
@@ -42,13 +43,21 @@ fn what_is_on_later_pages_is_looked_after() {
     let operator =
         crate::operator::Operator::start(&proxy, &[namespace.kubectl.name()], Script::default(), None);
     let began = Instant::now();
-    while told(&namespace) < CLUSTERS {
-        assert!(began.elapsed() < SECONDS(60), "{} have a status\n{}", told(&namespace), operator.log());
+    while reconciled(&namespace) < CLUSTERS {
+        assert!(
+            began.elapsed() < SECONDS(60),
+            "only {} clusters have a status\n{}",
+            reconciled(&namespace),
+            operator.log()
+        );
         std::thread::sleep(SECONDS(1) / 5);
     }
     let lists: Vec<_> =
         operator.connection.recorded().into_keys().filter(|path| path.contains("/etcdclusters?")).collect();
-    println!("{CLUSTERS} clusters told of after {:.1} s, from {lists:#?}", began.elapsed().as_secs_f64());
+    println!(
+        "{CLUSTERS} clusters had a status after {:.1} s, from {lists:#?}",
+        began.elapsed().as_secs_f64()
+    );
     assert_eq!(lists.len(), 3, "{lists:#?}");
     assert!(lists.iter().all(|path| path.contains("limit=50")), "{lists:#?}");
     assert_eq!(lists.iter().filter(|path| path.contains("continue=")).count(), 2, "{lists:#?}");

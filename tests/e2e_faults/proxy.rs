@@ -1,7 +1,7 @@
-//! An API server behind a bad network: every call is passed on to the real one, by the script of the process that makes it.
+//! A proxy that forwards calls to the real API server and injects the faults in each process's script.
 //!
-//! Each process has a path of its own (`http://address/3/apis/…`), so that a call which was on its way when its process ended
-//! is not mistaken for one of the next process.
+//! Each process has its own path prefix (`http://address/3/apis/…`), so that a call that was in flight when
+//! its process exited is not attributed to the next process.
 
 use std::{
     net::SocketAddr,
@@ -19,7 +19,7 @@ use crate::{
     script::{Call, Script},
 };
 
-/// The largest body that is passed on.
+/// The maximum size of a request body.
 const LIMIT: usize = 16 << 20;
 
 pub struct Proxy {
@@ -43,7 +43,7 @@ impl Proxy {
         Self { address, connections, _runtime: runtime }
     }
 
-    /// A way to the API server for one process, and its address.
+    /// Creates the connection for one process, and returns it with the server URL for that process.
     pub fn connect(&self, script: Script) -> (Arc<Connection>, String) {
         let mut connections = self.connections.lock().unwrap();
         let number = connections.len();
@@ -53,10 +53,10 @@ impl Proxy {
     }
 }
 
-/// It must not try again by itself: the faults of the real server are the operator's too.
+/// Returns a client that does not retry, so that the operator also sees the real server's errors.
 async fn client() -> Client {
     let mut config =
-        Config::from_kubeconfig(&KubeConfigOptions::default()).await.expect("KUBECONFIG names a cluster");
+        Config::from_kubeconfig(&KubeConfigOptions::default()).await.expect("KUBECONFIG selects a cluster");
     config.default_retry = false;
     config.read_timeout = None;
     Client::try_from(config).unwrap()
@@ -80,7 +80,7 @@ async fn pass_on(
     }
     let onward = onward.body(kube::client::Body::from(body)).unwrap();
     let call = Call { method: parts.method, path };
-    // In a task of its own: a call that reached the server is carried out, whatever becomes of the one who made it.
+    // Use a separate task, so that the call completes even if the caller disconnects.
     let carried = tokio::spawn(connection.carry(call, async move { client.send(onward).await }));
     carried.await.unwrap_or_else(|ended| resume_unwind(ended.into_panic()))
 }

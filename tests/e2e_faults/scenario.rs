@@ -1,4 +1,4 @@
-//! A namespace with a cluster in it, the proxy before it, and what must hold all the time.
+//! A namespace with a cluster, the proxy for its operators, and the invariants that must always hold.
 
 use std::{
     collections::BTreeSet,
@@ -14,19 +14,19 @@ use crate::{
     proxy::Proxy, script::Script,
 };
 
-/// How often everything is looked at.
+/// How often the cluster is observed.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// How many keys are written at once.
+/// How many keys `Scenario::write` adds.
 const KEYS: usize = 20;
 
-/// Members and clients under TLS, as in a cluster whose spec does not speak of it.
+/// Managed peer and client TLS, as by default, plus the plain-text client port.
 pub const TLS: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Managed, plaintext: true}}";
 
-/// What was seen so far.
+/// The history against which the invariants are checked.
 #[derive(Debug, Default)]
 struct Seen {
     cluster_id: Option<u64>,
-    /// That of the cluster whose data is replaced.
+    /// The cluster ID from before a restore or recovery.
     former: Option<u64>,
     member_ids: BTreeSet<u64>,
     keys: usize,
@@ -40,12 +40,12 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// A cluster of three in plain text that nobody looks after yet.
+    /// Applies a plain-text cluster of three members. No operator is running yet.
     pub fn new(prefix: &str) -> Self {
         Self::of(prefix, "size: 3")
     }
 
-    /// The same under TLS, with the plain port for clients beside, where the test looks.
+    /// Like `new`, with TLS. The test observes etcd through the plain-text client port.
     pub fn under_tls(prefix: &str) -> Self {
         Self::of(prefix, TLS)
     }
@@ -56,27 +56,27 @@ impl Scenario {
         Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), began: Instant::now() }
     }
 
-    /// An operator process without an election.
+    /// Starts an operator without leader election.
     pub fn operator(&self, script: Script) -> Operator {
         self.candidate(script, None)
     }
 
-    /// An operator process that takes part in an election if it has an identity.
+    /// Starts an operator, with leader election if it has an `identity`.
     pub fn candidate(&self, script: Script, identity: Option<&str>) -> Operator {
         self.candidate_for(&[self.namespace.kubectl.name()], script, identity)
     }
 
-    /// The same that looks after several namespaces, of which this one has to be the first.
+    /// Like `candidate`, for several namespaces. The scenario's namespace must come first.
     pub fn candidate_for(&self, namespaces: &[&str], script: Script, identity: Option<&str>) -> Operator {
         Operator::start(&self.proxy, namespaces, script, identity)
     }
 
-    /// Says how far the test is.
-    pub fn tell(&self, what: &str) {
+    /// Prints a progress message.
+    pub fn report(&self, what: &str) {
         println!("{} {:.1} s: {what}", self.namespace.kubectl.name(), self.began.elapsed().as_secs_f64());
     }
 
-    /// Observes, and checks what never changes.
+    /// Observes the cluster and asserts that its ID has not changed.
     pub fn observe(&self) -> Observation {
         let observed = Observation::of(&self.namespace);
         let mut seen = self.seen.lock().unwrap();
@@ -87,7 +87,7 @@ impl Scenario {
                 continue;
             }
             let first = *seen.cluster_id.get_or_insert(id);
-            assert_eq!(id, first, "the cluster has another ID: {id:x}, and it was {first:x}\n{observed:#?}");
+            assert_eq!(id, first, "the cluster ID changed from {first:x} to {id:x}\n{observed:#?}");
         }
         if let Some(etcd) = &observed.etcd {
             seen.member_ids.extend(etcd.members.iter().map(|(id, _, _)| id));
@@ -95,18 +95,18 @@ impl Scenario {
         observed
     }
 
-    /// Lets the cluster get another ID, once.
+    /// Allows the cluster ID to change once.
     pub fn expect_another_cluster(&self) {
         let mut seen = self.seen.lock().unwrap();
         seen.former = seen.cluster_id.take();
     }
 
-    /// How many members etcd has had since it formed.
+    /// Returns how many distinct member IDs have been observed.
     pub fn member_ids(&self) -> usize {
         self.seen.lock().unwrap().member_ids.len()
     }
 
-    /// Observes until something is so.
+    /// Observes the cluster until `done` returns true.
     pub fn until(
         &self,
         what: &str,
@@ -116,7 +116,7 @@ impl Scenario {
         self.until_right(limit, |observed| if done(observed) { Vec::new() } else { vec![what.to_owned()] })
     }
 
-    /// Waits until nothing is wrong with a cluster of that size.
+    /// Waits until the cluster has settled with `size` members.
     pub fn settled(&self, size: i64, limit: Duration) -> Observation {
         self.until_right(limit, |observed| observed.wrong(size))
     }
@@ -134,12 +134,16 @@ impl Scenario {
                 return observed;
             }
             let words = wrong.join("\n");
-            assert!(start.elapsed() < limit, "not within {limit:?}: {words}\n{}", self.picture(&observed));
+            assert!(
+                start.elapsed() < limit,
+                "timed out after {limit:?}: {words}\n{}",
+                self.diagnostics(&observed)
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Asks for a member to be replaced.
+    /// Requests the replacement of a member.
     pub fn replace(&self, name: &str) {
         let now = "quorate.dev/replace-requested=2026-01-01T00:00:00Z";
         self.namespace.kubectl.must(&["annotate", "etcdmember", name, now], "");
@@ -158,10 +162,10 @@ impl Scenario {
         };
         self.namespace
             .wait_for(find)
-            .unwrap_or_else(|| panic!("no member answers\n{}", self.picture(&observed)))
+            .unwrap_or_else(|| panic!("no member responds\n{}", self.diagnostics(&observed)))
     }
 
-    /// Writes some keys that have to be there at the end.
+    /// Writes keys that `nothing_lost` later checks.
     pub fn write(&self) {
         let mut client = self.client();
         let first = self.seen.lock().unwrap().keys;
@@ -169,21 +173,21 @@ impl Scenario {
             let put = client.put(format!("kept/{number:04}"), "a value", None);
             self.namespace
                 .wait_for(put)
-                .unwrap_or_else(|error| panic!("key {number} is not written: {error}"));
+                .unwrap_or_else(|error| panic!("failed to write key {number}: {error}"));
         }
         self.seen.lock().unwrap().keys = first + KEYS;
     }
 
-    /// Reads them back.
+    /// Asserts that all keys from `write` still exist.
     pub fn nothing_lost(&self) {
         let options = GetOptions::new().with_prefix();
         let found =
             self.namespace.wait_for(self.client().get("kept/", Some(options))).expect("a linearizable read");
         let written = self.seen.lock().unwrap().keys;
-        assert_eq!(found.kvs().len(), written, "keys that were written are gone");
+        assert_eq!(found.kvs().len(), written, "written keys were lost");
     }
 
-    fn picture(&self, observed: &Observation) -> String {
+    fn diagnostics(&self, observed: &Observation) -> String {
         let said = |args: &[&str]| self.namespace.kubectl.run(args, "").out;
         let cluster = observed.cluster.as_ref().map(|cluster| (cluster.annotations(), &cluster.status));
         format!(

@@ -1,14 +1,14 @@
-//! What happens to the calls of one operator process.
+//! The faults that the proxy injects into the calls of one operator process.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use hyper::http::Method;
 
-/// splitmix64: the same seed gives the same choices.
+/// A deterministic random number generator (splitmix64).
 #[derive(Debug, Clone, Default)]
-pub struct Dice(pub u64);
+pub struct Rng(pub u64);
 
-impl Dice {
+impl Rng {
     pub fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -22,66 +22,66 @@ impl Dice {
     }
 }
 
-/// When the operator dies.
+/// When the operator is killed.
 #[derive(Debug, Clone, Copy)]
 pub struct Kill {
-    /// At which of its writes, counted from 1.
+    /// The number of the write, counted from 1.
     pub at: usize,
-    /// Whether that one is carried out before.
+    /// Whether that write is forwarded before the kill.
     pub carried_out: bool,
 }
 
-/// What happens to watches.
+/// The faults injected into watches.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Watches {
-    /// They end after 2 to 5 s, the last of which they may be silent in.
+    /// Whether watches end after 2 to 5 s. They may deliver nothing during the last second.
     pub cut: bool,
-    /// Nothing comes through them for so long at first.
+    /// How long a new watch delivers nothing.
     pub held: Duration,
-    /// How many of a hundred events are late.
+    /// The percentage of events that are delayed.
     pub late: u64,
-    /// How many of a hundred events never come.
-    pub swallowed: u64,
+    /// The percentage of events that are dropped.
+    pub dropped: u64,
 }
 
-/// Answers to lists, by what was asked for.
+/// List responses by request path.
 pub type Lists = BTreeMap<String, Vec<u8>>;
 
-/// All of it. The default passes everything on.
+/// All faults for one process. The default injects none.
 #[derive(Debug, Clone, Default)]
 pub struct Script {
     pub kill: Option<Kill>,
-    /// The answers to writes that get lost, after those were carried out: counted from 1.
+    /// The write, counted from 1, that is forwarded but whose response is lost.
     pub lost: Option<usize>,
-    /// How many of a hundred calls meet a fault.
+    /// The percentage of calls that get a random fault.
     pub faults: u64,
     pub watches: Watches,
-    /// What the first list of each kind is answered with.
+    /// The stale response to the first list of each kind.
     pub stale: Lists,
 }
 
 impl Script {
-    /// Dies at a write.
-    pub fn dying(at: usize, carried_out: bool) -> Self {
+    /// Returns a script that kills the operator at write number `at`.
+    pub fn kill_at(at: usize, carried_out: bool) -> Self {
         Self { kill: Some(Kill { at, carried_out }), ..Self::default() }
     }
 }
 
-/// What a call meets.
+/// A fault for one call. The flag says whether the call is forwarded to the server first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// An answer that is made up; whether the call was carried out before.
+    /// The proxy responds with this status code.
     Answer(u16, bool),
-    /// The connection is cut; whether the call was carried out before.
+    /// The proxy closes the connection.
     Cut(bool),
-    /// No answer until whoever asks gives up; whether the call was carried out before.
+    /// The proxy never responds.
     Silence(bool),
 }
 
 impl Fault {
-    /// One of those that a server or a network has.
-    pub fn any(dice: &mut Dice, writes: bool) -> Self {
-        match dice.below(40) {
+    /// Picks a random server or network fault.
+    pub fn any(rng: &mut Rng, writes: bool) -> Self {
+        match rng.below(40) {
             0..8 if writes => Self::Answer(409, false),
             0..12 => Self::Answer(429, false),
             12..17 => Self::Answer(500, false),
@@ -89,12 +89,12 @@ impl Fault {
             21..27 => Self::Answer(503, false),
             27..33 => Self::Cut(false),
             33..39 => Self::Cut(true),
-            _ => Self::Silence(dice.below(2) == 0),
+            _ => Self::Silence(rng.below(2) == 0),
         }
     }
 }
 
-/// A call, as far as a script looks at it.
+/// The parts of a request that a script depends on.
 #[derive(Debug, Clone)]
 pub struct Call {
     pub method: Method,
@@ -102,7 +102,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Whether it changes something; leases and events are no part of what the operator does.
+    /// Returns whether the call is a write. Leases and Events do not count, because they do not affect
+    /// clusters.
     pub fn writes(&self) -> bool {
         let apart = ["/leases", "/events"].iter().any(|kind| self.path.contains(kind));
         self.method != Method::GET && !apart
@@ -112,7 +113,7 @@ impl Call {
         self.path.contains("watch=true") || self.path.contains("watch=1")
     }
 
-    /// Only lists are asked for in pages.
+    /// Returns whether the call is a list. Only lists have a `limit` parameter.
     pub fn lists(&self) -> bool {
         self.method == Method::GET && !self.watches() && self.path.contains("limit=")
     }

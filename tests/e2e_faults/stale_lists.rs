@@ -1,4 +1,4 @@
-//! An operator that is told at its start how things were long ago, as by an API server that lags behind.
+//! An operator that receives stale lists at startup, as it could from a lagging API server.
 
 use std::collections::BTreeSet;
 
@@ -9,51 +9,51 @@ use crate::{
     script::{Lists, Script, Watches},
 };
 
-/// All that is in use, as one line each.
+/// Returns one line for each EtcdMember, Pod, PVC and etcd member.
 fn in_use(observed: &Observation) -> BTreeSet<String> {
-    let kinds = [("EtcdMember", &observed.members), ("Pod", &observed.pods), ("claim", &observed.claims)];
+    let kinds = [("EtcdMember", &observed.members), ("Pod", &observed.pods), ("PVC", &observed.claims)];
     let objects =
         kinds.into_iter().flat_map(|(kind, all)| all.iter().map(move |one| format!("{kind} {one:?}")));
     let listed = observed.etcd.iter().flat_map(|etcd| &etcd.members);
     objects.chain(listed.map(|one| format!("etcd {one:x?}"))).collect()
 }
 
-/// What there was and is not any more. More may be there for a while: a Pod that is made for a member which is gone has no
-/// owner, and the garbage collector takes it.
-fn taken(before: &Observation, now: &Observation) -> Vec<String> {
+/// Returns the objects and members that have disappeared. Extra objects are allowed temporarily: a Pod
+/// created for a deleted member has no owner, so the garbage collector deletes it.
+fn removed(before: &Observation, now: &Observation) -> Vec<String> {
     in_use(before).difference(&in_use(now)).cloned().collect()
 }
 
-/// An operator that begins with old lists over a cluster that wants for nothing.
-fn believes(scenario: &Scenario, what: &str, stale: &Lists, held: u64, size: i64) {
+/// Starts an operator with stale lists on a settled cluster, and asserts that it removes nothing.
+fn assert_removes_nothing(scenario: &Scenario, what: &str, stale: &Lists, held: u64, size: i64) {
     let before = scenario.settled(size, SECONDS(60));
     let watches = Watches { held: SECONDS(held), ..Watches::default() };
     let operator = scenario.operator(Script { stale: stale.clone(), watches, ..Script::default() });
     let until = std::time::Instant::now() + SECONDS(held + 5);
     while std::time::Instant::now() < until {
-        let gone = taken(&before, &scenario.observe());
-        assert!(gone.is_empty(), "{what}: it took {gone:#?}\n{}", operator.log());
+        let gone = removed(&before, &scenario.observe());
+        assert!(gone.is_empty(), "{what}: the operator removed {gone:#?}\n{}", operator.log());
         std::thread::sleep(SECONDS(1) / 5);
     }
     let after = scenario.settled(size, SECONDS(60));
     assert_eq!(in_use(&after), in_use(&before), "{what}");
-    scenario.tell(&format!("{what}: writes {:?}", operator.connection.writes()));
+    scenario.report(&format!("{what}: writes {:?}", operator.connection.writes()));
 }
 
 #[test]
-fn old_lists_take_nothing_away() {
+fn stale_lists_cause_no_deletion() {
     let scenario = Scenario::new("quorate-stale");
     let operator = scenario.operator(Script::default());
     scenario.settled(3, SECONDS(120));
     operator.kill();
     scenario.write();
-    // Lists of a cluster of three that is ready.
+    // Record the lists of a ready cluster of three.
     let operator = scenario.operator(Script::default());
-    scenario.until("its lists are answered", crate::common::HANG_TIMEOUT, |_| {
+    scenario.until("the lists are recorded", crate::common::HANG_TIMEOUT, |_| {
         operator.connection.recorded().len() >= 6
     });
     let young = operator.connection.recorded();
-    scenario.tell(&format!("recorded {:?}", young.keys().collect::<Vec<_>>()));
+    scenario.report(&format!("recorded {:?}", young.keys().collect::<Vec<_>>()));
 
     let old = scenario.namespace.follower();
     scenario.replace(&old);
@@ -62,13 +62,13 @@ fn old_lists_take_nothing_away() {
     scenario.namespace.scale(5);
     scenario.settled(5, SECONDS(120));
     operator.kill();
-    scenario.tell("one was replaced, and two more are there");
-    believes(&scenario, "three at first, and the watches catch up", &young, 0, 5);
-    believes(&scenario, "three at first, and the watches are held", &young, 5, 5);
+    scenario.report("replaced one member and added two");
+    assert_removes_nothing(&scenario, "stale lists of three members, with prompt watches", &young, 0, 5);
+    assert_removes_nothing(&scenario, "stale lists of three members, with delayed watches", &young, 5, 5);
 
-    // And the other way: what it believes in was taken away by the process before.
+    // The opposite case: the stale lists contain members that the previous process removed.
     let operator = scenario.operator(Script::default());
-    scenario.until("its lists are answered", crate::common::HANG_TIMEOUT, |_| {
+    scenario.until("the lists are recorded", crate::common::HANG_TIMEOUT, |_| {
         operator.connection.recorded().len() >= 6
     });
     let large = operator.connection.recorded();
@@ -78,12 +78,12 @@ fn old_lists_take_nothing_away() {
     let before = scenario.settled(3, SECONDS(60));
     let watches = Watches { held: SECONDS(5), ..Watches::default() };
     let operator = scenario.operator(Script { stale: large, watches, ..Script::default() });
-    scenario.until("the watches are let go", SECONDS(60), {
+    scenario.until("the watches resume", SECONDS(60), {
         let start = std::time::Instant::now();
         move |_| start.elapsed() > SECONDS(10)
     });
     let observed = scenario.settled(3, SECONDS(120));
-    assert_eq!(in_use(&observed), in_use(&before), "it gave up what is in use\n{}", operator.log());
-    scenario.tell(&format!("five at first: writes {:?}", operator.connection.writes()));
+    assert_eq!(in_use(&observed), in_use(&before), "the operator changed objects in use\n{}", operator.log());
+    scenario.report(&format!("stale lists of five members: writes {:?}", operator.connection.writes()));
     scenario.nothing_lost();
 }

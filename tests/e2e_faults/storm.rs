@@ -1,4 +1,4 @@
-//! An API server that is busy, broken or away for a fifth of all calls, and whose watches are worth nothing.
+//! A fault storm: a fifth of all API calls fail, and watches are cut and delay or drop events.
 
 use std::time::{Duration, Instant};
 
@@ -9,19 +9,19 @@ use crate::{
     script::{Script, Watches},
 };
 
-/// How long each change may take in the storm before the next one comes all the same.
+/// How long the test waits for a change during the storm before it makes the next change anyway.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// How many calls have to meet a fault at the least, of well over a hundred.
+/// The minimum number of injected faults, out of well over a hundred calls.
 const FAULTS: usize = 10;
 
 fn storm() -> Script {
-    let watches = Watches { cut: true, late: 30, swallowed: 3, ..Watches::default() };
+    let watches = Watches { cut: true, late: 30, dropped: 3, ..Watches::default() };
     Script { faults: 20, watches, ..Script::default() }
 }
 
 #[test]
-fn a_storm_passes() {
+fn the_cluster_converges_after_a_fault_storm() {
     let scenario = Scenario::new("quorate-storm");
     let first = scenario.operator(Script::default());
     scenario.settled(3, SECONDS(120));
@@ -35,10 +35,10 @@ fn a_storm_passes() {
             reached = done(observed);
             reached || start.elapsed() > CHANGE_TIMEOUT
         });
-        let how = if reached { "done" } else { "given up" };
-        scenario.tell(&format!("{what}: {how} after {:.1} s", start.elapsed().as_secs_f64()));
+        let how = if reached { "done" } else { "stopped waiting" };
+        scenario.report(&format!("{what}: {how} after {:.1} s", start.elapsed().as_secs_f64()));
     };
-    // One that has a volume and a Pod by now, however far the change to five gets.
+    // Pick a member that already has a volume and a Pod, regardless of how far the scale-up gets.
     let lost = scenario.namespace.follower();
     scenario.namespace.scale(5);
     wait("to 5 in the storm", &|observed| observed.ready(5));
@@ -48,25 +48,25 @@ fn a_storm_passes() {
     });
     scenario.namespace.scale(3);
     wait("to 3 in the storm", &|observed| observed.ready(3));
-    assert_eq!(operator.ended(), None, "it ended\n{}", operator.log());
-    scenario.tell(&format!(
+    assert_eq!(operator.ended(), None, "the operator exited\n{}", operator.log());
+    scenario.report(&format!(
         "{} faults, {} writes",
         operator.connection.faults(),
         operator.connection.writes().len()
     ));
     assert!(
         operator.connection.faults() >= FAULTS,
-        "only {} calls met a fault",
+        "only {} faults were injected",
         operator.connection.faults()
     );
-    operator.connection.calm();
+    operator.connection.stop_faults();
     let calm = Instant::now();
     let observed = scenario.settled(3, SECONDS(180));
-    scenario.tell(&format!("settled {:.1} s after the storm", calm.elapsed().as_secs_f64()));
+    scenario.report(&format!("settled {:.1} s after the storm", calm.elapsed().as_secs_f64()));
     let outcome = load.finish();
-    scenario.tell(&outcome.to_string());
-    assert_eq!(outcome.lost, 0, "acknowledged writes are gone");
+    scenario.report(&outcome.to_string());
+    assert_eq!(outcome.lost, 0, "acknowledged writes were lost");
     outcome.assert_most_acknowledged("a storm");
-    // Three, two more, and one in the place of the one whose volume was lost.
+    // Three initial members, two added members, and one replacement for the lost volume.
     assert!(scenario.member_ids() <= 6, "etcd has had {} members\n{observed:#?}", scenario.member_ids());
 }

@@ -1,4 +1,4 @@
-//! What an upgrade of the operator must leave as it is: the objects of clusters, their members, and every key.
+//! The state that an operator upgrade must not change: the clusters' objects, members and keys.
 
 use std::{
     thread,
@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use crate::kubectl::Namespace;
 
-/// How long an operator is watched that has nothing to do: longer than it rests between two passes.
+/// How long an idle operator is watched. This is longer than the interval between two reconcile passes.
 const SETTLED: Duration = Duration::from_secs(30);
-/// The kinds of which a cluster consists. What a Pod is made from is in its spec, which Kubernetes lets nobody change.
+/// The kinds that make up a cluster. A Pod's spec is immutable, so the same UID implies the same spec.
 const KINDS: &str =
     "etcdclusters,etcdmembers,pods,persistentvolumeclaims,secrets,services,configmaps,poddisruptionbudgets";
 
-/// A cluster that uses what `examples/demo.yaml` leaves out.
+/// A cluster that sets the fields that `examples/demo.yaml` omits.
 pub const TUNED: &str = r#"
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
@@ -49,10 +49,10 @@ spec:
     client: {metadata: {labels: {team: a}}, spec: {sessionAffinity: ClientIP}}
 "#;
 
-/// The clusters of a namespace, as they were at a moment.
+/// A snapshot of the clusters in a namespace.
 #[derive(Debug, PartialEq)]
 pub struct Kept {
-    /// Kind, name and UID of each object; of a Pod also how often its containers ended.
+    /// The kind, name and UID of each object, and the container restart counts of each Pod.
     objects: Vec<String>,
     /// Name and ID of each member.
     members: Vec<String>,
@@ -61,7 +61,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Looks at everything. `pods`: one Pod of each cluster, in which its keys are read.
+    /// Takes a snapshot. `pods` names one Pod of each cluster, through which the keys are read.
     pub fn see(namespace: &Namespace, pods: &[&str]) -> Self {
         let found = objects(namespace);
         let objects = found.iter().map(|one| {
@@ -79,7 +79,7 @@ impl Kept {
         }
     }
 
-    /// Fails unless all is as it was.
+    /// Asserts that nothing has changed.
     pub fn assert_same(&self, after: &Self, what: &str) {
         assert_eq!(after.objects, self.objects, "{what}: objects");
         assert_eq!(after.members, self.members, "{what}: members");
@@ -87,17 +87,18 @@ impl Kept {
     }
 }
 
-/// Writes some hundred keys into the cluster of a Pod.
+/// Writes 300 keys to the cluster that `pod` belongs to.
 pub fn fill(namespace: &Namespace, pod: &str) {
     for hundred in 0..3 {
         let puts = (0..100).map(|number| format!("put keys/{hundred}{number:02} \"value {number}\"\n"));
-        // What is compared, what is done then, and what otherwise, each up to an empty line.
+        // `etcdctl txn` reads the comparisons, success requests and failure requests, each ended by an empty
+        // line.
         let transaction = format!("\n{}\n\n", puts.collect::<String>());
         etcdctl(namespace, pod, &["txn"], &transaction);
     }
 }
 
-/// Watches an operator that has nothing to do for some time: it writes nothing but the status of clusters.
+/// Asserts that an idle operator modifies no object other than EtcdClusters, whose status it may update.
 pub fn assert_settled(namespace: &Namespace) {
     let versions = || {
         let all = objects(namespace).into_iter().filter(|one| one["kind"] != "EtcdCluster");
@@ -107,7 +108,7 @@ pub fn assert_settled(namespace: &Namespace) {
     let (start, before) = (Instant::now(), versions());
     while start.elapsed() < SETTLED {
         thread::sleep(Duration::from_secs(5));
-        assert_eq!(versions(), before, "nothing is to be done");
+        assert_eq!(versions(), before, "the idle operator modified an object");
     }
 }
 

@@ -1,12 +1,13 @@
-//! The chart on a real Kubernetes, with the real helm: installed, upgraded, uninstalled and installed again under a cluster
-//! that serves all the while, first from an earlier build. The operator of `deploy/quorate.yaml` is removed meanwhile.
+//! The Helm chart on a real Kubernetes cluster. The test installs an earlier build, then upgrades, uninstalls
+//! and reinstalls the chart while an etcd cluster keeps serving. The operator from `deploy/quorate.yaml` is
+//! removed for the duration of the test.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a test says that it failed"
+    reason = "tests report failures by panicking"
 )]
 
 mod kept;
@@ -22,15 +23,15 @@ use std::time::{Duration, Instant};
 
 use kept::Kept;
 use kubectl::Namespace;
-use release::{Older, Other, Release};
+use release::{Older, Release, RemovedOperator};
 
-/// A release that watches everything; what a machine has no time for is no fault of the chart.
+/// Generous, so that a slow machine does not fail the test.
 const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(120);
 const CRD: &str = "crd/etcdclusters.quorate.dev";
 const USER_CRD: &str = "crd/etcdusers.quorate.dev";
 const BACKUP_CRD: &str = "crd/etcdbackups.quorate.dev";
 
-/// Name and UID of every Pod of the cluster, by name.
+/// Returns the name and UID of each Pod of the cluster `demo`, sorted by name.
 fn pods(namespace: &Namespace) -> Vec<String> {
     let path = "jsonpath={range .items[*]}{.metadata.name} {.metadata.uid}{\"\\n\"}{end}";
     let list =
@@ -38,12 +39,12 @@ fn pods(namespace: &Namespace) -> Vec<String> {
     namespace.must(&list, "").lines().map(str::to_owned).collect()
 }
 
-/// The name in a line of `pods`.
+/// Returns the name in a line from `pods`.
 fn name(pod: &str) -> &str {
     pod.split(' ').next().unwrap()
 }
 
-/// Runs etcdctl in a member, which may be between two leaders.
+/// Runs etcdctl in a member's Pod, retrying in case a leader election is in progress.
 fn etcdctl(namespace: &Namespace, pod: &str, arguments: &[&str]) -> String {
     let exec = ["exec", name(pod), "--container=etcd", "--", "/usr/local/bin/etcdctl"];
     namespace.eventually(&[&exec[..], arguments].concat(), EVENTUALLY_TIMEOUT)
@@ -55,27 +56,27 @@ fn is_outdated(namespace: &Namespace) -> bool {
 }
 
 #[test]
-fn a_release_comes_and_goes_and_the_cluster_stays() {
+fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let helm = release::helm();
     volumes::keep_open();
     let start = Instant::now();
     let done = |what: &str| println!("{:5.1} s  {what}", start.elapsed().as_secs_f64());
     let clusters = Namespace::create("quorate-helm-clusters");
-    done(&format!("begins; the cluster will be in {}", clusters.name()));
-    let _other = Other::put_away();
+    done(&format!("started; the cluster's namespace is {}", clusters.name()));
+    let _other = RemovedOperator::remove();
     clusters.must(&["get", CRD], "");
     let release = Release::new(helm);
 
     let older = Older::find();
-    // The older build did not have these: the upgrade has to bring them.
+    // The older build lacks these CRDs, so the upgrade must install them.
     clusters.must(&["delete", BACKUP_CRD, USER_CRD], "");
-    // The other definitions are there already, and are the manifest's.
+    // The other CRDs already exist and are owned by the manifest.
     let first = ["--take-ownership", "--force-conflicts", "--set=replicas=1,log.level=trace"];
     release.run(
         &[&["install", "quorate", older.chart(), &older.values, "--create-namespace"], &first[..]].concat(),
     );
     done("installed");
-    assert!(is_outdated(&clusters), "the older definition is installed");
+    assert!(is_outdated(&clusters), "the older CRD must be installed");
     let roles = || {
         let label = "--selector=app.kubernetes.io/name=quorate";
         clusters.must(&["get", "clusterroles,clusterrolebindings", label, "--output=name"], "")
@@ -93,16 +94,16 @@ fn a_release_comes_and_goes_and_the_cluster_stays() {
     let readable = [name(&before[0]), &tuned];
     readable.iter().for_each(|pod| kept::fill(&clusters, pod));
     let stored = Kept::see(&clusters, &readable);
-    done("clusters of three serve, and no key is in the log of all there is to tell");
+    done("both clusters are serving, and the trace log contains no private key");
 
     release.run(&["upgrade", "quorate", "charts/quorate", "--set=replicas=2,log.format=json"]);
-    assert!(!is_outdated(&clusters), "an upgrade brings the definitions up to date");
+    assert!(!is_outdated(&clusters), "the upgrade must update the CRDs");
     clusters.must(&["get", BACKUP_CRD, USER_CRD], "");
     let path = "jsonpath={.status.readyReplicas} {.spec.template.spec.containers[0].args}";
     let deployment = ["get", "deployment/quorate", "--namespace", release.namespace(), "--output", path];
     assert_eq!(clusters.must(&deployment, ""), r#"2 ["operator","--log-format=json"]"#);
-    assert_eq!(roles(), named, "an upgrade keeps the names that there are");
-    done("upgraded, with two replicas and the newer definition");
+    assert_eq!(roles(), named, "the upgrade must keep the names of the RBAC objects");
+    done("upgraded, with two replicas and the newer CRD");
     release.run(&["test", "quorate"]);
     done("helm test");
     stored.assert_same(&Kept::see(&clusters, &readable), "the upgrade");
@@ -111,43 +112,44 @@ fn a_release_comes_and_goes_and_the_cluster_stays() {
     clusters.must(&[&["rollout", "status", "--timeout=120s"], &operator[..]].concat(), "");
     clusters.must(&["wait", "etcd", "--all", "--for=condition=Ready", "--timeout=60s"], "");
     kept::assert_settled(&clusters);
-    stored.assert_same(&Kept::see(&clusters, &readable), "another operator");
+    stored.assert_same(&Kept::see(&clusters, &readable), "the operator restart");
     clusters.must(&["delete", "etcd/tuned", "--wait=false"], "");
-    done("the same objects, members and keys after the upgrade and another start of the operator");
+    done("objects, members and keys are unchanged after the upgrade and an operator restart");
 
     release.run(&["uninstall", "quorate"]);
     let gone = clusters.run(&deployment, "");
     assert!(!gone.ok && gone.err.contains("NotFound"), "{}{}", gone.out, gone.err);
-    assert_eq!(pods(&clusters), before, "the Pods are the same ones");
+    assert_eq!(pods(&clusters), before, "the Pods must be unchanged");
     clusters.must(&["get", CRD, "etcd/demo"], "");
     assert!(etcdctl(&clusters, &before[1], &["get", "kept"]).contains("through it all"));
-    done("uninstalled: the cluster serves on");
+    done("uninstalled: the cluster is still serving");
 
-    // Without an operator nobody makes it again.
+    // Without an operator, the Pod is not recreated.
     clusters.must(&["delete", "pod", name(&before[0]), "--timeout=60s"], "");
     assert_eq!(pods(&clusters), before[1..]);
     release.run(&["install", "quorate", "charts/quorate"]);
     assert!(roles().contains(&format!("{}:quorate", release.namespace())), "{}", roles());
-    let after = back(&clusters, &before);
+    let after = wait_recreated(&clusters, &before);
     assert!(etcdctl(&clusters, &after[0], &["get", "kept"]).contains("through it all"));
-    done("installed again: the operator took over and brought the missing Pod back");
+    done("reinstalled: the operator recreated the missing Pod");
 
     let alone = format!("--set=watchNamespaces={{{}}},rbac.clusterReads=false", clusters.name());
     release.run(&["upgrade", "quorate", "charts/quorate", &alone]);
-    assert_eq!(roles(), "", "no right on the whole Kubernetes cluster is left");
+    assert_eq!(roles(), "", "no cluster-wide permissions may remain");
     clusters.must(&["delete", "pod", name(&after[0]), "--timeout=60s"], "");
-    back(&clusters, &after);
-    done("upgraded to one namespace: its rights there are enough");
+    wait_recreated(&clusters, &after);
+    done("restricted to one namespace: the namespaced permissions are sufficient");
 }
 
-/// Waits until the first of these Pods is another one, and the cluster is whole; the others must be the same.
-fn back(clusters: &Namespace, before: &[String]) -> Vec<String> {
+/// Waits until the first Pod is recreated and the cluster is ready, and asserts that the other Pods are
+/// unchanged.
+fn wait_recreated(clusters: &Namespace, before: &[String]) -> Vec<String> {
     clusters.eventually(&["get", "pod", name(&before[0])], EVENTUALLY_TIMEOUT);
-    // What the status says may be from before, so the Pod itself comes first.
+    // The cluster's status may be stale, so wait for the Pod first.
     clusters.must(&["wait", "pod", name(&before[0]), "--for=condition=Ready", "--timeout=120s"], "");
     clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
     let after = pods(clusters);
-    assert_eq!(after[1..], before[1..], "members that served were left alone");
+    assert_eq!(after[1..], before[1..], "the healthy members must not be restarted");
     assert!(after[0] != before[0] && name(&after[0]) == name(&before[0]), "{after:?}");
     after
 }

@@ -1,10 +1,10 @@
-//! helm, a release of the chart, and the operator that was there before.
+//! Helpers that run helm, manage a release of the chart, and temporarily remove the installed operator.
 
 use std::{fs, path::PathBuf, process::Command};
 
 use crate::kubectl::program;
 
-fn said(command: &mut Command) -> Result<String, String> {
+fn stdout(command: &mut Command) -> Result<String, String> {
     let output = command.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
     match output.status.success() {
         true => Ok(String::from_utf8(output.stdout).unwrap()),
@@ -12,28 +12,32 @@ fn said(command: &mut Command) -> Result<String, String> {
     }
 }
 
-/// The path of helm.
+/// Returns the path of the helm binary.
 pub fn helm() -> PathBuf {
-    PathBuf::from(said(Command::new("scripts/tool").arg("helm")).expect("this test needs helm").trim())
+    PathBuf::from(stdout(Command::new("scripts/tool").arg("helm")).expect("this test needs helm").trim())
 }
 
-/// What is upgraded to the chart of this tree.
+/// The chart of the earlier build from which the test upgrades.
 pub struct Older {
     chart: tempfile::TempDir,
-    /// What helm is told beside it.
+    /// The `--set` flag that selects the earlier build's image.
     pub values: String,
 }
 
 impl Older {
-    /// The build that `QUORATE_RELEASED` names, with an altered EtcdCluster CRD. The nodes need its image, `quorate:BUILD`.
+    /// Copies the chart of the build in `QUORATE_RELEASED` and marks its EtcdCluster CRD as outdated. The
+    /// nodes need that build's image, `quorate:BUILD`.
     pub fn find() -> Self {
         let released = std::env::var_os("QUORATE_RELEASED");
         let folder = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/released"));
-        let build = folder.file_name().and_then(|name| name.to_str()).expect("scripts/released made it");
+        let build = folder
+            .file_name()
+            .and_then(|name| name.to_str())
+            .expect("QUORATE_RELEASED ends with the build name");
         let (tree, values) = (folder.join("source"), format!("--set=image.tag={build}"));
         let chart = tempfile::tempdir().unwrap();
         let from = tree.join("charts/quorate/.");
-        said(Command::new("cp").arg("-RL").arg(from).arg(chart.path())).unwrap();
+        stdout(Command::new("cp").arg("-RL").arg(from).arg(chart.path())).unwrap();
         let file = chart.path().join("files/crds/quorate.dev_etcdclusters.yaml");
         let newer = fs::read_to_string(&file).unwrap();
         let older = newer.replace("    categories:\n", "    categories:\n    - outdated\n");
@@ -42,25 +46,24 @@ impl Older {
         Self { chart, values }
     }
 
-    /// Where its chart is.
+    /// Returns the path of the chart.
     pub fn chart(&self) -> &str {
         self.chart.path().to_str().unwrap()
     }
 }
 
-/// The release `quorate` in a namespace of its own, gone when this value is dropped.
+/// The Helm release `quorate` in its own namespace. Dropping the value removes both.
 pub struct Release {
     helm: PathBuf,
     namespace: String,
 }
 
 impl Release {
-    /// Installs nothing yet.
+    /// Chooses the namespace without installing anything.
     pub fn new(helm: PathBuf) -> Self {
         Self { helm, namespace: format!("quorate-helm-{}", std::process::id()) }
     }
 
-    /// Its namespace.
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
@@ -71,10 +74,10 @@ impl Release {
         if arguments[0] != "test" {
             command.arg("--wait");
         }
-        said(&mut command)
+        stdout(&mut command)
     }
 
-    /// Runs helm, which must end well and waits until what it did is done.
+    /// Runs helm, waits for its changes to roll out, and panics if it fails.
     pub fn run(&self, arguments: &[&str]) {
         if let Err(error) = self.try_run(arguments) {
             panic!("helm {}: {error}", arguments.join(" "));
@@ -86,31 +89,31 @@ impl Drop for Release {
     fn drop(&mut self) {
         let _ = self.try_run(&["uninstall", "quorate", "--ignore-not-found"]);
         let delete = ["delete", "namespace", &self.namespace, "--ignore-not-found", "--wait=false"];
-        if let Err(error) = said(Command::new(program()).args(delete)) {
-            eprintln!("namespace {} is left behind: {error}", self.namespace);
+        if let Err(error) = stdout(Command::new(program()).args(delete)) {
+            eprintln!("failed to delete namespace {}: {error}", self.namespace);
         }
     }
 }
 
-/// The operator of the manifest, away as long as this value lives: two would undo each other's work.
-pub struct Other;
+/// Removes the operator of `deploy/quorate.yaml` until dropped, because two operators would conflict.
+pub struct RemovedOperator;
 
-impl Other {
-    /// Deletes it as people do who want their clusters to stay, and waits until it is gone.
-    pub fn put_away() -> Self {
+impl RemovedOperator {
+    /// Deletes the operator, keeping the CRDs and clusters, and waits until it is gone.
+    pub fn remove() -> Self {
         let delete = ["delete", "--filename", "deploy/quorate.yaml", "--timeout=120s"];
-        said(Command::new(program()).args(delete)).expect("the manifest is deleted");
+        stdout(Command::new(program()).args(delete)).expect("the manifest is deleted");
         Self
     }
 }
 
-impl Drop for Other {
+impl Drop for RemovedOperator {
     fn drop(&mut self) {
-        // The definitions belong to the manifest again too.
+        // Also return the ownership of the CRDs to the manifest.
         let files = ["--filename", "deploy/crds.yaml", "--filename", "deploy/quorate.yaml"];
         let apply = [&["apply", "--server-side", "--force-conflicts"], &files[..]].concat();
-        if let Err(error) = said(Command::new(program()).args(apply)) {
-            eprintln!("the operator of deploy/quorate.yaml is not back: {error}");
+        if let Err(error) = stdout(Command::new(program()).args(apply)) {
+            eprintln!("failed to reinstall the operator from deploy/quorate.yaml: {error}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The operator's rights are those that it uses: what it did in all tests before, by the API server's audit log.
+//! Compares the operator's RBAC permissions with the requests that it made in the preceding tests, according
+//! to the API server's audit log.
 //!
 //! `QUORATE_AUDIT_LOG` is the path of that log.
 
@@ -7,7 +8,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a test says that it failed"
+    reason = "tests report failures by panicking"
 )]
 
 use std::collections::BTreeSet;
@@ -19,10 +20,10 @@ use serde_json::Value;
 const NAMESPACE: &str = "quorate-system";
 
 /// API group, resource with its subresource, and verb.
-type Right = (String, String, String);
+type Permission = (String, String, String);
 
-/// What the manifest grants by all roles of a kind.
-fn granted(kind: &str) -> BTreeSet<Right> {
+/// Returns the permissions that the manifest's roles of this kind grant.
+fn granted(kind: &str) -> BTreeSet<Permission> {
     let manifest = include_str!("../../deploy/quorate.yaml");
     let texts = |list: &Value| -> Vec<String> {
         list.as_array().unwrap().iter().map(|one| one.as_str().unwrap().to_owned()).collect()
@@ -47,8 +48,8 @@ fn granted(kind: &str) -> BTreeSet<Right> {
     all
 }
 
-/// What one line of the log says was done, and in which namespace; nothing for requests that are not for resources.
-fn used(event: &Value) -> Vec<(Right, String)> {
+/// Returns the permissions that an audit event used, each with its namespace. Non-resource requests use none.
+fn used(event: &Value) -> Vec<(Permission, String)> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let object = &event["objectRef"];
     if object["resource"].is_null() {
@@ -58,20 +59,20 @@ fn used(event: &Value) -> Vec<(Right, String)> {
         none if none.is_empty() => text(&object["resource"]),
         sub => format!("{}/{sub}", text(&object["resource"])),
     };
-    let right = |verb: &str| (text(&object["apiGroup"]), resource.clone(), verb.to_owned());
+    let permission = |verb: &str| (text(&object["apiGroup"]), resource.clone(), verb.to_owned());
     let mut verbs = vec![text(&event["verb"])];
-    // An apply of what is not there yet is a patch that needs the right to create.
+    // A server-side apply that creates an object is logged as a patch, but also needs the create permission.
     if verbs[0] == "patch" && event["responseStatus"]["code"] == 201 {
         verbs.push("create".to_owned());
     }
-    verbs.iter().map(|verb| (right(verb), text(&object["namespace"]))).collect()
+    verbs.iter().map(|verb| (permission(verb), text(&object["namespace"]))).collect()
 }
 
-/// The permissions that the operator has used, by the audit log.
+/// The permissions that the operator has used, according to the audit log.
 struct Requests {
-    own_namespace: BTreeSet<Right>,
-    elsewhere: BTreeSet<Right>,
-    refused: BTreeSet<Right>,
+    own_namespace: BTreeSet<Permission>,
+    elsewhere: BTreeSet<Permission>,
+    refused: BTreeSet<Permission>,
 }
 
 fn requests() -> Requests {
@@ -80,14 +81,14 @@ fn requests() -> Requests {
     let log = std::fs::read_to_string(&path).unwrap();
     let (mut own, mut wide, mut refused) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for line in log.lines() {
-        // The last line may be being written.
+        // The last line may be incomplete.
         let Ok(event) = serde_json::from_str::<Value>(line) else { continue };
         let allowed = event["annotations"]["authorization.k8s.io/decision"] == "allow";
-        for (right, namespace) in used(&event) {
+        for (permission, namespace) in used(&event) {
             match (allowed, namespace == NAMESPACE) {
-                (false, _) => refused.insert(right),
-                (true, true) => own.insert(right),
-                (true, false) => wide.insert(right),
+                (false, _) => refused.insert(permission),
+                (true, true) => own.insert(permission),
+                (true, false) => wide.insert(permission),
             };
         }
     }
@@ -97,13 +98,13 @@ fn requests() -> Requests {
 #[test]
 fn every_permission_that_is_used_is_granted() {
     let Requests { own_namespace, elsewhere, refused } = requests();
-    assert!(refused.is_empty(), "the operator asked for what it may not do: {refused:#?}");
-    assert!(!elsewhere.is_empty(), "the audit log has no request of the operator");
-    // Events about the election go to its own namespace, with the cluster-wide permission.
+    assert!(refused.is_empty(), "the API server denied these requests of the operator: {refused:#?}");
+    assert!(!elsewhere.is_empty(), "the audit log has no request from the operator");
+    // Leader election Events are written to the operator's namespace with the cluster-wide permission.
     let role = granted("Role");
     let beyond: Vec<_> =
         own_namespace.difference(&role).filter(|(group, ..)| group != "events.k8s.io").collect();
-    assert!(beyond.is_empty(), "in its own namespace: {beyond:#?}");
+    assert!(beyond.is_empty(), "used in the operator's namespace but not granted by its Role: {beyond:#?}");
     let all = granted("ClusterRole");
     assert!(elsewhere.is_subset(&all), "not allowed by the manifest: {:#?}", elsewhere.difference(&all));
 }
@@ -112,12 +113,16 @@ fn every_permission_that_is_used_is_granted() {
 #[test]
 fn every_permission_that_is_granted_is_used() {
     let Requests { own_namespace, elsewhere, .. } = requests();
-    assert!(granted("Role").is_subset(&own_namespace), "used in its own namespace: {own_namespace:#?}");
-    // OwnerReferencesPermissionEnforcement asks for these two where an owner waits for an object; no request shows it.
-    let asked_about = |(_, resource, _): &&Right| {
+    assert!(
+        granted("Role").is_subset(&own_namespace),
+        "the Role grants more than was used: {own_namespace:#?}"
+    );
+    // The OwnerReferencesPermissionEnforcement admission plugin checks these two for `blockOwnerDeletion`,
+    // which does not appear as a request in the audit log.
+    let asked_about = |(_, resource, _): &&Permission| {
         ["etcdclusters/finalizers", "etcdmembers/finalizers"].contains(&resource.as_str())
     };
     let all = granted("ClusterRole");
-    let unused: Vec<_> = all.difference(&elsewhere).filter(|right| !asked_about(right)).collect();
+    let unused: Vec<_> = all.difference(&elsewhere).filter(|permission| !asked_about(permission)).collect();
     assert!(unused.is_empty(), "granted and never used in any test: {unused:#?}");
 }
