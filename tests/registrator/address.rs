@@ -1,4 +1,4 @@
-//! Where a port is registered, in cases that `cases.json` does not have.
+//! The address and port that a service is registered at, for cases that `cases.json` does not cover.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use quorate::registrator::{
 
 use crate::registrator::cases::settings;
 
-/// A container whose port 80 is published at these places.
+/// Returns a container that publishes port 80 at the given host addresses and ports.
 pub fn container(bindings: &[(&str, &str)]) -> Container {
     let binding = |&(ip, port): &(&str, &str)| Binding { ip: ip.into(), port: port.into() };
     Container {
@@ -25,7 +25,7 @@ pub fn container(bindings: &[(&str, &str)]) -> Container {
     }
 }
 
-/// The address and port of its only service, or why there is none.
+/// Returns the address and port of the container's only service, or the reason why its port is ignored.
 fn registered(container: &Container, arguments: &[&str]) -> String {
     registered_with(container, Owner::None, arguments)
 }
@@ -42,8 +42,9 @@ fn registered_with(container: &Container, owner: Owner<'_>, arguments: &[&str]) 
 }
 
 #[test]
-fn of_several_places_one_is_taken_that_others_reach() {
-    let refused = "port 80 is published on the loopback address only, where -ip does not lead";
+fn a_binding_that_clients_can_reach_is_preferred() {
+    let refused =
+        "port 80 is published only on a loopback address, so it is not reachable at the -ip address";
     for (bindings, arguments, place) in [
         (
             [("127.0.0.1", "5432"), ("192.168.1.5", "5433")].as_slice(),
@@ -58,7 +59,7 @@ fn of_several_places_one_is_taken_that_others_reach() {
         (&[("127.0.0.1", "1")], &["-ip=127.0.0.1"], "127.0.0.1 1"),
         (&[("10.0.0.5", "1"), ("192.168.1.5", "2")], &["-ip=192.168.1.5"], "192.168.1.5 2"),
         (&[("0.0.0.0", "1"), ("192.168.1.5", "2")], &["-ip=192.168.1.5"], "192.168.1.5 1"),
-        // Behind a translation of addresses none of them is that of -ip.
+        // Behind NAT, no binding has the -ip address.
         (&[("::", "1"), ("10.0.0.5", "2"), ("10.0.0.6", "3")], &["-ip=192.168.1.5"], "192.168.1.5 2"),
         (&[("127.0.0.1", "1")], &[], "127.0.0.1 1"),
         (&[("127.0.0.1", ""), ("", "2")], &[], "10.9.17.201 2"),
@@ -68,7 +69,7 @@ fn of_several_places_one_is_taken_that_others_reach() {
 }
 
 #[test]
-fn a_label_gives_the_address_if_it_holds_one() {
+fn a_label_sets_the_address_if_its_value_is_valid() {
     for (value, place) in [
         ("10.50.0.7", "10.50.0.7 8080"),
         ("10.50.0.7/24", "10.50.0.7 8080"),
@@ -84,23 +85,23 @@ fn a_label_gives_the_address_if_it_holds_one() {
     for value in ["10.50.0.700", "10.50.0.7:80", "node1..example", "a b", "/24", "a\nb", &"n".repeat(300)] {
         let mut container = container(&[("0.0.0.0", "8080")]);
         container.labels.insert("com.acme.ip".into(), value.into());
-        let words = registered(&container, &["-useIpFromLabel=com.acme.ip", "-ip=10.9.17.201"]);
-        assert!(words.starts_with("port 80: the label com.acme.ip") && words.len() < 250, "{words}");
-        assert!(!words.contains("-ip") && !words.contains('\n'), "{words}");
+        let message = registered(&container, &["-useIpFromLabel=com.acme.ip", "-ip=10.9.17.201"]);
+        assert!(message.starts_with("port 80: the label com.acme.ip") && message.len() < 250, "{message}");
+        assert!(!message.contains("-ip") && !message.contains('\n'), "{message}");
     }
 }
 
 #[test]
-fn a_port_without_an_address_is_told_with_what_helps() {
+fn a_port_without_an_address_is_reported_with_the_flag_to_set() {
     let container = container(&[("::", "8080")]);
-    assert!(registered(&container, &[]).ends_with("give one with -ip"));
+    assert!(registered(&container, &[]).ends_with("set it with -ip"));
     for arguments in [["-internal"].as_slice(), &["-internal", "-network=lan"]] {
-        let words = registered(&container, arguments);
-        assert!(words.contains("-useIpFromLabel") && !words.contains("-ip"), "{words}");
+        let message = registered(&container, arguments);
+        assert!(message.contains("-useIpFromLabel") && !message.contains("-ip"), "{message}");
     }
 }
 
-/// A container in one network, whose port 80 is exposed and not published.
+/// Returns a container in one network that exposes port 80 but does not publish it.
 fn exposed(mode: &str, network: &str, ip: &str) -> Container {
     let mut container = container(&[]);
     container.ports.clear();
@@ -110,7 +111,7 @@ fn exposed(mode: &str, network: &str, ip: &str) -> Container {
 }
 
 #[test]
-fn a_port_that_is_not_published_is_reached_where_the_network_is_the_outside_world() {
+fn an_unpublished_port_is_registered_if_its_network_is_externally_reachable() {
     let (host, lan) = (exposed("host", "host", ""), exposed("lan", "lan", "192.168.7.40"));
     let bridge = exposed("bridge", "bridge", "172.17.0.8");
     let unpublished = "port 80 not published on host";
@@ -123,7 +124,7 @@ fn a_port_that_is_not_published_is_reached_where_the_network_is_the_outside_worl
         (&bridge, &["-internal"], "172.17.0.8 80"),
     ] {
         assert_eq!(registered(container, arguments), place, "{} {arguments:?}", container.network_mode);
-        // The same for one that uses its network.
+        // A container that shares this container's network gets the same result.
         let mut guest = exposed(&format!("container:{}", container.id), "", "");
         guest.networks.clear();
         assert_eq!(registered_with(&guest, Owner::Known(container), arguments), place, "{arguments:?}");
@@ -131,16 +132,16 @@ fn a_port_that_is_not_published_is_reached_where_the_network_is_the_outside_worl
 }
 
 #[test]
-fn a_container_of_the_lan_is_known_by_its_network() {
+fn a_lan_container_is_detected_by_its_network() {
     for (mode, is_listed, in_lan, is_reached) in [
         ("lan", false, None, true),
-        // The network may be given by its ID.
+        // The network mode can be a network ID.
         ("4f0c", false, None, true),
         ("other", false, None, false),
-        // Podman calls every network a bridge, and lists the port.
+        // Podman reports every network mode as "bridge", and lists the port.
         ("bridge", true, None, false),
         ("bridge", true, Some(true), true),
-        // Docker describes an internal bridge as it does macvlan.
+        // In Docker, a container on an internal bridge looks the same as a container on macvlan.
         ("lan", false, Some(false), false),
     ] {
         let mut container = exposed(mode, "lan", "192.168.7.40");
@@ -155,20 +156,20 @@ fn a_container_of_the_lan_is_known_by_its_network() {
 }
 
 #[test]
-fn a_port_that_swarm_publishes_at_every_node_is_told_with_what_helps() {
+fn a_swarm_routing_mesh_port_is_reported_with_a_hint() {
     let mut task = exposed("default", "ingress", "10.0.0.7");
     task.ports.insert(Port::parse("80/tcp"), Vec::new());
     assert!(registered(&task, &[]).ends_with("mode=host"));
 }
 
 #[test]
-fn the_ports_of_a_pod_are_those_of_its_containers() {
+fn pod_ports_are_registered_for_the_members_and_not_the_infra_container() {
     let mut infra = container(&[("0.0.0.0", "8080")]);
     infra.name = "0123456789ab-infra".into();
     let member = exposed(&format!("container:{}", infra.id), "", "");
     assert_eq!(registered_with(&member, Owner::Known(&infra), &[]), "10.9.17.201 8080");
     assert!(registered(&infra, &[]).contains("pod"));
-    // Where the container that holds the network has another name.
+    // An infra container with a different name is detected by its image.
     for (name, image, is_infra) in [
         ("x", "localhost/podman-pause:4.3.1-0", true),
         ("k8s_POD_x", "registry.k8s.io/pause:3.10", true),

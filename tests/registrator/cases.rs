@@ -1,5 +1,5 @@
-//! `cases.json`: what gliderlabs/registrator does with 96 containers, as it was seen when it ran, and what a good tool
-//! does where that is a bug (`should`).
+//! The cases in `cases.json`, which records what gliderlabs/registrator ("the original") does with 96
+//! containers. Where that behavior is a bug, the field `should` describes the correct behavior.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use quorate::registrator::{
 };
 use serde_json::Value;
 
-/// The file, read once for each test.
+/// Parses `cases.json`.
 pub fn file() -> Value {
     serde_json::from_str(include_str!("cases.json")).unwrap()
 }
@@ -26,7 +26,7 @@ fn texts(value: &Value) -> Vec<String> {
     value.as_array().map(|all| all.iter().map(text).collect()).unwrap_or_default()
 }
 
-/// The settings of a command line, as the program reads it.
+/// Parses a command line into settings.
 pub fn settings<T: ToString>(arguments: &[T]) -> Settings {
     let arguments: Vec<String> = arguments.iter().map(T::to_string).collect();
     match cli::parse(&arguments, &|_| None) {
@@ -58,11 +58,11 @@ fn container(json: &Value, id: &str, extra_tags: &str) -> Container {
     }
 }
 
-/// What a case makes of its container: the services with the key and value of each.
+/// Returns the services of a case's container, each with its etcd key and value.
 fn run(case: &Value, arguments: &[String]) -> Vec<(Service, String, String)> {
     let settings = settings(arguments);
     let host = &case["host"];
-    // Like the program: an address of the loopback is none that others reach this host at.
+    // Like the registrator, ignore a loopback address, because other hosts cannot reach it.
     let address = host["resolves_to"].as_str().filter(|ip| !ip.starts_with("127."));
     let host = Host { name: text(&host["hostname"]), ip4: address.map(str::to_owned), ip6: None };
     let rendered = case["force_tags_rendered"].as_str();
@@ -92,7 +92,7 @@ fn arguments(case: &Value) -> Vec<String> {
     arguments
 }
 
-/// A service as the file and the program can both be read: the parts that the expectation states.
+/// Returns the expected and the actual service as JSON, limited to the fields that the case specifies.
 fn row(expected: &Value, found: &(Service, String, String)) -> (Value, Value) {
     let (service, key, value) = found;
     let mut all = serde_json::json!({
@@ -102,55 +102,58 @@ fn row(expected: &Value, found: &(Service, String, String)) -> (Value, Value) {
     });
     let mut expected = expected.clone();
     let stated = expected.as_object_mut().unwrap();
-    // What the original leaves to chance.
+    // This field lists the addresses that the original picks from at random.
     stated.remove("ip_any_of");
     all.as_object_mut().unwrap().retain(|field, _| stated.contains_key(field));
     (expected, all)
 }
 
-/// Cases whose `should` is told in words only, or is something else here: the keys with their values, or what was decided.
-fn in_words(name: &str) -> Option<&'static str> {
+/// Returns the expectation for a case whose `should` is prose only, or that Quorate resolves differently:
+/// either a list of `key=value` pairs or "as the original".
+fn override_for(name: &str) -> Option<&'static str> {
     Some(match name {
-        // The compose service or the container's name.
+        // The service is named after the Compose service or the container.
         "image-is-an-id" => "/registrator/web/host1:web:80=10.9.17.201:8080",
-        // "keep the ID", "drop-in default: same": the original's.
+        // `should` says "keep the ID" or "drop-in default: same".
         "sctp" | "specific-hostip-with-ip" | "ignore-one-port-keeps-suffix" => "as the original",
-        // No address that others reach: nothing is written. Without any at the start the program does not run at all.
+        // Without a reachable address, no key is written. The registrator exits if the host has no address at
+        // startup.
         "v6-only-binding-no-ip" | "hostname-resolves-to-loopback" | "hostname-unresolvable" => "",
-        // The program warns, and -host-name gives another; the name itself can't be asked for with the five calls.
+        // The registrator logs a warning, and -host-name overrides the name. None of the five Docker API
+        // calls that it uses returns the host's name.
         "registrator-in-bridge-mode" => "as the original",
-        // What a bridge hides is not reached from outside.
+        // An unpublished port on a bridge network is not reachable from outside the host.
         "container-network-ip-flag-ignored" | "container-network-api-1.52" => "",
         _ => return None,
     })
 }
 
 #[test]
-fn all_containers_become_the_services_of_the_original_or_better_ones() {
+fn services_match_the_original_except_for_its_bugs() {
     let file = file();
     let cases = file["cases"].as_array().unwrap();
     assert_eq!(cases.len(), 96);
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     let mut deviations = 0;
     for case in cases {
         let name = case["name"].as_str().unwrap();
         let found = run(case, &arguments(case));
         let deviates = !case["deviation"].is_null();
         deviations += usize::from(deviates);
-        let words = in_words(name);
-        let expected = match (&case["should_expect"], words) {
+        let overridden = override_for(name);
+        let expected = match (&case["should_expect"], overridden) {
             (Value::Array(better), None) => better,
             (_, Some(list)) if list != "as the original" => {
                 let keys: Vec<String> =
                     found.iter().map(|(_, key, value)| format!("{key}={value}")).collect();
                 if keys.join(" ") != list {
-                    wrong.push(format!("{name}: {keys:?} instead of {list:?}"));
+                    failures.push(format!("{name}: {keys:?} instead of {list:?}"));
                 }
                 continue;
             }
-            (_, words) => {
-                if deviates && words.is_none() {
-                    wrong.push(format!("{name}: {} is not decided", case["should"]));
+            (_, overridden) => {
+                if deviates && overridden.is_none() {
+                    failures.push(format!("{name}: no expectation for the deviation {}", case["should"]));
                 }
                 case["expect"].as_array().unwrap()
             }
@@ -159,19 +162,19 @@ fn all_containers_become_the_services_of_the_original_or_better_ones() {
         for one in expected {
             let at = left.iter().position(|found| found.0.id == text(&one["id"]));
             let Some(at) = at else {
-                wrong.push(format!("{name}: {} is missing, there is {left:?}", one["id"]));
+                failures.push(format!("{name}: {} is missing, found {left:?}", one["id"]));
                 continue;
             };
-            let (expected, is) = row(one, left.remove(at));
-            if expected != is {
-                wrong.push(format!("{name}:\n  should be {expected}\n  but is    {is}"));
+            let (expected, actual) = row(one, left.remove(at));
+            if expected != actual {
+                failures.push(format!("{name}:\n  expected {expected}\n  actual   {actual}"));
             }
         }
         if !left.is_empty() {
-            wrong.push(format!("{name}: too many: {left:?}"));
+            failures.push(format!("{name}: unexpected services: {left:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{} of 96:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(failures.is_empty(), "{} failures in 96 cases:\n{}", failures.len(), failures.join("\n"));
     assert!(deviations > 20, "only {deviations} cases deviate");
 }
 
@@ -190,10 +193,11 @@ fn tags_are_split_in_the_order_of_the_original() {
     }
 }
 
-/// The original's clean-up knows its own entries by this pattern. Here a key is the host's when its last part begins
-/// with the host's name and a colon: all that match do, and the lease tells the rest.
+/// The original's cleanup identifies its own entries by a pattern. In Quorate, a key belongs to a host if its
+/// last component starts with the host name and a colon, which holds for every ID that matches the pattern.
+/// Other keys are identified by their lease.
 #[test]
-fn ids_that_name_a_host_are_known_as_that_hosts() {
+fn ids_with_a_host_name_belong_to_that_host() {
     let file = file();
     let vectors = file["cleanup_id_pattern"]["vectors"].as_array().unwrap();
     assert_eq!(vectors.len(), 9);
@@ -210,7 +214,7 @@ fn ids_that_name_a_host_are_known_as_that_hosts() {
 }
 
 #[test]
-fn the_formats_of_the_original_are_written_as_it_wrote_them() {
+fn output_formats_are_compatible_with_the_original() {
     let file = file();
     let service = Service {
         name: "web".into(),
@@ -237,7 +241,7 @@ fn the_formats_of_the_original_are_written_as_it_wrote_them() {
     assert_eq!(written(&[&uri]), (key, value));
     let (uri, key, _) = original("skydns2://");
     let (found, record) = written(&[&uri]);
-    // An ID has to be one label of a DNS name, and the TTL has to be said when there is a lease.
+    // The ID must be a single DNS label, and the record needs an explicit TTL when the key has a lease.
     assert_eq!(found, key.replace(':', "-"));
     assert_eq!(record, r#"{"host":"10.9.17.201","port":8080,"ttl":30}"#);
     let (found, value) = written(&["-format", "grpc", "etcd://h/grpc"]);

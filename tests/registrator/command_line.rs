@@ -1,4 +1,4 @@
-//! The command line: the original's cases, and what is new.
+//! Command line parsing: the cases of gliderlabs/registrator, and Quorate's additions.
 
 use std::time::Duration;
 
@@ -24,36 +24,36 @@ fn settings(arguments: &[&str], environment: &[(&str, &str)]) -> Settings {
 }
 
 #[test]
-fn command_lines_end_as_those_of_the_original() {
+fn exit_codes_and_errors_match_the_original() {
     let file = cases::file();
     let all = file["cli"].as_array().unwrap();
     assert_eq!(all.len(), 17);
     for case in all {
         let arguments: Vec<&str> =
             case["args"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
-        let asked = parse(&arguments, &[]);
+        let parsed = parse(&arguments, &[]);
         if let [only] = arguments.as_slice()
             && *only == "--version"
         {
-            assert!(matches!(asked, Ok(Asked::Version)), "{case}");
+            assert!(matches!(parsed, Ok(Asked::Version)), "{case}");
             continue;
         }
-        // What deviates runs here: a list of endpoints, and credentials in the URI.
+        // Quorate accepts both deviations: a list of endpoints, and credentials in the URI.
         let exit = case["exit"].as_u64().filter(|_| case["deviation"].is_null());
-        match (exit, asked) {
+        match (exit, parsed) {
             (None, Ok(Asked::Run(_))) => {}
             (Some(code), Err(refusal)) => {
                 assert_eq!(u64::from(refusal.code), code, "{case}");
-                let words = case["err"].as_str().unwrap().replace("\\n", "\n");
-                assert!(refusal.message.starts_with(&words), "{case}: {}", refusal.message);
+                let message = case["err"].as_str().unwrap().replace("\\n", "\n");
+                assert!(refusal.message.starts_with(&message), "{case}: {}", refusal.message);
             }
-            (_, asked) => panic!("{case}: {asked:?}"),
+            (_, parsed) => panic!("{case}: {parsed:?}"),
         }
     }
 }
 
 #[test]
-fn flags_are_read_as_go_reads_them() {
+fn flags_are_parsed_like_go_flags() {
     for arguments in [
         ["-ip=10.9.17.201"].as_slice(),
         &["--ip=10.9.17.201"],
@@ -80,7 +80,7 @@ fn flags_are_read_as_go_reads_them() {
         assert_eq!(found.lease_ttl, Some(seconds), "{value}");
         assert_eq!(found.refresh, Duration::from_secs(10), "{value}");
     }
-    for (arguments, words) in [
+    for (arguments, message) in [
         (["-internal", "false", "etcd://h/p"].as_slice(), "Extra unparsed arguments:\n  etcd://h/p"),
         (&["-internal=maybe", "etcd://h/p"], "invalid boolean value \"maybe\" for -internal: parse error"),
         (&["-ttl=1_", "etcd://h/p"], "invalid value \"1_\" for flag -ttl: parse error"),
@@ -92,14 +92,14 @@ fn flags_are_read_as_go_reads_them() {
     ] {
         let refusal = parse(arguments, &[]).unwrap_err();
         assert_eq!(refusal.code, 2, "{arguments:?}");
-        assert!(refusal.message.starts_with(words), "{arguments:?}: {}", refusal.message);
+        assert!(refusal.message.starts_with(message), "{arguments:?}: {}", refusal.message);
         assert!(refusal.message.contains("-retry-interval int"), "{}", refusal.message);
     }
     assert_eq!(parse(&["-h"], &[]).unwrap_err().code, 0);
 }
 
 #[test]
-fn what_a_file_of_variables_leaves_around_a_value_is_no_part_of_it() {
+fn whitespace_from_an_env_file_is_trimmed() {
     let uri = "etcd://h:2379/registrator\r";
     let found =
         settings(&["-ip=10.9.17.201\r", "-host-name= host1 ", uri], &[("ETCD_ENDPOINTS", "a:1,b:1\r")]);
@@ -116,7 +116,7 @@ fn what_a_file_of_variables_leaves_around_a_value_is_no_part_of_it() {
 }
 
 #[test]
-fn a_lease_is_left_out_only_when_that_is_said() {
+fn a_lease_is_used_unless_the_ttl_is_0() {
     assert_eq!(settings(&["etcd://h/p"], &[]).lease_ttl, Some(30));
     assert_eq!(settings(&["-ttl", "0", "etcd://h/p"], &[]).lease_ttl, None);
     assert_eq!(settings(&["-lease-ttl=0", "etcd://h/p"], &[]).lease_ttl, None);
@@ -125,7 +125,7 @@ fn a_lease_is_left_out_only_when_that_is_said() {
 }
 
 #[test]
-fn etcd_is_found_by_uri_and_environment() {
+fn etcd_settings_come_from_the_uri_and_the_environment() {
     let of = |uri: &str, environment: &[(&str, &str)]| settings(&[uri], environment).etcd;
     assert_eq!(of("etcd://10.9.17.201:2379/registrator", &[]).endpoints, ["http://10.9.17.201:2379"]);
     assert_eq!(of("etcd://a,b:23790/p", &[]).endpoints, ["http://a:2379", "http://b:23790"]);
@@ -147,7 +147,7 @@ fn etcd_is_found_by_uri_and_environment() {
 }
 
 #[test]
-fn a_password_that_would_be_taken_for_the_prefix_is_refused_and_not_shown() {
+fn a_password_with_unescaped_delimiters_is_rejected_and_not_printed() {
     for uri in [
         "etcd://me:Zm9/Yg==@10.0.0.1:2379/registrator",
         "etcd://me:Zm9?Yg==@10.0.0.1:2379/registrator",
@@ -167,7 +167,7 @@ fn a_password_that_would_be_taken_for_the_prefix_is_refused_and_not_shown() {
 }
 
 #[test]
-fn backends_that_are_not_here_say_what_to_use() {
+fn unsupported_backends_suggest_an_alternative() {
     let etcd = [
         "consul",
         "consul-unix",
@@ -188,7 +188,7 @@ fn backends_that_are_not_here_say_what_to_use() {
 }
 
 #[test]
-fn certificates_for_the_engine_are_where_the_docker_command_has_them() {
+fn docker_certificates_are_found_like_in_the_docker_cli() {
     let of = |environment: &[(&str, &str)]| settings(&["etcd://h/p"], environment).docker;
     let home = ("HOME", "/home/me");
     assert!(!of(&[home, ("DOCKER_CERT_PATH", "/certs")]).tls);
@@ -201,7 +201,7 @@ fn certificates_for_the_engine_are_where_the_docker_command_has_them() {
 }
 
 #[test]
-fn several_outputs_have_prefixes_of_their_own() {
+fn each_output_needs_its_own_prefix() {
     let found = settings(
         &["-output", "skydns=/skydns/local/cluster", "-output=grpc=grpc", "etcd://h/registrator/"],
         &[],

@@ -1,4 +1,4 @@
-//! Values read by those they are written for: a real CoreDNS, and the resolver of etcd's Go client.
+//! Real consumers of the registrator's keys: CoreDNS, and the gRPC resolver of etcd's Go client.
 
 use std::{
     net::UdpSocket,
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// A program of the cache where `make test` and people keep them, or of PATH.
+/// Finds a binary in `~/.cache/quorate/bin`, on `PATH`, or in `/usr/local/go/bin`.
 fn find(name: &str) -> Option<PathBuf> {
     let cached = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin").join(name);
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -29,10 +29,10 @@ fn find(name: &str) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-/// Ends a process with the test.
-struct Ended(Child);
+/// A child process that is killed on drop.
+struct KillOnDrop(Child);
 
-impl Drop for Ended {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -42,8 +42,8 @@ impl Drop for Ended {
 const A: u16 = 1;
 const SRV: u16 = 33;
 
-/// The answers to a question, as their types and data; nothing while the server does not answer.
-fn ask(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
+/// Sends a DNS query. Returns the type and data of each record, or `None` if the server does not respond.
+fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
     let mut question = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         question.push(label.len() as u8);
@@ -60,7 +60,7 @@ fn ask(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
     let mut at = question.len();
     let mut found = Vec::new();
     for _ in 0..count {
-        // The name: labels up to a zero, or a pointer of two bytes.
+        // Skip the name, which ends with a zero byte or a two-byte pointer.
         while answer[at] != 0 && answer[at] < 0xc0 {
             at += 1 + usize::from(answer[at]);
         }
@@ -76,10 +76,10 @@ fn ask(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn coredns_answers_with_addresses_and_ports() {
     let coredns = find("coredns").expect("this test needs coredns");
-    let mut stage = Stage::set().await;
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("web2", 8081).env("SERVICE_NAME=Team/Shop_Front"));
-    // Plain keys beside the records: they must not stand where CoreDNS looks.
+    // The plain keys are written too, and must stay outside the prefix that CoreDNS reads.
     stage.start(&["-output", "skydns=/skydns/local/cluster"]).await;
     let port = free_port();
     let file = stage.etcd.folder.path().join("Corefile");
@@ -95,29 +95,29 @@ async fn coredns_answers_with_addresses_and_ports() {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let _coredns = Ended(child);
-    let asked = async |name: &'static str, kind: u16| {
-        tokio::task::spawn_blocking(move || ask(port, name, kind).unwrap_or_default()).await.unwrap()
+    let _coredns = KillOnDrop(child);
+    let lookup = async |name: &'static str, kind: u16| {
+        tokio::task::spawn_blocking(move || query(port, name, kind).unwrap_or_default()).await.unwrap()
     };
-    let there = async || asked("web.cluster.local", A).await == [(A, vec![10, 9, 17, 201])];
-    eventually("an address", there).await;
-    let srv = asked("web.cluster.local", SRV).await;
+    let resolves = async || lookup("web.cluster.local", A).await == [(A, vec![10, 9, 17, 201])];
+    eventually("the A record exists", resolves).await;
+    let srv = lookup("web.cluster.local", SRV).await;
     assert_eq!(srv.len(), 1, "{srv:?}");
     let (kind, data) = &srv[0];
     // Priority 10, weight 100, port 8080.
     assert_eq!((*kind, &data[..6]), (SRV, [0, 10, 0, 100, 0x1f, 0x90].as_slice()));
     assert!(data[6..].windows(12).any(|part| part == b"host1-web-80"), "{data:?}");
-    let srv = asked("team-shop-front.cluster.local", SRV).await;
+    let srv = lookup("team-shop-front.cluster.local", SRV).await;
     assert_eq!(srv[0].1[4..6], 8081_u16.to_be_bytes());
     stage.engine.die(&id_of("web"), 0);
-    eventually("no address", async || asked("web.cluster.local", A).await.is_empty()).await;
+    eventually("the A record is removed", async || lookup("web.cluster.local", A).await.is_empty()).await;
     assert_eq!(stage.keys().await.len(), 1, "{PREFIX}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     let go = find("go").expect("this test needs go");
-    let mut stage = Stage::set().await;
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("a", 8080));
     stage.engine.put(&Run::new("b", 8081).env("SERVICE_REGION=eu"));
     stage.start(&["-output", "grpc=grpc"]).await;
@@ -127,12 +127,12 @@ async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     build.args(["build", "-o"]).arg(&program).arg(".").current_dir(source);
     let built = tokio::task::spawn_blocking(move || build.output().unwrap()).await.unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    let mut ask = Command::new(program);
-    ask.args([&stage.etcd.members[0].client_url, "etcd:///grpc/web", "2"]);
-    let found = tokio::task::spawn_blocking(move || ask.output().unwrap()).await.unwrap();
+    let mut query = Command::new(program);
+    query.args([&stage.etcd.members[0].client_url, "etcd:///grpc/web", "2"]);
+    let found = tokio::task::spawn_blocking(move || query.output().unwrap()).await.unwrap();
     let text = String::from_utf8_lossy(&found.stdout);
-    let wanted = "10.9.17.201:8080\n10.9.17.201:8081\n\
+    let expected = "10.9.17.201:8080\n10.9.17.201:8081\n\
                   grpc/web/host1:a:80 10.9.17.201:8080 <nil>\n\
                   grpc/web/host1:b:80 10.9.17.201:8081 map[region:eu]\n";
-    assert_eq!(text, wanted, "{}", String::from_utf8_lossy(&found.stderr));
+    assert_eq!(text, expected, "{}", String::from_utf8_lossy(&found.stderr));
 }

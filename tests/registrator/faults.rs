@@ -1,4 +1,4 @@
-//! What goes wrong around it: streams that break, etcd that goes away, leases that end, the process that is killed.
+//! Failures: broken event streams, etcd outages, lost leases, and a killed registrator.
 
 use std::{
     sync::atomic::Ordering,
@@ -30,15 +30,15 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_that_break_and_600_missed_events_cost_no_storm() {
-    let mut stage = Stage::set().await;
+async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
+    let mut stage = Stage::new().await;
     for number in 0..300 {
         stage.engine.put(&Run::new(&format!("old{number}"), 8000));
     }
     stage.start(&[]).await;
-    eventually("all are there", async || stage.keys().await.len() == 300).await;
+    eventually("all keys are registered", async || stage.keys().await.len() == 300).await;
     for round in 0..2 {
-        // 300 ends and 300 starts that nobody hears of.
+        // 300 containers exit and 300 start without any event.
         stage.engine.silent.store(true, Ordering::Relaxed);
         for number in 0..300 {
             stage.engine.die(&id_of(&format!("{}{number}", ["old", "new"][round])), 0);
@@ -46,25 +46,25 @@ async fn streams_that_break_and_600_missed_events_cost_no_storm() {
         }
         stage.engine.silent.store(false, Ordering::Relaxed);
         if round == 0 {
-            stage.engine.cut()
+            stage.engine.close_streams()
         } else {
-            stage.engine.reset()
+            stage.engine.abort_streams()
         }
-        let wanted = format!(":{}0:80", ["new", "newer"][round]);
+        let suffix = format!(":{}0:80", ["new", "newer"][round]);
         let there = async || {
             let keys = stage.keys().await;
-            keys.len() == 300 && keys.iter().any(|key| key.ends_with(&wanted))
+            keys.len() == 300 && keys.iter().any(|key| key.ends_with(&suffix))
         };
-        let took = eventually("the set is right", there).await;
-        println!("600 missed events, round {round}: right after {} ms", took.as_millis());
+        let took = eventually("the keys are in sync", there).await;
+        println!("600 missed events, round {round}: in sync after {} ms", took.as_millis());
     }
     let streams = stage.engine.streams();
     assert!(streams <= 4, "{streams} streams were opened");
-    // A stream that is cut again and again is opened with pauses.
+    // The registrator backs off if the stream breaks repeatedly.
     let before = stage.engine.streams();
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(3) {
-        stage.engine.reset();
+        stage.engine.abort_streams();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let opened = stage.engine.streams() - before;
@@ -73,13 +73,13 @@ async fn streams_that_break_and_600_missed_events_cost_no_storm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcd_away_costs_nothing_but_time() {
-    let mut stage = Stage::set().await;
+async fn keys_are_synced_after_an_etcd_outage() {
+    let mut stage = Stage::new().await;
     for number in 0..10 {
         stage.engine.put(&Run::new(&format!("old{number}"), 8000));
     }
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
-    eventually("all are there", async || stage.keys().await.len() == 10).await;
+    eventually("all keys are registered", async || stage.keys().await.len() == 10).await;
     stage.etcd.members[0].kill();
     for number in 0..10 {
         stage.engine.die(&id_of(&format!("old{number}")), 0);
@@ -90,16 +90,16 @@ async fn etcd_away_costs_nothing_but_time() {
     stage.etcd.members[0].restart();
     stage.etcd.members[0].wait_ready();
     let back = Instant::now();
-    let right = async || {
+    let in_sync = async || {
         let keys = stage.keys().await;
         keys.len() == 10 && keys.iter().all(|key| key.contains(":new"))
     };
-    eventually("the set is right", right).await;
-    println!("etcd back after 8 s: right {} ms after it was ready", back.elapsed().as_millis());
+    eventually("the keys are in sync", in_sync).await;
+    println!("8 s etcd outage: in sync {} ms after etcd was ready", back.elapsed().as_millis());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_killed_is_no_more_than_a_pause() {
+async fn registration_continues_after_an_etcd_member_is_killed() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 3, &[]);
     let urls: Vec<String> = etcd.members.iter().map(|one| one.client_url.clone()).collect();
     let mut stage = Stage::with(etcd).await;
@@ -108,13 +108,14 @@ async fn a_leader_that_is_killed_is_no_more_than_a_pause() {
     let program = stage.spawn(&["-ttl=10", "-ttl-refresh=1"], &[("ETCD_ENDPOINTS", &endpoints)]);
     stage.program = Some(program);
     stage.expect(&["web"]).await;
-    // The first endpoint is the one that is used, leader or not; both kinds of loss happen in the rounds.
-    for (round, (lost, asked)) in [(0, 1), (1, 2), (2, 0)].into_iter().enumerate() {
+    // The registrator uses the first endpoint whether or not it is the leader. The rounds cover the loss of
+    // both a leader and a follower.
+    for (round, (lost, survivor)) in [(0, 1), (1, 2), (2, 0)].into_iter().enumerate() {
         stage.etcd.members[lost].kill();
-        stage.registry = Registry::connect(&urls[asked]).await;
+        stage.registry = Registry::connect(&urls[survivor]).await;
         let name = format!("after{round}");
         stage.engine.run(&Run::new(&name, 8080));
-        let took = eventually("a new key", async || {
+        let took = eventually("the new key is registered", async || {
             let options = etcd_client::GetOptions::new().with_serializable();
             let found = stage.registry.client.kv_client().get(key(&name), Some(options)).await;
             found.is_ok_and(|found| !found.kvs().is_empty())
@@ -128,36 +129,36 @@ async fn a_leader_that_is_killed_is_no_more_than_a_pause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_is_revoked_is_made_anew() {
-    let mut stage = Stage::set().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
+async fn a_revoked_lease_is_recreated() {
+    let mut stage = Stage::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
     let lease = stage.registry.lease_of(&key("web")).await;
     stage.registry.client.lease_client().revoke(lease).await.unwrap();
     stage.expect(&["web"]).await;
-    // Found by a write, too, before the next sign of life is due.
+    // A write also detects the lost lease, before the next renewal is due.
     let lease = stage.registry.lease_of(&key("web")).await;
     stage.registry.client.lease_client().revoke(lease).await.unwrap();
     stage.engine.run(&Run::new("new", 8081));
     stage.expect(&["new", "web"]).await;
-    assert!(stage.program().log().contains("the lease of this host is gone"));
+    assert!(stage.program().log().contains("this host's lease expired or was revoked"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_and_started_again_no_key_is_ever_absent() {
-    let mut stage = Stage::set().await;
+async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
+    let mut stage = Stage::new().await;
     for number in 0..50 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
     stage.engine.put(&Run::new("own", 8000).label("SERVICE_ID", "own-id"));
     stage.start(&["-ttl=8", "-ttl-refresh=1"]).await;
-    eventually("all are there", async || stage.keys().await.len() == 51).await;
+    eventually("all keys are registered", async || stage.keys().await.len() == 51).await;
     let watcher = stage.registry.watch(PREFIX).await;
     stage.program().kill();
     stage.engine.die(&id_of("c7"), 0);
     tokio::time::sleep(Duration::from_secs(2)).await;
-    // The lease that is there is kept alive as it needs, whatever one is asked for.
+    // The existing lease is renewed often enough for its own TTL, regardless of the new flags.
     stage.start(&["-ttl=300", "-ttl-refresh=100"]).await;
-    eventually("the stopped one goes", async || stage.keys().await.len() == 50).await;
-    // Longer than the lease of the first life, which lives on.
+    eventually("the stopped container's key is removed", async || stage.keys().await.len() == 50).await;
+    // Wait longer than the TTL of the first process's lease, which is still in use.
     tokio::time::sleep(Duration::from_secs(9)).await;
     let changes = watcher.changes();
     assert_eq!(changes.len(), 1, "{changes:?}");
@@ -165,61 +166,62 @@ async fn killed_and_started_again_no_key_is_ever_absent() {
     let lease = stage.registry.lease_of(&key("c8")).await;
     let granted = stage.registry.client.lease_client().time_to_live(lease, None).await.unwrap().granted_ttl();
     assert_eq!(granted, 8);
-    // Killed, and not started again: gone with the lease.
+    // Without a restart, the keys expire with the lease.
     stage.program().kill();
-    eventually("all are gone", async || stage.keys().await.is_empty()).await;
+    eventually("all keys expire", async || stage.keys().await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_it_writes_nothing() {
-    let mut stage = Stage::set().await;
+async fn an_idle_registrator_writes_nothing() {
+    let mut stage = Stage::new().await;
     for number in 0..100 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
     stage.start(&["-ttl=6", "-ttl-refresh=1", "-resync=1"]).await;
-    eventually("all are there", async || stage.keys().await.len() == 100).await;
-    // Ten passes and ten signs of life: as many as in ten minutes with the usual times.
-    let (revision, inspected) = (stage.registry.revision().await, stage.engine.asked()["inspect"]);
-    let listed = stage.engine.asked()["list"];
-    eventually("ten more passes", async || stage.engine.asked()["list"] >= listed + 10).await;
+    eventually("all keys are registered", async || stage.keys().await.len() == 100).await;
+    // Ten full syncs and ten lease renewals stand in for ten minutes at the default intervals.
+    let (revision, inspected) = (stage.registry.revision().await, stage.engine.requests()["inspect"]);
+    let listed = stage.engine.requests()["list"];
+    eventually("ten more full syncs", async || stage.engine.requests()["list"] >= listed + 10).await;
     assert_eq!(stage.registry.revision().await, revision);
-    let asked = stage.engine.asked();
-    assert!(asked["inspect"] <= inspected + 100, "nothing changed, and {asked:?} were asked");
+    let requests = stage.engine.requests();
+    assert!(requests["inspect"] <= inspected + 100, "too many requests while idle: {requests:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_registrators_for_one_host_are_told_and_the_first_to_end_leaves_the_keys() {
-    let stage = Stage::set().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
+async fn duplicate_registrators_are_reported_and_the_first_to_exit_leaves_the_keys() {
+    let stage = Stage::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
     let twin = stage.spawn(&["-ttl=6", "-ttl-refresh=1"], &[]);
-    let words = "another registrator runs for this host";
-    eventually("the first says so", async || stage.program.as_ref().unwrap().log().contains(words)).await;
-    eventually("the second says so", async || twin.log().contains(words)).await;
+    let message = "another registrator is running for this host";
+    let reported = async || stage.program.as_ref().unwrap().log().contains(message);
+    eventually("the first registrator reports the duplicate", reported).await;
+    eventually("the second registrator reports the duplicate", async || twin.log().contains(message)).await;
     let watcher = stage.registry.watch(PREFIX).await;
-    // Whoever signed last goes on; the other one leaves without taking the keys along.
-    let sign = "quorate/registrator/";
-    let before = stage.registry.all(sign).await;
-    eventually("the other one signs", async || stage.registry.all(sign).await != before).await;
+    // The registrator that wrote the marker last continues, and the other exits without removing the keys.
+    let markers = "quorate/registrator/";
+    let before = stage.registry.all(markers).await;
+    eventually("the marker is overwritten", async || stage.registry.all(markers).await != before).await;
     drop(twin);
     stage.expect(&["web"]).await;
     assert!(watcher.changes().is_empty(), "{:?}", watcher.changes());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_etcd_still_loses_keys_of_what_ended_and_gets_the_rest_later() {
+async fn a_full_etcd_delays_new_keys_but_not_removals() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &["--quota-backend-bytes=200000"]);
     let stage = Stage::with(etcd).await.serving(&["web"], &[]).await;
     let filler = "x".repeat(20_000);
     let full = async || stage.registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
     eventually("etcd is full", full).await;
     stage.engine.run(&Run::new("late", 8081));
-    eventually("it says so", async || {
+    eventually("the error is logged", async || {
         stage.program.as_ref().unwrap().log().contains("database space exceeded")
     })
     .await;
     stage.engine.die(&id_of("web"), 0);
     stage.expect(&[]).await;
     let revision = stage.registry.revision().await;
-    // Otherwise it is answered before there is anything to defragment.
+    // A compaction that is not physical returns before there is anything to defragment.
     let options = etcd_client::CompactionOptions::new().with_physical();
     stage.registry.client.kv_client().compact(revision, Some(options)).await.unwrap();
     stage.registry.client.maintenance_client().defragment().await.unwrap();
@@ -238,7 +240,7 @@ async fn a_full_etcd_still_loses_keys_of_what_ended_and_gets_the_rest_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_expired_is_renewed_and_a_user_with_few_rights_is_enough() {
+async fn an_expired_token_is_renewed_and_prefix_permissions_are_enough() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &["--auth-token-ttl=1"]);
     let url = etcd.members[0].client_url.clone();
     let mut stage = Stage::with(etcd).await;
@@ -260,19 +262,19 @@ async fn a_token_that_expired_is_renewed_and_a_user_with_few_rights_is_enough() 
         let registry = Registry::login(&url, "root", "se:cret").await;
         registry.value(&key(name)).await.is_some() && stage.program.is_some()
     };
-    eventually("the first key", async || there(&stage, "web").await).await;
-    // Longer than a token lives, and nothing is asked meanwhile that would renew it.
+    eventually("the first key is registered", async || there(&stage, "web").await).await;
+    // Let the token expire. No request refreshes it during this time.
     tokio::time::sleep(Duration::from_secs(4)).await;
     stage.engine.run(&Run::new("late", 8081));
-    eventually("the late key", async || there(&stage, "late").await).await;
+    eventually("the second key is registered", async || there(&stage, "late").await).await;
     let log = stage.program().log();
     assert!(!log.contains("se:cret"), "{log}");
-    assert!(log.contains("two registrators for one host will not be noticed"), "{log}");
+    assert!(log.contains("cannot detect duplicate registrators"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_etcd_that_hangs_holds_nobody_up() {
-    let mut stage = Stage::set().await.serving(&["web"], &[]).await;
+async fn a_hung_etcd_blocks_neither_later_syncs_nor_shutdown() {
+    let mut stage = Stage::new().await.serving(&["web"], &[]).await;
     stage.etcd.members[0].freeze();
     stage.engine.run(&Run::new("late", 8081));
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -285,15 +287,15 @@ async fn an_etcd_that_hangs_holds_nobody_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_tells_how_it_is() {
+async fn probes_metrics_and_json_logs_report_the_state() {
     let address = format!("127.0.0.1:{}", free_port());
     let arguments = ["-listen", &address, "-log-format=json"];
-    let mut stage = Stage::set().await.serving(&["web"], &arguments).await;
+    let mut stage = Stage::new().await.serving(&["web"], &arguments).await;
     let status = async |path: &str| {
         let url = format!("http://{address}/{path}");
         tokio::task::spawn_blocking(move || crate::common::etcd::http_status(&url)).await.unwrap()
     };
-    eventually("it is ready", async || status("readyz").await == Some(200)).await;
+    eventually("the registrator is ready", async || status("readyz").await == Some(200)).await;
     assert_eq!(status("healthz").await, Some(200));
     let text = quorate::etcd::http::Http::new()
         .get(&format!("http://{address}/metrics"), HANG_TIMEOUT)
@@ -307,18 +309,18 @@ async fn it_tells_how_it_is() {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
     stage.engine.stop();
-    eventually("it is not ready", async || status("readyz").await == Some(503)).await;
+    eventually("the registrator is not ready", async || status("readyz").await == Some(503)).await;
     let log = stage.program().log();
     assert!(log.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_writes_nothing_and_says_what_it_would() {
-    let stage = Stage::set().await;
+async fn a_dry_run_prints_the_keys_and_writes_nothing() {
+    let stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080));
-    // One that can't be inspected costs its own keys only, as it does without the flag.
+    // As in a normal run, a container that cannot be inspected does not affect the other containers' keys.
     stage.engine.put(&Run::new("db", 8081));
-    stage.engine.spoil(&id_of("db"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("db"), Some(Broken::Fails));
     let mut program = stage.spawn(&["-dry-run", "-output", "skydns=/skydns/local/cluster"], &[]);
     assert!(program.wait().success(), "{}", program.log());
     let log = program.log();
@@ -333,7 +335,7 @@ async fn a_dry_run_writes_nothing_and_says_what_it_would() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcd_is_spoken_to_with_tls_and_only_if_its_certificate_is_known() {
+async fn tls_to_etcd_requires_trusted_certificates() {
     let binary = binary(Minor::V3_6);
     let folder = tempfile::Builder::new().prefix("quorate-test-").tempdir().unwrap();
     let at = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
@@ -365,7 +367,8 @@ async fn etcd_is_spoken_to_with_tls_and_only_if_its_certificate_is_known() {
     let known = [endpoints, ("ETCD_CA_CERT_FILE", &ca), ("ETCD_CERT_FILE", &cert), ("ETCD_KEY_FILE", &key)];
     stage.program = Some(stage.spawn(&[], &known));
     stage.expect(&["web"]).await;
-    // Without the CA nobody is trusted, and without a certificate etcd trusts nobody.
+    // Without the CA, the registrator rejects etcd. Without a client certificate, etcd rejects the
+    // registrator.
     for known in [known[..1].to_vec(), known[..2].to_vec(), vec![endpoints, ("ETCD_CA_CERT_FILE", &key)]] {
         let mut stranger = stage.spawn(&[], &known);
         assert_eq!(stranger.wait().code(), Some(1), "{}", stranger.log());
@@ -373,19 +376,19 @@ async fn etcd_is_spoken_to_with_tls_and_only_if_its_certificate_is_known() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_level_of_the_log_tells_the_variables_of_containers() {
-    let mut stage = Stage::set().await;
+async fn container_environment_is_not_logged_at_any_level() {
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080).env("SERVICE_TOKEN=hidden-word"));
     let filter = ("RUST_LOG", "trace,bollard=trace");
     stage.program = Some(stage.spawn(&[], &[filter]));
     stage.expect(&["web"]).await;
-    // What can't be read is not quoted either.
+    // A response that cannot be parsed is not quoted either.
     stage.engine.put(&Run::new("odd", 8081));
-    stage.engine.spoil(&id_of("odd"), Some(Broken::BreaksOff));
-    stage.engine.say("start", &id_of("odd"), &[]);
-    let told = async || stage.program.as_ref().unwrap().log().contains("can't be read");
-    eventually("it says so", told).await;
+    stage.engine.fail_inspect(&id_of("odd"), Some(Broken::Truncated));
+    stage.engine.emit("start", &id_of("odd"), &[]);
+    let logged = async || stage.program.as_ref().unwrap().log().contains("cannot parse the response");
+    eventually("the parse error is logged", logged).await;
     let log = stage.program().log();
-    assert!(log.contains("DEBUG") && log.contains("TRACE"), "the filter is not in force");
+    assert!(log.contains("DEBUG") && log.contains("TRACE"), "RUST_LOG has no effect");
     assert!(!log.contains("hidden-word"));
 }

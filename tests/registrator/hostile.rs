@@ -1,4 +1,4 @@
-//! Names, IDs and labels that somebody chose to do harm: a key inside the prefix, or none.
+//! Malicious names, IDs and labels, which must result in a key inside the prefix or in no key.
 
 use proptest::prelude::*;
 use quorate::registrator::{
@@ -39,7 +39,7 @@ fn keys(labels: &[(&str, &str)]) -> Result<Vec<String>, Vec<String>> {
 }
 
 #[test]
-fn names_and_ids_are_cleaned_as_the_v2_api_did_and_never_leave_the_prefix() {
+fn names_and_ids_are_normalized_like_in_the_v2_api_and_never_leave_the_prefix() {
     let name = |name: &str| keys(&[("SERVICE_NAME", name)]).map(|all| all.join(" "));
     for (given, key) in [
         ("a//b", "/registrator/a/b/host1:c:80"),
@@ -67,13 +67,13 @@ fn names_and_ids_are_cleaned_as_the_v2_api_did_and_never_leave_the_prefix() {
         id("."),
         id(".."),
     ] {
-        let words = refused.unwrap_err().join(" ");
-        assert!(words.len() < 300, "{words}");
+        let message = refused.unwrap_err().join(" ");
+        assert!(message.len() < 300, "{message}");
     }
 }
 
 #[test]
-fn two_containers_with_one_key_are_told_and_the_first_has_it() {
+fn a_duplicate_key_is_reported_and_the_oldest_container_keeps_it() {
     let mut known = Known::new(frame(vec![output(Format::Plain, "registrator")]));
     for (id, began) in [("bbbbbbbbbbbb", "2026-01-01"), ("aaaaaaaaaaaa", "2026-01-02")] {
         let mut one = container(id, &[("SERVICE_ID", "same")]);
@@ -88,8 +88,9 @@ fn two_containers_with_one_key_are_told_and_the_first_has_it() {
 }
 
 #[test]
-fn numbers_that_stand_for_texts_stay_the_same_for_ever() {
-    // Keys in etcd and the ID of the lease are made of them: another value would orphan what an older version wrote.
+fn digests_are_stable() {
+    // Keys and the lease ID are derived from digests. A different digest would orphan the keys that an
+    // earlier release wrote.
     assert_eq!(digest(""), 0xf52a_15e9_a9b5_e89b);
     assert_eq!(digest("plain:/registrator/:host1"), digest("plain:/registrator/:host1"));
     assert_ne!(digest("host1:a:80"), digest("host1:a:81"));
@@ -133,7 +134,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_label_leads_out_of_a_prefix(
+    fn no_label_escapes_the_prefix(
         labels in proptest::collection::btree_map(hostile_key(), hostile_text(), 0..6),
         env in proptest::collection::vec((hostile_key(), hostile_text()), 0..4),
         name in hostile_text(),
@@ -151,9 +152,9 @@ proptest! {
             let prefix = Format::ALL.iter().find(|format| {
                 key.strip_prefix('/').unwrap_or(key).starts_with(&format!("{}/", format.name()))
             });
-            prop_assert!(prefix.is_some(), "{key:?} is outside");
-            prop_assert!(!key.contains("//") && !key.ends_with('/'), "{key:?} is not clean");
-            prop_assert!(key.split('/').all(|part| part != "." && part != ".."), "{key:?} is not clean");
+            prop_assert!(prefix.is_some(), "{key:?} is outside every prefix");
+            prop_assert!(!key.contains("//") && !key.ends_with('/'), "{key:?} is not normalized");
+            prop_assert!(key.split('/').all(|part| part != "." && part != ".."), "{key:?} is not normalized");
             prop_assert!(!key.chars().any(char::is_control) && key.len() <= 4096, "{key:?}");
             prop_assert!(wanted.value.len() <= 64 * 1024);
             if prefix == Some(&Format::Skydns) {
@@ -162,15 +163,15 @@ proptest! {
                 prop_assert!(labels.iter().all(|label| label.len() <= 63 && label.chars().all(dns)), "{key:?}");
             }
         }
-        // Every port is either registered, ignored for a reason, or refused and told.
+        // Every port is registered, or is reported as ignored or refused.
         prop_assert!(!wish.entries.is_empty() || !news.refused.is_empty() || !news.ignored.is_empty());
     }
 
     #[test]
-    fn what_is_refused_is_named_in_a_short_line(name in hostile_text(), id in hostile_text()) {
+    fn an_invalid_key_is_reported_in_one_short_line(name in hostile_text(), id in hostile_text()) {
         if let Err(error) = Prefix::new("/registrator", true).key(&name, &id) {
-            let words = error.to_string();
-            prop_assert!(words.len() < 1200 && !words.contains('\n'), "{words}");
+            let message = error.to_string();
+            prop_assert!(message.len() < 1200 && !message.contains('\n'), "{message}");
             let fits = matches!(error, BadKey::Outside { .. } | BadKey::KeyTooLong { .. });
             prop_assert!(fits);
         }

@@ -1,5 +1,5 @@
-//! What a host has beside its containers: its engine and the socket, its addresses, and registrators of the same name or
-//! before this one.
+//! The host's environment: the container engine and its socket, the host's addresses, registrators with the
+//! same host name, and keys left by a different registrator.
 
 use std::{net::UdpSocket, os::fd::AsRawFd};
 
@@ -24,11 +24,11 @@ use crate::registrator::{
 
 const QUICK: [&str; 2] = ["-ttl=6", "-ttl-refresh=1"];
 
-/// A second engine, and a registrator for it with the name of the first host.
+/// Starts a second engine, and a registrator for that engine with the first registrator's host name.
 fn second(stage: &Stage, kind: &str, address: &str) -> (Engine, Program) {
     let folder = tempfile::tempdir_in(stage.etcd.folder.path()).unwrap().keep();
     let engine = Engine::start(&folder);
-    engine.is_a(kind);
+    engine.set_kind(kind);
     engine.put(&Run::new("db", 9090));
     let host = engine.host();
     let program = stage.spawn(&[QUICK[0], QUICK[1], address], &[("DOCKER_HOST", &host)]);
@@ -36,8 +36,8 @@ fn second(stage: &Stage, kind: &str, address: &str) -> (Engine, Program) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_belongs_to_one_host_and_engine_as_long_as_its_registrator_lives() {
-    let mut stage = Stage::set().await.serving(&["web"], &QUICK).await;
+async fn a_host_name_is_exclusive_while_its_registrator_runs() {
+    let mut stage = Stage::new().await.serving(&["web"], &QUICK).await;
     let watcher = stage.registry.watch(PREFIX).await;
     for (kind, address) in [("", "-ip=10.9.17.202"), ("Podman Engine", "-ip=10.9.17.201")] {
         let (_engine, mut program) = second(&stage, kind, address);
@@ -47,17 +47,17 @@ async fn a_name_belongs_to_one_host_and_engine_as_long_as_its_registrator_lives(
         assert!(log.contains("-host-name"), "{log}");
     }
     assert!(watcher.changes().is_empty(), "{:?}", watcher.changes());
-    // One that was killed leaves it free, with what it left behind.
+    // After the first registrator is killed, another can take over the name and clean up the old keys.
     stage.program().kill();
     let (_engine, _program) = second(&stage, "", "-ip=10.9.17.202");
     stage.expect(&["db"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_socket_that_was_made_anew_elsewhere_ends_the_program() {
-    let mut stage = Stage::set().await;
+async fn a_stale_docker_socket_makes_the_registrator_exit() {
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080));
-    // Like a file that was mounted into a container: it stays the same one, whatever has its name.
+    // Simulate a bind mount, which keeps referring to the old socket after the path is recreated.
     let path = stage.engine.host().replace("unix://", "");
     let mounted = rustix::fs::open(&*path, OFlags::PATH, Mode::empty()).unwrap();
     let host = format!("unix:///proc/{}/fd/{}", std::process::id(), mounted.as_raw_fd());
@@ -67,10 +67,10 @@ async fn a_socket_that_was_made_anew_elsewhere_ends_the_program() {
     stage.engine.serve();
     assert_eq!(stage.program().wait().code(), Some(1));
     let log = stage.program().log();
-    assert!(log.contains("is not the engine's any more"), "{log}");
+    assert!(log.contains("is stale because it was deleted or recreated"), "{log}");
     let mut again = stage.spawn(&["-retry-attempts=-1"], &[("DOCKER_HOST", &host)]);
-    assert_eq!(again.wait().code(), Some(1), "no try would help");
-    // One with the new socket finds the keys where they were.
+    assert_eq!(again.wait().code(), Some(1), "a stale socket must not be retried");
+    // The keys remain for a registrator that starts with the new socket.
     assert_eq!(stage.keys().await, [key("web")]);
 }
 
@@ -79,34 +79,35 @@ async fn the_address_of_a_container_is_not_taken_for_the_hosts() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     // Connecting a UDP socket selects a route and sends nothing.
     socket.connect("192.0.2.1:9").expect("this test needs a default route");
-    let mut stage = Stage::set().await;
-    // This registrator's own container, without --net=host.
+    let mut stage = Stage::new().await;
+    // The registrator's own container, without --net=host.
     let mut own = Run::new("registrator", 8080);
     own.network.1 = socket.local_addr().unwrap().ip().to_string();
     stage.engine.put(&own);
-    // Its name leads to the loopback.
+    // The host name resolves to a loopback address.
     let arguments = ["-ip=", "-host-name=localhost", "-internal"];
     let mut refused = stage.spawn(&arguments[..2], &[]);
     assert_eq!(refused.wait().code(), Some(1), "{}", refused.log());
-    assert!(refused.log().contains("give the host's address with -ip"), "{}", refused.log());
-    // Nobody needs it for ports inside of the containers.
+    assert!(refused.log().contains("set the host's address with -ip"), "{}", refused.log());
+    // With -internal, the host's address is not needed.
     stage.start(&arguments).await;
-    let its_key = ["/registrator/web/localhost:registrator:80"];
-    eventually("its key", async || stage.keys().await == its_key).await;
-    // Labels may give all of them; a port without one is told.
+    let expected = ["/registrator/web/localhost:registrator:80"];
+    eventually("the key is registered", async || stage.keys().await == expected).await;
+    // With -useIpFromLabel, labels may provide every address. A port without an address is reported.
     let mut labelled = stage.spawn(&[arguments[0], arguments[1], "-useIpFromLabel=ip", "-dry-run"], &[]);
     assert!(labelled.wait().success(), "{}", labelled.log());
-    assert!(labelled.log().contains("port 80: there is no address"), "{}", labelled.log());
+    assert!(labelled.log().contains("port 80: cannot determine the host's address"), "{}", labelled.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_of_another_registrator_are_taken_over_before_its_leases_end() {
-    let mut stage = Stage::set().await;
+async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
+    let mut stage = Stage::new().await;
     let leases = stage.registry.client.lease_client();
     let [own_id, old_port, theirs] =
         ["own-id", "old-port", "theirs"].map(|id| format!("/registrator/web/{id}"));
     let mut granted = Vec::new();
-    // The fork for etcd v3 makes a lease for each key. Some of the values are old, and one is of another host.
+    // The etcd v3 fork of gliderlabs/registrator grants one lease per key. Some values are outdated, and one
+    // belongs to another host.
     for (key, value) in [
         (&*key("web"), "10.9.17.201:7777"),
         (&own_id, "10.9.17.201:8081"),
@@ -125,15 +126,15 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_end() {
     stage.start(&[]).await;
     for key in [&*key("web"), &own_id, &old_port] {
         let taken = async || !granted.contains(&stage.registry.lease_of(key).await);
-        eventually("it is on the lease of the host", taken).await;
+        eventually("the key is attached to this host's lease", taken).await;
     }
     assert_eq!(stage.registry.value(&theirs).await.as_deref(), Some("10.9.17.202:8083"));
     for lease in granted {
         leases.clone().revoke(lease).await.unwrap();
     }
-    // What another host held is free once its lease has ended.
+    // The other host's key becomes available once its lease is revoked.
     let free = async || stage.registry.value(&theirs).await.as_deref() == Some("10.9.17.201:8083");
-    eventually("it is registered", free).await;
+    eventually("the released key is registered", free).await;
     assert_eq!(watcher.deleted(), [theirs]);
     for (key, value) in [(&*key("web"), "10.9.17.201:8080"), (&old_port, "10.9.17.201:8082")] {
         assert_eq!(stage.registry.value(key).await.as_deref(), Some(value));
@@ -141,22 +142,22 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn podmans_words_and_lists_cost_no_key() {
-    let stage = Stage::set().await.serving(&["odd", "paused"], &["-resync=1"]).await;
+async fn podman_states_and_lists_do_not_remove_keys() {
+    let stage = Stage::new().await.serving(&["odd", "paused"], &["-resync=1"]).await;
     stage.engine.change(&id_of("odd"), |one| {
         one["State"]["Status"] = json!("reset");
         one["HostConfig"]["RestartPolicy"] = json!({"Name": "sometimes", "MaximumRetryCount": "many"});
     });
     stage.engine.change(&id_of("paused"), |one| one["State"]["Paused"] = json!(true));
     let watcher = stage.registry.watch(PREFIX).await;
-    let listed = stage.engine.asked()["list"];
-    let again = async || stage.engine.asked()["list"] > listed + 2;
-    eventually("all is looked at again", again).await;
+    let listed = stage.engine.requests()["list"];
+    let again = async || stage.engine.requests()["list"] > listed + 2;
+    eventually("three more full syncs", again).await;
     stage.engine.run(&Run::new("web", 8083));
     stage.expect(&["odd", "paused", "web"]).await;
     assert_eq!(watcher.deleted(), Vec::<String>::new());
-    stage.engine.spoil(&id_of("odd"), Some(Broken::Goes));
-    stage.engine.say("remove", &id_of("odd"), &[]);
+    stage.engine.fail_inspect(&id_of("odd"), Some(Broken::Removing));
+    stage.engine.emit("remove", &id_of("odd"), &[]);
     stage.expect(&["paused", "web"]).await;
     let log = stage.program.as_ref().unwrap().log();
     assert!(!log.contains("cannot inspect"), "{log}");
@@ -164,7 +165,7 @@ async fn podmans_words_and_lists_cost_no_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tags_can_use_fields_that_only_older_engines_send() {
-    let mut stage = Stage::set().await;
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080));
     // Docker 29 removed this field, and so did bollard's model.
     stage.engine.change(&id_of("web"), |one| one["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));

@@ -1,4 +1,4 @@
-//! The 22 life cycles of `cases.json` as scripts of events, with the scripted engine and a real etcd.
+//! The 22 lifecycle scenarios of `cases.json`, run against the fake engine and a real etcd.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -25,9 +25,9 @@ use crate::{
     },
 };
 
-/// A host: its engine, etcd, and a registrator.
+/// A test host with a fake engine, a real etcd and a registrator.
 pub struct Stage {
-    // First, so that it ends before the folder with its log goes.
+    // Declared first, so that the process is dropped before the directory that holds its log.
     pub program: Option<Program>,
     pub engine: Engine,
     pub etcd: Cluster,
@@ -38,8 +38,8 @@ pub struct Stage {
 pub const PREFIX: &str = "/registrator/";
 
 impl Stage {
-    /// An engine and an etcd; no registrator yet.
-    pub async fn set() -> Self {
+    /// Starts an engine and etcd, but no registrator.
+    pub async fn new() -> Self {
         Self::with(Cluster::start(&binary(Minor::V3_6), 1, &[])).await
     }
 
@@ -58,14 +58,14 @@ impl Stage {
         Program::start(binary, self.etcd.folder.path(), &self.engine.host(), &all, environment)
     }
 
-    /// Starts a registrator and waits for its first look.
+    /// Starts a registrator and waits until it has listed the containers.
     pub async fn start(&mut self, arguments: &[&str]) {
         self.program = Some(self.spawn(arguments, &[]));
         let program = self.program.as_ref().unwrap();
-        eventually("it listens", async || program.log().contains("Syncing services on")).await;
+        eventually("the initial sync starts", async || program.log().contains("Syncing services on")).await;
     }
 
-    /// Runs containers and a registrator, and waits for their keys.
+    /// Starts the named containers and a registrator, and waits for the containers' keys.
     pub async fn serving(mut self, names: &[&str], arguments: &[&str]) -> Self {
         for (port, name) in (8080..).zip(names) {
             self.engine.put(&Run::new(name, port));
@@ -79,12 +79,12 @@ impl Stage {
         self.registry.keys(PREFIX).await
     }
 
-    /// Waits until exactly these keys are there.
+    /// Waits until etcd holds the keys of exactly these containers.
     pub async fn expect(&self, names: &[&str]) -> Duration {
-        let mut wanted: Vec<String> = names.iter().map(|name| key(name)).collect();
-        wanted.sort();
+        let mut expected: Vec<String> = names.iter().map(|name| key(name)).collect();
+        expected.sort();
         let what = format!("the keys of {names:?}");
-        eventually(&what, async || self.keys().await == wanted).await
+        eventually(&what, async || self.keys().await == expected).await
     }
 
     pub fn program(&mut self) -> &mut Program {
@@ -92,21 +92,21 @@ impl Stage {
     }
 }
 
-/// The key of a container of [`Run::new`].
+/// Returns the key of a container created by [`Run::new`].
 pub fn key(name: &str) -> String {
     format!("/registrator/web/host1:{name}:80")
 }
 
-/// Some events later: an event that was not looked at would have shown by now.
-async fn after_a_marker(stage: &Stage, name: &str) {
+/// Starts and stops a marker container, to make sure that all earlier events have been processed.
+async fn flush_events(stage: &Stage, name: &str) {
     stage.engine.run(&Run::new(name, 9_999));
-    eventually("the marker", async || stage.keys().await.contains(&key(name))).await;
+    eventually("the marker is registered", async || stage.keys().await.contains(&key(name))).await;
     stage.engine.die(&id_of(name), 0);
-    eventually("no marker", async || !stage.keys().await.contains(&key(name))).await;
+    eventually("the marker is removed", async || !stage.keys().await.contains(&key(name))).await;
 }
 
 #[test]
-fn every_life_cycle_of_the_file_has_a_test() {
+fn every_lifecycle_scenario_has_a_test() {
     let file = cases::file();
     let here = include_str!("life.rs");
     let elsewhere = include_str!("faults.rs");
@@ -122,7 +122,7 @@ fn every_life_cycle_of_the_file_has_a_test() {
 // life cycle: etcd-3.4+-v2-disabled
 // life cycle: etcd-version-x.0.4
 #[tokio::test(flavor = "multi_thread")]
-async fn what_runs_at_the_start_is_registered_with_every_etcd() {
+async fn running_containers_are_registered_at_startup_with_every_etcd_version() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
         let etcd = Cluster::start(&binary(minor), 1, &[]);
         let mut stage = Stage::with(etcd).await;
@@ -141,13 +141,13 @@ async fn what_runs_at_the_start_is_registered_with_every_etcd() {
 
 // life cycle: events-during-first-sync
 #[tokio::test(flavor = "multi_thread")]
-async fn events_during_the_first_look_are_not_lost() {
-    let mut stage = Stage::set().await;
+async fn events_during_the_initial_sync_are_not_lost() {
+    let mut stage = Stage::new().await;
     for number in 0..300 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
     stage.program = Some(stage.spawn(&[], &[]));
-    eventually("the list is read", async || stage.engine.asked().contains_key("inspect")).await;
+    eventually("the first inspection", async || stage.engine.requests().contains_key("inspect")).await;
     for number in 0..20 {
         stage.engine.run(&Run::new(&format!("new{number}"), 9000));
         stage.engine.stop_container(&id_of(&format!("c{number}")));
@@ -156,30 +156,30 @@ async fn events_during_the_first_look_are_not_lost() {
         let keys = stage.keys().await;
         keys.len() == 300 && (0..20).all(|number| keys.contains(&key(&format!("new{number}"))))
     };
-    eventually("all are there", there).await;
+    eventually("all keys are registered", there).await;
 }
 
 // life cycle: docker-restart
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_ends_with_the_key_there() {
-    let mut stage = Stage::set().await;
+async fn a_restarted_container_is_registered_again() {
+    let mut stage = Stage::new().await;
     let all: Vec<Run> = (0..40).map(|number| Run::new(&format!("c{number}"), 8000)).collect();
     all.iter().for_each(|run| stage.engine.put(run));
     stage.start(&[]).await;
-    eventually("all are there", async || stage.keys().await.len() == 40).await;
+    eventually("all keys are registered", async || stage.keys().await.len() == 40).await;
     for run in &all {
         stage.engine.stop_container(&run.id);
         let mut run = run.clone();
-        // `-P`: another port after every start.
+        // With `docker run -P`, every start assigns a new host port.
         run.ports[0].1 = 9000;
         stage.engine.run(&run);
-        stage.engine.say("restart", &run.id, &[]);
+        stage.engine.emit("restart", &run.id, &[]);
     }
     let again = async || {
         let all = stage.registry.all(PREFIX).await;
         all.len() == 40 && all.values().all(|value| value == "10.9.17.201:9000")
     };
-    eventually("all are there with their new port", again).await;
+    eventually("all keys have the new port", again).await;
 }
 
 // life cycle: on-success-exit-0
@@ -187,8 +187,8 @@ async fn a_restart_ends_with_the_key_there() {
 // life cycle: failed-container-restarted-new-port
 // life cycle: on-success-still-running
 #[tokio::test(flavor = "multi_thread")]
-async fn on_success_keeps_what_failed_for_its_time() {
-    let mut stage = Stage::set().await;
+async fn on_success_keeps_the_key_of_a_failed_container_for_the_ttl() {
+    let mut stage = Stage::new().await;
     for name in ["good", "bad", "killed", "moves", "gone", "stays"] {
         stage.engine.put(&Run::new(name, 8080));
     }
@@ -198,31 +198,31 @@ async fn on_success_keeps_what_failed_for_its_time() {
     stage.engine.die(&id_of("bad"), 1);
     stage.engine.die(&id_of("killed"), 137);
     stage.engine.die(&id_of("moves"), 1);
-    stage.engine.vanish(&id_of("gone"));
-    stage.engine.say("die", &id_of("gone"), &[("exitCode", "1")]);
-    stage.engine.say("die", &id_of("stays"), &[]);
-    stage.engine.say("start", &id_of("stays"), &[]);
+    stage.engine.remove_silently(&id_of("gone"));
+    stage.engine.emit("die", &id_of("gone"), &[("exitCode", "1")]);
+    stage.engine.emit("die", &id_of("stays"), &[]);
+    stage.engine.emit("start", &id_of("stays"), &[]);
     stage.expect(&["bad", "moves", "stays"]).await;
     stage.engine.run(&Run::new("moves", 9090));
     let moved = async || stage.registry.value(&key("moves")).await.as_deref() == Some("10.9.17.201:9090");
-    eventually("the new port", moved).await;
-    after_a_marker(&stage, "marker").await;
+    eventually("the key has the new port", moved).await;
+    flush_events(&stage, "marker").await;
     stage.expect(&["bad", "moves", "stays"]).await;
 
-    // With a short TTL the key of a failed container goes, and that of a restarted container stays.
+    // With a short TTL, a failed container's key is removed, but a restarted container's key stays.
     stage.program().terminate();
     stage.start(&["-deregister=on-success", "-ttl=5", "-ttl-refresh=1"]).await;
     stage.expect(&["moves", "stays"]).await;
     stage.engine.die(&id_of("moves"), 1);
-    after_a_marker(&stage, "marker").await;
+    flush_events(&stage, "marker").await;
     stage.engine.run(&Run::new("moves", 9091));
-    after_a_marker(&stage, "marker").await;
+    flush_events(&stage, "marker").await;
     stage.engine.die(&id_of("stays"), 1);
     stage.expect(&["moves"]).await;
 }
 
 #[test]
-fn the_key_of_a_failed_container_stays_until_its_time_is_over() {
+fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
     let mut known = Known::new(Frame { host, outputs, corpses: Some(5_000), ..Frame::default() });
@@ -242,8 +242,8 @@ fn the_key_of_a_failed_container_stays_until_its_time_is_over() {
 // life cycle: network-connect
 // life cycle: health-unhealthy
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changes_while_it_runs_is_followed() {
-    let mut stage = Stage::set().await;
+async fn keys_follow_pause_health_name_and_network_changes() {
+    let mut stage = Stage::new().await;
     let mut checked = Run::new("checked", 8081);
     checked.health = Some("starting".into());
     let mut internal = Run::new("wired", 8082);
@@ -255,41 +255,41 @@ async fn what_changes_while_it_runs_is_followed() {
     stage.expect(&["wired", "web"]).await;
     let pause = |paused: bool| move |one: &mut serde_json::Value| one["State"]["Paused"] = json!(paused);
     stage.engine.change(&id_of("web"), pause(true));
-    stage.engine.say("pause", &id_of("web"), &[]);
+    stage.engine.emit("pause", &id_of("web"), &[]);
     stage.expect(&["wired"]).await;
     stage.engine.change(&id_of("web"), pause(false));
-    stage.engine.say("unpause", &id_of("web"), &[]);
+    stage.engine.emit("unpause", &id_of("web"), &[]);
     stage.expect(&["wired", "web"]).await;
     let health = |word: &str| {
         let word = word.to_owned();
         move |one: &mut serde_json::Value| one["State"]["Health"]["Status"] = json!(word)
     };
     stage.engine.change(&id_of("checked"), health("healthy"));
-    stage.engine.say("health_status: healthy", &id_of("checked"), &[]);
+    stage.engine.emit("health_status: healthy", &id_of("checked"), &[]);
     stage.expect(&["checked", "wired", "web"]).await;
     stage.engine.change(&id_of("checked"), health("unhealthy"));
-    // Podman's spelling.
-    stage.engine.say("health_status", &id_of("checked"), &[("health_status", "unhealthy")]);
+    // Podman's form of the event.
+    stage.engine.emit("health_status", &id_of("checked"), &[("health_status", "unhealthy")]);
     stage.expect(&["wired", "web"]).await;
-    stage.engine.say("kill", &id_of("web"), &[("signal", "1")]);
+    stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     let watcher = stage.registry.watch(PREFIX).await;
     stage.engine.change(&id_of("web"), |one| one["Name"] = json!("/web2"));
-    stage.engine.say("rename", &id_of("web"), &[("oldName", "/web"), ("name", "web2")]);
+    stage.engine.emit("rename", &id_of("web"), &[("oldName", "/web"), ("name", "web2")]);
     stage.expect(&["wired", "web2"]).await;
-    eventually("both changes are seen", async || watcher.changes().len() == 2).await;
-    // One transaction, so nobody sees neither.
+    eventually("the watch reports both changes", async || watcher.changes().len() == 2).await;
+    // Both changes are in one transaction, so clients always see one of the two keys.
     assert_eq!(watcher.deleted(), [key("web")]);
     stage.engine.change(&id_of("wired"), |one| {
         one["NetworkSettings"]["Networks"]["front"]["IPAddress"] = json!("172.20.0.9");
     });
     stage.engine.event("network", "connect", "net", json!({"container": id_of("wired"), "name": "front"}));
     let moved = async || stage.registry.value(&key("wired")).await.as_deref() == Some("172.20.0.9:80");
-    eventually("the new address", moved).await;
+    eventually("the key has the new address", moved).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_those_flags_pause_and_health_change_nothing() {
-    let mut stage = Stage::set().await;
+async fn pause_and_health_are_ignored_by_default() {
+    let mut stage = Stage::new().await;
     let mut checked = Run::new("checked", 8081);
     checked.health = Some("unhealthy".into());
     stage.engine.put(&checked);
@@ -298,30 +298,30 @@ async fn without_those_flags_pause_and_health_change_nothing() {
     stage.expect(&["checked", "web"]).await;
     let revision = stage.registry.revision().await;
     stage.engine.change(&id_of("web"), |one| one["State"]["Paused"] = json!(true));
-    stage.engine.say("pause", &id_of("web"), &[]);
-    stage.engine.say("kill", &id_of("web"), &[("signal", "1")]);
-    after_a_marker(&stage, "marker").await;
+    stage.engine.emit("pause", &id_of("web"), &[]);
+    stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
+    flush_events(&stage, "marker").await;
     stage.expect(&["checked", "web"]).await;
-    assert_eq!(stage.registry.revision().await, revision + 2, "only the marker was written");
+    assert_eq!(stage.registry.revision().await, revision + 2, "only the marker may be written");
 }
 
 // life cycle: docker-stop-grace
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_that_is_asked_to_stop_goes_first_if_that_is_wanted() {
-    let mut stage = Stage::set().await;
+async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("other", 8081));
     stage.engine.change(&id_of("other"), |one| one["Config"]["StopTimeout"] = json!(1));
     stage.start(&["-deregister-on-stop"]).await;
     stage.expect(&["other", "web"]).await;
-    stage.engine.say("kill", &id_of("web"), &[("signal", "1")]);
-    stage.engine.say("kill", &id_of("web"), &[("signal", "15")]);
+    stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
+    stage.engine.emit("kill", &id_of("web"), &[("signal", "15")]);
     stage.expect(&["other"]).await;
     stage.engine.stop_container(&id_of("web"));
     stage.engine.run(&Run::new("web", 8080));
     stage.expect(&["other", "web"]).await;
-    // One that does not follow comes back after its time.
-    stage.engine.say("kill", &id_of("other"), &[("signal", "15")]);
+    // A container that ignores the signal is registered again after its stop timeout.
+    stage.engine.emit("kill", &id_of("other"), &[("signal", "15")]);
     stage.expect(&["web"]).await;
     stage.expect(&["other", "web"]).await;
 }
@@ -330,41 +330,41 @@ async fn a_container_that_is_asked_to_stop_goes_first_if_that_is_wanted() {
 // life cycle: cleanup-etcd
 // life cycle: registrator-crash-container-gone
 #[tokio::test(flavor = "multi_thread")]
-async fn what_others_delete_comes_back_and_what_was_left_goes() {
-    let mut stage = Stage::set().await;
-    // Left by the original, moved over from v2, or by this program with -ttl 0.
+async fn deleted_keys_are_restored_and_stale_keys_are_removed() {
+    let mut stage = Stage::new().await;
+    // Keys without a lease: migrated from the original's v2 store, or written by Quorate with -ttl 0.
     stage.registry.put("/registrator/old/host1:gone:80", "10.9.17.201:1", 0).await;
     stage.registry.put("/registrator/old/host2:there:80", "10.9.17.202:1", 0).await;
     stage.registry.put(&key("web"), "10.9.17.201:7777", 0).await;
     stage.engine.put(&Run::new("web", 8080));
     stage.start(&["-ttl=6", "-ttl-refresh=1", "-cleanup"]).await;
-    let wanted = vec!["/registrator/old/host2:there:80".to_owned(), key("web")];
-    eventually("the old key goes", async || stage.keys().await == wanted).await;
+    let expected = vec!["/registrator/old/host2:there:80".to_owned(), key("web")];
+    eventually("the stale key is removed", async || stage.keys().await == expected).await;
     assert_eq!(stage.registry.value(&key("web")).await.as_deref(), Some("10.9.17.201:8080"));
     stage.registry.delete(&key("web")).await;
-    eventually("the key is back", async || stage.keys().await == wanted).await;
-    // Somebody writes something else there: it is the host's key by its ID, so it is put right.
+    eventually("the deleted key is restored", async || stage.keys().await == expected).await;
+    // Another client overwrites the key. Its ID shows that it belongs to this host, so the value is restored.
     stage.registry.put(&key("web"), "1.2.3.4:5", 0).await;
     let right = async || stage.registry.value(&key("web")).await.as_deref() == Some("10.9.17.201:8080");
-    eventually("the value is right", right).await;
+    eventually("the value is restored", right).await;
     assert_ne!(stage.registry.lease_of(&key("web")).await, 0);
-    // A key of our own lease whose container went while nobody looked.
+    // The container of a key on this host's lease disappears while the registrator is down.
     stage.program().kill();
-    stage.engine.vanish(&id_of("web"));
+    stage.engine.remove_silently(&id_of("web"));
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
-    let wanted = vec!["/registrator/old/host2:there:80".to_owned()];
-    eventually("the key of the vanished container goes", async || stage.keys().await == wanted).await;
+    let expected = vec!["/registrator/old/host2:there:80".to_owned()];
+    eventually("the removed container's key is removed", async || stage.keys().await == expected).await;
 }
 
 // life cycle: dockerd-restart
 #[tokio::test(flavor = "multi_thread")]
-async fn an_engine_that_goes_and_comes_back_is_listened_to_again() {
-    let mut stage = Stage::set().await.serving(&["web", "gone"], &[]).await;
+async fn the_registrator_reconnects_after_an_engine_restart() {
+    let mut stage = Stage::new().await.serving(&["web", "gone"], &[]).await;
     stage.engine.stop();
-    stage.engine.vanish(&id_of("gone"));
+    stage.engine.remove_silently(&id_of("gone"));
     stage.engine.put(&Run::new("new", 8082));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(stage.keys().await, [key("gone"), key("web")], "nothing is known while the engine is away");
+    assert_eq!(stage.keys().await, [key("gone"), key("web")], "keys changed while the engine was down");
     assert!(stage.program().is_running());
     stage.engine.serve();
     stage.expect(&["new", "web"]).await;
@@ -375,8 +375,8 @@ async fn an_engine_that_goes_and_comes_back_is_listened_to_again() {
 
 // life cycle: sigterm
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_takes_the_keys_along_unless_they_are_to_stay() {
-    let mut stage = Stage::set().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
+async fn sigterm_removes_the_keys_unless_deregister_on_exit_is_false() {
+    let mut stage = Stage::new().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
     let status = stage.program().terminate();
     assert!(status.success());
     stage.expect(&["web"]).await;
@@ -384,20 +384,20 @@ async fn sigterm_takes_the_keys_along_unless_they_are_to_stay() {
     let status = stage.program().terminate();
     assert!(status.success());
     assert_eq!(stage.keys().await, Vec::<String>::new());
-    // Without a lease too.
+    // Keys without a lease are removed too.
     stage.start(&["-ttl", "0"]).await;
     stage.expect(&["web"]).await;
     assert_eq!(stage.registry.lease_of(&key("web")).await, 0);
     stage.program().terminate();
     assert_eq!(stage.keys().await, Vec::<String>::new());
     let log = stage.program().log();
-    assert!(log.contains("removed: the 1 keys of this host"), "{log}");
+    assert!(log.contains("removed this host's keys keys=1\n"), "{log}");
 }
 
 // life cycle: etcd-down-at-boot
 #[tokio::test(flavor = "multi_thread")]
-async fn the_start_waits_for_etcd_as_often_as_it_is_told() {
-    let mut stage = Stage::set().await;
+async fn startup_retries_etcd_as_configured() {
+    let mut stage = Stage::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.etcd.members[0].kill();
     let mut impatient = stage.spawn(&["-retry-attempts=1", "-retry-interval=10"], &[]);
@@ -405,7 +405,7 @@ async fn the_start_waits_for_etcd_as_often_as_it_is_told() {
     assert_eq!(status.code(), Some(1), "{}", impatient.log());
     assert!(impatient.log().contains("Connecting to backend (1/1)"), "{}", impatient.log());
     let patient = stage.spawn(&["-retry-attempts=-1", "-retry-interval=50"], &[]);
-    eventually("it tries again", async || patient.log().matches("Connecting to backend").count() > 3).await;
+    eventually("several retries", async || patient.log().matches("Connecting to backend").count() > 3).await;
     stage.etcd.members[0].restart();
     stage.etcd.members[0].wait_ready();
     stage.expect(&["web"]).await;
@@ -414,7 +414,7 @@ async fn the_start_waits_for_etcd_as_often_as_it_is_told() {
 // life cycle: same-id-two-hosts
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hosts_never_touch_each_others_keys() {
-    let mut stage = Stage::set().await;
+    let mut stage = Stage::new().await;
     let other = Engine::start(&{
         let folder = stage.etcd.folder.path().join("other");
         std::fs::create_dir_all(&folder).unwrap();
@@ -427,7 +427,7 @@ async fn two_hosts_never_touch_each_others_keys() {
     stage.engine.put(&Run::new("victim", 8081));
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
     let shared = "/registrator/web/web-1";
-    eventually("the first has it", async || stage.registry.value(shared).await.is_some()).await;
+    eventually("the first host has the key", async || stage.registry.value(shared).await.is_some()).await;
     let uri = stage.uri.clone();
     let second = Program::start(
         env!("CARGO_BIN_EXE_quorate-registrator"),
@@ -436,34 +436,35 @@ async fn two_hosts_never_touch_each_others_keys() {
         &["-host-name=host2", "-ip=10.9.17.202", "-ttl=6", "-ttl-refresh=1", &uri],
         &[],
     );
-    eventually("the second says so", async || second.log().matches("conflict: ").count() == 2).await;
+    eventually("both conflicts are logged", async || second.log().matches("conflict: ").count() == 2).await;
     assert_eq!(stage.registry.value(shared).await.as_deref(), Some("10.9.17.201:8080"));
     assert_eq!(stage.registry.value(&key("victim")).await.as_deref(), Some("10.9.17.201:8081"));
-    // The second one's end does not take it away, and the first one's end gives it free.
+    // A container's exit on the second host leaves the first host's key alone. An exit on the first host
+    // releases the key.
     other.die(&id_of("thief"), 0);
     stage.engine.die(&id_of("web"), 0);
     let moved = async || stage.registry.value(shared).await.as_deref() == Some("10.9.17.202:9090");
-    eventually("the second has it", moved).await;
+    eventually("the second host has the key", moved).await;
     assert_eq!(stage.registry.value(&key("victim")).await.as_deref(), Some("10.9.17.201:8081"));
     stage.program().terminate();
-    assert_eq!(stage.keys().await, [shared], "only the first one's keys went");
+    assert_eq!(stage.keys().await, [shared], "only the first host's keys may be removed");
     drop(second);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_foreign_key_is_taken_only_if_that_is_asked_for() {
-    let mut stage = Stage::set().await;
+async fn on_conflict_take_overwrites_a_foreign_key() {
+    let mut stage = Stage::new().await;
     let shared = "/registrator/web/web-1";
     stage.registry.put(shared, "somebody:1", 0).await;
     stage.engine.put(&Run::new("web", 8080).label("SERVICE_ID", "web-1"));
     stage.start(&["-on-conflict=take"]).await;
     let taken = async || stage.registry.value(shared).await.as_deref() == Some("10.9.17.201:8080");
-    eventually("it is taken", taken).await;
+    eventually("the key is overwritten", taken).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_labels_cost_their_service_and_nothing_else() {
-    let mut stage = Stage::set().await;
+async fn hostile_labels_affect_only_their_own_service() {
+    let mut stage = Stage::new().await;
     let names =
         ["../x", "../../x", "..", "a//b", "a/../b", "a\u{0}b", "a\nb", "{{ . }}", &"n".repeat(10_000)];
     for (number, name) in names.iter().enumerate() {
@@ -473,20 +474,21 @@ async fn hostile_labels_cost_their_service_and_nothing_else() {
         .engine
         .put(&Run::new("web", 8080).env("SERVICE_TAGS=a").label("SERVICE_ATTR", &"x".repeat(100_000)));
     stage.start(&["-output", "json=/json", "-tags", "{{ .Name }},{{ index .Config.Env 0 }}"]).await;
-    eventually("the good one", async || stage.keys().await.contains(&key("web"))).await;
+    eventually("the valid service is registered", async || stage.keys().await.contains(&key("web"))).await;
     let all = stage.registry.keys("").await;
     assert!(
         all.iter()
             .all(|key| key.starts_with(PREFIX) || key.starts_with("/json/") || key.starts_with("quorate/")),
         "{all:?}"
     );
-    // Four of the nine names lead nowhere; the attribute of 100 KB is too long for the output in JSON.
+    // Four of the nine names are refused in both outputs. The 100 KB attribute is too long for the JSON
+    // output.
     assert_eq!(stage.keys().await.len(), 6);
     let log = stage.program().log();
     assert_eq!(log.matches("refused: ").count(), 2 * 4 + 1, "{log}");
     let json = stage.registry.value("/json/b/host1:c4:80").await.unwrap();
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
-    // PATH and PASSWORD are gone before a template sees them: there is no first variable here.
+    // PATH and PASSWORD are filtered out before the template runs, so this container has no first variable.
     assert_eq!(json["tags"], json!([]));
     assert!(log.contains("out of range"), "{log}");
     stage.engine.silent.store(false, Ordering::Relaxed);

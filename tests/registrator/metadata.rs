@@ -1,4 +1,4 @@
-//! What a container says of its ports, in cases that `cases.json` does not have.
+//! `SERVICE_*` variables and labels, for cases that `cases.json` does not cover.
 
 use quorate::registrator::{
     container::{Binding, Owner, Port},
@@ -8,13 +8,13 @@ use quorate::registrator::{
 
 use crate::registrator::address::container;
 
-/// The names of the services at port 53, for TCP and for UDP; nothing for a port that is not registered.
-fn names(said: &[(&str, &str)]) -> [Option<String>; 2] {
+/// Returns the service names for 53/tcp and 53/udp, or `None` for a port that is not registered.
+fn names(env: &[(&str, &str)]) -> [Option<String>; 2] {
     let mut container = container(&[("0.0.0.0", "53")]);
     let binding = Binding { ip: "0.0.0.0".into(), port: "53".into() };
     container.exposed.clear();
     container.ports = ["53/tcp", "53/udp"].map(|port| (Port::parse(port), vec![binding.clone()])).into();
-    container.env = said.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    container.env = env.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
     let found = services(&container, Owner::None, &Rules::default(), &host).services;
     let name = |protocol: &str| found.iter().find(|one| one.protocol == protocol).map(|one| one.name.clone());
@@ -22,23 +22,23 @@ fn names(said: &[(&str, &str)]) -> [Option<String>; 2] {
 }
 
 #[test]
-fn the_narrowest_entry_wins() {
-    for (said, [tcp, udp]) in [
+fn the_most_specific_variable_wins() {
+    for (env, [tcp, udp]) in [
         ([("SERVICE_53_udp_NAME", "dns")].as_slice(), ["web-53", "dns"]),
         (&[("SERVICE_53_UDP_NAME", "dns"), ("SERVICE_53_NAME", "all")], ["all", "dns"]),
         (&[("SERVICE_50-60_tcp_NAME", "range"), ("SERVICE_50-60_NAME", "both")], ["range-53", "both-53"]),
         (&[("SERVICE_53_NAME", "port"), ("SERVICE_50-60_udp_NAME", "range")], ["port", "port"]),
         (&[("SERVICE_54_udp_NAME", "other"), ("SERVICE_NAME", "all")], ["all-53", "all-53"]),
-        // Without a port the protocol is a part of an attribute's name.
+        // Without a port, the protocol is part of an attribute name.
         (&[("SERVICE_UDP_NAME", "x")], ["web-53", "web-53"]),
     ] {
-        assert_eq!(names(said), [Some(tcp.into()), Some(udp.into())], "{said:?}");
+        assert_eq!(names(env), [Some(tcp.into()), Some(udp.into())], "{env:?}");
     }
 }
 
 #[test]
-fn a_port_is_ignored_unless_the_value_says_no() {
-    for (said, registered) in [
+fn service_ignore_applies_unless_its_value_is_false() {
+    for (env, registered) in [
         ([("SERVICE_IGNORE", "1")].as_slice(), [false, false]),
         (&[("SERVICE_IGNORE", "anything")], [false, false]),
         (&[("SERVICE_IGNORE", "false")], [true, true]),
@@ -47,6 +47,6 @@ fn a_port_is_ignored_unless_the_value_says_no() {
         (&[("SERVICE_IGNORE", "true"), ("SERVICE_53_udp_IGNORE", "false")], [false, true]),
         (&[("SERVICE_53_tcp_IGNORE", "true")], [false, true]),
     ] {
-        assert_eq!(names(said).map(|name| name.is_some()), registered, "{said:?}");
+        assert_eq!(names(env).map(|name| name.is_some()), registered, "{env:?}");
     }
 }

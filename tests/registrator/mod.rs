@@ -1,5 +1,5 @@
-//! The registrator: the cases of the original as a table, its command line, its templates, and its life beside Docker
-//! and etcd.
+//! Tests of the registrator: compatibility with gliderlabs/registrator ("the original"), the command line,
+//! templates, and runtime behavior with Docker and etcd.
 
 mod address;
 mod cases;

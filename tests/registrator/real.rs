@@ -1,4 +1,4 @@
-//! The real engine: 24 containers that are started, restarted, killed and stopped at once.
+//! A real Docker engine with 24 containers that are started, restarted, killed and stopped together.
 
 use std::{
     path::Path,
@@ -30,12 +30,13 @@ async fn docker_all(verb: &[&str], names: &[String]) {
     tokio::task::spawn_blocking(run).await.unwrap().unwrap();
 }
 
-/// An image with one static program that waits: etcd, as a gateway to nowhere.
+/// Builds an image that contains only the static etcd binary, and returns its name. The containers run etcd
+/// as a gateway without a backend, which stays idle.
 fn image(etcd: &Path) -> String {
     let name = format!("quorate-test:{}", std::process::id());
-    let folder = etcd.parent().unwrap();
+    let dir = etcd.parent().unwrap();
     let mut pack = Command::new("tar")
-        .args(["c", "-C", folder.to_str().unwrap(), "etcd"])
+        .args(["c", "-C", dir.to_str().unwrap(), "etcd"])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -48,7 +49,7 @@ fn image(etcd: &Path) -> String {
     name
 }
 
-/// The containers of the test; they go with it.
+/// The test's containers and image, which are removed on drop.
 struct Containers {
     names: Vec<String>,
     image: String,
@@ -76,7 +77,7 @@ impl Drop for Containers {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_real_engine_loses_and_leaves_nothing() {
+async fn a_real_engine_has_no_missing_or_stale_keys() {
     docker(&["version", "--format", "{{.Server.Version}}"]).expect("this test needs a Docker engine");
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
     let url = etcd.members[0].client_url.clone();
@@ -96,7 +97,7 @@ async fn a_real_engine_loses_and_leaves_nothing() {
     };
     let expect = async |what: &str, count: usize| {
         let took = eventually(what, async || ours().await.len() == count).await;
-        println!("{what}: right after {} ms", took.as_millis());
+        println!("{what}: in sync after {} ms", took.as_millis());
     };
 
     for name in &all.names {
@@ -110,9 +111,9 @@ async fn a_real_engine_loses_and_leaves_nothing() {
         let port = port.lines().next().and_then(|line| line.rsplit_once(':')).unwrap().1.to_owned();
         (format!("/registrator/quorate-test/host1:{name}:80"), format!("10.9.17.201:{port}"))
     };
-    let mut wanted: Vec<_> = all.names.iter().map(published).collect();
-    wanted.sort();
-    eventually("docker restart of 24 in one command", async || ours().await == wanted).await;
+    let mut expected: Vec<_> = all.names.iter().map(published).collect();
+    expected.sort();
+    eventually("docker restart of 24 in one command", async || ours().await == expected).await;
     docker_all(&["kill"], &all.names).await;
     expect("docker kill of 24 in one command", 0).await;
     docker_all(&["start"], &all.names).await;
@@ -122,7 +123,7 @@ async fn a_real_engine_loses_and_leaves_nothing() {
     docker_all(&["rename", &format!("{prefix}renamed")], &all.names[..1]).await;
     docker_all(&["stop", "--time=1"], &all.names).await;
     expect("docker stop of 24 in one command", 0).await;
-    // Programs that end at once may show for a moment, and never stay.
+    // A container that exits immediately may be registered briefly, but its key must not remain.
     for number in 0..4 {
         let name = format!("{prefix}short{number}");
         let _ = all.run(&name, &["--rm"], &["/etcd", "--version"]);
@@ -142,11 +143,11 @@ async fn a_real_engine_loses_and_leaves_nothing() {
         "--endpoints=127.0.0.1:1",
     ])
     .unwrap();
-    expect("one on the network of the host", 1).await;
+    expect("docker run with --net=host", 1).await;
     let (_, value) = ours().await.remove(0);
     docker(&["rm", "--force", &host]).unwrap();
     assert_eq!(value, "10.9.17.201:80");
-    expect("nothing is left", 0).await;
+    expect("docker rm of the last container", 0).await;
     assert!(program.is_running());
     assert!(!watcher.changes().is_empty());
 }

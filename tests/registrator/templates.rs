@@ -1,4 +1,4 @@
-//! The templates of `-tags`: what Go's `text/template` with the original's functions makes of them.
+//! `-tags` templates, which must behave like Go's `text/template` with gliderlabs/registrator's functions.
 
 use quorate::registrator::template::{Answers, Template, TemplateError};
 use serde_json::{Value, json};
@@ -84,7 +84,7 @@ fn templates_render_as_in_go() {
 }
 
 #[test]
-fn templates_that_are_wrong_are_told() {
+fn invalid_templates_are_rejected() {
     for template in [
         "{{ nosuch }}",
         "{{",
@@ -112,7 +112,7 @@ fn templates_that_are_wrong_are_told() {
 }
 
 #[test]
-fn templates_that_do_too_much_are_stopped() {
+fn templates_that_exceed_the_limits_are_stopped() {
     let nested = "{{ range $.Config.Env }}".repeat(12) + "x" + &"{{ end }}".repeat(12);
     let deep = "{{ range .Config.Env }}".repeat(60) + "x" + &"{{ end }}".repeat(60);
     let parentheses = format!("{{{{ {}1{} }}}}", "(".repeat(5000), ")".repeat(5000));
@@ -125,7 +125,7 @@ fn templates_that_do_too_much_are_stopped() {
 }
 
 #[test]
-fn what_other_servers_say_is_asked_for_and_given() {
+fn http_get_reports_the_urls_it_needs_and_uses_the_responses() {
     let text =
         "{{ if .Name }}{{ httpGet (print \"http://x/\" .Id) | toUpper }},{{ httpGet \"http://y\" }}{{ end }}";
     let refused = Template::parse(text, false).unwrap_err().to_string();
@@ -140,18 +140,18 @@ fn what_other_servers_say_is_asked_for_and_given() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tags_may_come_from_another_server_if_that_is_allowed() {
+async fn http_get_fetches_tags_only_if_allowed() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/zone", listener.local_addr().unwrap());
     tokio::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
             let _ = stream.read(&mut [0; 1024]).await;
-            let said = b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\nconnection: close\r\n\r\nzone-a";
-            let _ = stream.write_all(said).await;
+            let response = b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\nconnection: close\r\n\r\nzone-a";
+            let _ = stream.write_all(response).await;
         }
     });
-    let mut stage = Stage::set().await;
+    let mut stage = Stage::new().await;
     let template = format!("{{{{ httpGet {url:?} }}}}");
     let mut refused = stage.spawn(&["-tags", &template], &[]);
     assert_eq!(refused.wait().code(), Some(1));

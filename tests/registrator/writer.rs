@@ -1,4 +1,5 @@
-//! The writer alone beside a real etcd, with signs of life in quick succession: what takes minutes otherwise.
+//! The etcd writer on its own against a real etcd. Short lease renewal intervals speed up scenarios that
+//! would otherwise take minutes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,9 +27,9 @@ use crate::{
 const QUICK: Duration = Duration::from_millis(20);
 const KEY: &str = "/registrator/web/host1:web:80";
 
-/// A writer for `host1` that runs.
+/// A running writer for `host1`.
 struct Running {
-    wishes: watch::Sender<Option<Arc<Entries>>>,
+    desired: watch::Sender<Option<Arc<Entries>>>,
     leave: oneshot::Sender<()>,
     task: JoinHandle<()>,
     metrics: Metrics,
@@ -42,16 +43,16 @@ impl Running {
         let metrics = Metrics::default();
         let mut writer = Writer::new(&settings, "host1", metrics.clone());
         writer.begin("host1 10.9.17.201 Docker".into()).await.unwrap();
-        let (wishes, wish) = watch::channel(None);
+        let (desired, receiver) = watch::channel(None);
         let (leave, left) = oneshot::channel();
-        let task = tokio::spawn(writer.run(wish, left));
-        Self { wishes, leave, task, metrics }
+        let task = tokio::spawn(writer.run(receiver, left));
+        Self { desired, leave, task, metrics }
     }
 
-    /// Says which keys should be there.
-    fn wish(&self, all: &[(&str, &str)]) {
+    /// Sets the desired keys and values.
+    fn set_desired(&self, all: &[(&str, &str)]) {
         let wanted = |value: &str| Wanted { value: value.into(), service: "web".into() };
-        self.wishes.send_replace(Some(Arc::new(
+        self.desired.send_replace(Some(Arc::new(
             all.iter().map(|&(key, value)| (key.into(), wanted(value))).collect(),
         )));
     }
@@ -61,7 +62,7 @@ impl Running {
         self.task.await.unwrap();
     }
 
-    /// A metric by its name and labels.
+    /// Returns the value of the metric with the given name and labels, or 0 if it is absent.
     fn metric(&self, name: &str) -> u64 {
         let text = self.metrics.render().unwrap();
         let value = text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
@@ -81,42 +82,42 @@ async fn becomes(registry: &Registry, key: &str, value: Option<&str>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_well_while_the_lease_is_not_kept_alive() {
+async fn the_writer_is_out_of_sync_while_lease_renewal_fails() {
     let (mut etcd, registry) = stage().await;
     let host = Running::start(&etcd, &[], Duration::from_millis(500)).await;
-    host.wish(&[(KEY, "a:1")]);
+    host.set_desired(&[(KEY, "a:1")]);
     becomes(&registry, KEY, Some("a:1")).await;
-    let in_step = || host.metric("registrator_in_step") == 1;
-    eventually("it is in step", async || in_step()).await;
+    let in_sync = || host.metric("registrator_in_step") == 1;
+    eventually("the writer is in sync", async || in_sync()).await;
     etcd.members[0].kill();
-    eventually("a sign of life fails", async || !in_step()).await;
-    eventually("it fails again and again", async || {
-        assert!(!in_step(), "all is said to be well, and etcd is away");
+    eventually("a lease renewal fails", async || !in_sync()).await;
+    eventually("lease renewal fails repeatedly", async || {
+        assert!(!in_sync(), "the writer reports being in sync while etcd is down");
         host.metric("registrator_etcd_errors_total{kind=\"away\"}") >= 4
     })
     .await;
     etcd.members[0].restart();
     etcd.members[0].wait_ready();
-    eventually("it is in step again", async || in_step()).await;
+    eventually("the writer is in sync again", async || in_sync()).await;
     host.leave().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_lease_its_own_keys_stay_its_own() {
+async fn without_a_lease_the_writer_tracks_its_own_keys() {
     let (etcd, registry) = stage().await;
     let host = Running::start(&etcd, &["-ttl=0"], QUICK).await;
-    // Neither says by its ID whose it is.
+    // Neither ID contains the host name.
     let (own, other) = ("/registrator/web/web-1", "/registrator/web/web-2");
-    host.wish(&[(own, "a:1"), (other, "a:2")]);
+    host.set_desired(&[(own, "a:1"), (other, "a:2")]);
     becomes(&registry, own, Some("a:1")).await;
-    // It comes back when all keys were looked at.
+    // The next full check of the keys restores a deleted key.
     registry.delete(other).await;
     becomes(&registry, other, Some("a:2")).await;
-    host.wish(&[(own, "a:3"), (other, "a:2")]);
+    host.set_desired(&[(own, "a:3"), (other, "a:2")]);
     becomes(&registry, own, Some("a:3")).await;
-    // Written and deleted in one transaction, which somebody else's key stops.
+    // One transaction writes and deletes keys, and fails because of another writer's key.
     registry.put("/registrator/web/taken", "b:1", 0).await;
-    host.wish(&[("/registrator/web/taken", "a:1"), (other, "a:4")]);
+    host.set_desired(&[("/registrator/web/taken", "a:1"), (other, "a:4")]);
     becomes(&registry, own, None).await;
     becomes(&registry, other, Some("a:4")).await;
     assert_eq!(registry.value("/registrator/web/taken").await.as_deref(), Some("b:1"));
@@ -125,14 +126,14 @@ async fn without_a_lease_its_own_keys_stay_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_lease_machines_of_one_name_leave_each_others_keys_alone() {
+async fn without_a_lease_hosts_with_the_same_name_leave_each_others_keys_alone() {
     let theirs = "/registrator/web/host1:theirs:80";
     for arguments in [["-ttl=0", "-ip=10.9.17.202"], ["-lease-ttl=30", "-ip=10.9.17.202"]] {
         let (etcd, registry) = stage().await;
         registry.put(theirs, "10.9.17.201:80", 0).await;
         registry.put("/registrator/web/host1:gone:80", "10.9.17.202:80", 0).await;
         let host = Running::start(&etcd, &arguments, QUICK).await;
-        host.wish(&[(KEY, "10.9.17.202:81")]);
+        host.set_desired(&[(KEY, "10.9.17.202:81")]);
         becomes(&registry, KEY, Some("10.9.17.202:81")).await;
         becomes(&registry, "/registrator/web/host1:gone:80", None).await;
         host.leave().await;
@@ -141,12 +142,12 @@ async fn without_a_lease_machines_of_one_name_leave_each_others_keys_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_lease_keys_go_though_another_machine_of_the_name_was_seen() {
+async fn without_a_lease_keys_are_removed_on_exit_after_a_host_name_conflict() {
     let (etcd, registry) = stage().await;
     let host = Running::start(&etcd, &["-ttl=0"], QUICK).await;
-    host.wish(&[(KEY, "10.9.17.201:80")]);
+    host.set_desired(&[(KEY, "10.9.17.201:80")]);
     becomes(&registry, KEY, Some("10.9.17.201:80")).await;
-    // One that tries to start, and ends for having another address.
+    // Simulate a registrator that writes its marker at startup, then exits because its address differs.
     let (key, own) = registry.all("quorate/registrator/").await.pop_first().unwrap();
     registry.put(&key, "host1 10.9.17.202 Docker 1", 0).await;
     becomes(&registry, &key, Some(&own)).await;
@@ -155,67 +156,69 @@ async fn without_a_lease_keys_go_though_another_machine_of_the_name_was_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_registrators_with_one_id_do_not_take_it_from_each_other_again_and_again() {
+async fn two_registrators_with_the_same_service_id_do_not_keep_overwriting_each_other() {
     let (etcd, registry) = stage().await;
     let id = "/registrator/web/own-id";
     let host = Running::start(&etcd, &[], QUICK).await;
-    host.wish(&[(id, "a:1")]);
+    host.set_desired(&[(id, "a:1")]);
     becomes(&registry, id, Some("a:1")).await;
     let lease = registry.client.lease_client().grant(60, None).await.unwrap().id();
     registry.put(id, "a:2", lease).await;
-    eventually("it is left alone", async || host.metric("registrator_services{state=\"conflict\"}") == 1)
-        .await;
+    eventually("a conflict is reported", async || {
+        host.metric("registrator_services{state=\"conflict\"}") == 1
+    })
+    .await;
     tokio::time::sleep(4 * QUICK).await;
     assert_eq!(registry.value(id).await.as_deref(), Some("a:2"));
     host.leave().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_that_is_another_one_on_the_same_lease_is_put_right() {
+async fn a_wrong_value_on_the_same_lease_is_corrected() {
     let (etcd, registry) = stage().await;
     let host = Running::start(&etcd, &[], QUICK).await;
-    host.wish(&[(KEY, "a:2")]);
+    host.set_desired(&[(KEY, "a:2")]);
     becomes(&registry, KEY, Some("a:2")).await;
-    // As after a snapshot was restored: an older value, on the lease that it had.
+    // Simulate a snapshot restore, which brings back an older value on the same lease.
     registry.put(KEY, "a:1", registry.lease_of(KEY).await).await;
     becomes(&registry, KEY, Some("a:2")).await;
     host.leave().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_was_replaced_leaves_the_keys_even_if_it_signed_last() {
+async fn a_replaced_registrator_leaves_the_keys_even_if_it_wrote_the_marker_last() {
     for arguments in [[].as_slice(), &["-ttl=0"]] {
         let (etcd, registry) = stage().await;
-        let signed = async || registry.all("quorate/registrator/").await;
+        let marker = async || registry.all("quorate/registrator/").await;
         let old = Running::start(&etcd, arguments, QUICK).await;
-        old.wish(&[(KEY, "a:1")]);
+        old.set_desired(&[(KEY, "a:1")]);
         becomes(&registry, KEY, Some("a:1")).await;
-        let by_old = signed().await;
+        let by_old = marker().await;
         let new = Running::start(&etcd, arguments, Duration::from_secs(10)).await;
-        new.wish(&[(KEY, "a:1")]);
-        eventually("the old one signs again", async || signed().await == by_old).await;
+        new.set_desired(&[(KEY, "a:1")]);
+        eventually("the old writer rewrites its marker", async || marker().await == by_old).await;
         old.leave().await;
         assert_eq!(registry.value(KEY).await.as_deref(), Some("a:1"));
-        // The last one is not taken for replaced by the one that it replaced.
+        // The new writer must not conclude that the old writer has replaced it.
         new.leave().await;
         assert_eq!(registry.keys("").await, Vec::<String>::new());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_predecessor_that_was_killed_is_no_twin_even_if_etcd_is_full() {
+async fn a_killed_predecessor_is_not_a_duplicate_even_if_etcd_is_full() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &["--quota-backend-bytes=200000"]);
     let registry = Registry::connect(&etcd.members[0].client_url).await;
     let old = Running::start(&etcd, &[], QUICK).await;
-    old.wish(&[(KEY, "a:1")]);
+    old.set_desired(&[(KEY, "a:1")]);
     becomes(&registry, KEY, Some("a:1")).await;
     old.task.abort();
     let filler = "x".repeat(20_000);
     let full = async || registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
     eventually("etcd is full", full).await;
     let new = Running::start(&etcd, &[], QUICK).await;
-    new.wish(&[(KEY, "a:1")]);
-    eventually("it can't sign, again and again", async || {
+    new.set_desired(&[(KEY, "a:1")]);
+    eventually("writing the marker fails repeatedly", async || {
         new.metric("registrator_etcd_errors_total{kind=\"no_space\"}") >= 4
     })
     .await;

@@ -1,9 +1,9 @@
-// Resolves a service with etcd's own resolver for gRPC and prints each address once it is known; then each endpoint as the
-// manager of endpoints reads it, with its metadata.
+// Resolver resolves a service with etcd's gRPC resolver and prints its addresses. It then prints each endpoint
+// with its metadata, as read by the endpoints manager.
 //
 //	resolver http://127.0.0.1:2379 etcd:///grpc/web 2
 //
-// It ends when so many addresses are there.
+// The last argument is the number of addresses to wait for.
 package main
 
 import (
@@ -37,7 +37,7 @@ func fail(err error) {
 	os.Exit(1)
 }
 
-// list prints what the manager of endpoints reads, with metadata.
+// list prints the endpoints and their metadata, as read by the endpoints manager.
 func list(client *clientv3.Client, target string) {
 	manager, err := endpoints.NewManager(client, target)
 	if err != nil {
@@ -97,7 +97,7 @@ func main() {
 				return
 			}
 		case <-limit:
-			fail(fmt.Errorf("%d addresses did not come within 20 s", wanted))
+			fail(fmt.Errorf("timed out after 20 s waiting for %d addresses", wanted))
 		}
 	}
 }

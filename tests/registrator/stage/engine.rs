@@ -1,4 +1,4 @@
-//! A scripted engine: it serves on a unix socket what it is told, and only what the registrator may ask for.
+//! A fake Docker engine on a Unix socket. It serves only the API calls that the registrator may use.
 
 use std::{
     collections::BTreeMap,
@@ -21,49 +21,49 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio::{net::UnixListener, sync::mpsc, task::JoinHandle};
 
-type Piece = Result<Bytes, std::io::Error>;
+type Chunk = Result<Bytes, std::io::Error>;
 
-/// The engine of a host.
+/// A fake Docker engine whose containers and events are controlled by the test.
 #[derive(Clone)]
 pub struct Engine {
-    world: Arc<Mutex<World>>,
+    inner: Arc<Mutex<EngineState>>,
     path: PathBuf,
     serving: Arc<Mutex<Option<JoinHandle<()>>>>,
-    /// While set, nothing is sent to those who listen, though it happens.
+    /// While set, containers change state but no events are sent.
     pub silent: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
-struct World {
+struct EngineState {
     containers: BTreeMap<String, Value>,
-    listeners: Vec<mpsc::UnboundedSender<Piece>>,
-    /// How often each question was asked.
-    asked: BTreeMap<String, usize>,
-    /// Containers that can't be inspected, and how that shows.
+    listeners: Vec<mpsc::UnboundedSender<Chunk>>,
+    /// The number of requests, by kind.
+    requests: BTreeMap<String, usize>,
+    /// The containers that cannot be inspected, by ID.
     broken: BTreeMap<String, Broken>,
-    /// What was asked that must not be.
+    /// The requests that the registrator should not have sent.
     forbidden: Vec<String>,
-    /// What kind of engine it says it is; nothing for Docker's.
+    /// The component name in `/version`, or `None` for Docker.
     kind: Option<String>,
-    /// How many streams of events were opened.
+    /// The number of event streams that were opened.
     streams: usize,
     clock: u64,
 }
 
-/// How a container can't be inspected.
+/// The way in which inspecting a container fails.
 #[derive(Debug, Clone, Copy)]
 pub enum Broken {
-    /// The engine says that it can't.
+    /// The engine returns HTTP status 500.
     Fails,
-    /// The engine never answers.
+    /// The engine never responds.
     Hangs,
-    /// The container is just being removed, as Podman says it.
-    Goes,
-    /// The answer breaks off, in the middle of a variable.
-    BreaksOff,
+    /// The engine returns Podman's error for a container that is being removed.
+    Removing,
+    /// The response is truncated in the middle of an environment variable.
+    Truncated,
 }
 
-/// A container to be run.
+/// The configuration of a container.
 #[derive(Debug, Clone)]
 pub struct Run {
     pub id: String,
@@ -71,14 +71,14 @@ pub struct Run {
     pub image: String,
     pub env: Vec<String>,
     pub labels: Vec<(String, String)>,
-    /// `80/tcp` and the port on the host.
+    /// Each container port, such as `80/tcp`, with its host port.
     pub ports: Vec<(String, u16)>,
     pub network: (String, String),
     pub health: Option<String>,
 }
 
 impl Run {
-    /// A container with one published port; its ID follows from its name.
+    /// Returns a container with one published port and an ID derived from its name.
     pub fn new(name: &str, host_port: u16) -> Self {
         Self {
             id: id_of(name),
@@ -103,18 +103,18 @@ impl Run {
     }
 }
 
-/// 64 digits that follow from a name.
+/// Derives a container ID of 64 hexadecimal digits from a name.
 pub fn id_of(name: &str) -> String {
     let mixed = quorate::registrator::layout::key::digest(name);
     format!("{mixed:016x}").repeat(4)
 }
 
 impl Engine {
-    /// An engine without containers, serving below a folder.
-    pub fn start(folder: &FilePath) -> Self {
+    /// Starts an engine without containers, with its socket in the given directory.
+    pub fn start(dir: &FilePath) -> Self {
         let engine = Self {
-            world: Arc::default(),
-            path: folder.join("docker.sock"),
+            inner: Arc::default(),
+            path: dir.join("docker.sock"),
             serving: Arc::default(),
             silent: Arc::default(),
         };
@@ -126,16 +126,16 @@ impl Engine {
         format!("unix://{}", self.path.display())
     }
 
-    fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock().unwrap()
+    fn lock(&self) -> MutexGuard<'_, EngineState> {
+        self.inner.lock().unwrap()
     }
 
-    /// Makes it another kind of engine.
-    pub fn is_a(&self, kind: &str) {
-        self.world().kind = Some(kind.to_owned());
+    /// Sets the engine name that `/version` reports.
+    pub fn set_kind(&self, kind: &str) {
+        self.lock().kind = Some(kind.to_owned());
     }
 
-    /// Begins to serve, after the start or after [`Self::stop`].
+    /// Creates the socket and starts serving. Also restarts the engine after [`Self::stop`].
     pub fn serve(&self) {
         let _ = std::fs::remove_file(&self.path);
         let listener = UnixListener::bind(&self.path).unwrap();
@@ -151,40 +151,40 @@ impl Engine {
         *self.serving.lock().unwrap() = Some(task);
     }
 
-    /// Stops serving, as when the daemon ends: streams end too.
+    /// Stops serving and closes all event streams, as when the daemon exits.
     pub fn stop(&self) {
         if let Some(task) = self.serving.lock().unwrap().take() {
             task.abort();
         }
         let _ = std::fs::remove_file(&self.path);
-        self.cut();
+        self.close_streams();
     }
 
-    /// Ends all streams of events in an orderly way.
-    pub fn cut(&self) {
-        self.world().listeners.clear();
+    /// Closes all event streams cleanly.
+    pub fn close_streams(&self) {
+        self.lock().listeners.clear();
     }
 
-    /// Breaks all streams of events in the middle.
-    pub fn reset(&self) {
-        for listener in self.world().listeners.drain(..) {
+    /// Aborts all event streams with an error.
+    pub fn abort_streams(&self) {
+        for listener in self.lock().listeners.drain(..) {
             let _ = listener.send(Err(std::io::Error::other("reset")));
         }
     }
 
     pub fn streams(&self) -> usize {
-        self.world().streams
+        self.lock().streams
     }
 
     pub fn forbidden(&self) -> Vec<String> {
-        self.world().forbidden.clone()
+        self.lock().forbidden.clone()
     }
 
-    pub fn asked(&self) -> BTreeMap<String, usize> {
-        self.world().asked.clone()
+    pub fn requests(&self) -> BTreeMap<String, usize> {
+        self.lock().requests.clone()
     }
 
-    /// Tells those who listen of something.
+    /// Sends an event to all subscribers.
     pub fn event(&self, kind: &str, action: &str, id: &str, attributes: Value) {
         if self.silent.load(Ordering::Relaxed) {
             return;
@@ -192,7 +192,7 @@ impl Engine {
         let line = json!({"Type": kind, "Action": action, "Actor": {"ID": id, "Attributes": attributes}, "scope": "local",
             "time": 1, "timeNano": 1});
         let line = Bytes::from(format!("{line}\n"));
-        self.world().listeners.retain(|listener| listener.send(Ok(line.clone())).is_ok());
+        self.lock().listeners.retain(|listener| listener.send(Ok(line.clone())).is_ok());
     }
 
     fn container_event(&self, action: &str, id: &str, more: &[(&str, &str)]) {
@@ -203,21 +203,21 @@ impl Engine {
         self.event("container", action, id, attributes);
     }
 
-    /// Runs a container: it is there, then its start is told.
+    /// Adds a running container, then sends its `start` event.
     pub fn run(&self, run: &Run) {
         self.put(run);
         self.container_event("start", &run.id, &[]);
     }
 
-    /// A container that runs, with no word about it.
+    /// Adds a running container without sending an event.
     pub fn put(&self, run: &Run) {
-        let mut world = self.world();
-        world.clock += 1;
+        let mut inner = self.lock();
+        inner.clock += 1;
         let started = format!(
             "2026-11-22T{:02}:{:02}:{:02}Z",
-            world.clock / 3600 % 24,
-            world.clock / 60 % 60,
-            world.clock % 60
+            inner.clock / 3600 % 24,
+            inner.clock / 60 % 60,
+            inner.clock % 60
         );
         let mut ports = json!({});
         let mut exposed = json!({});
@@ -244,57 +244,57 @@ impl Engine {
             "Config": {"Hostname": run.id[..12], "Image": run.image, "Env": run.env, "Labels": labels, "ExposedPorts": exposed},
             "NetworkSettings": {"Ports": ports, "Networks": networks},
         });
-        world.containers.insert(run.id.clone(), container);
+        inner.containers.insert(run.id.clone(), container);
     }
 
-    /// Changes a container, with no word about it.
+    /// Modifies a container without sending an event.
     pub fn change(&self, id: &str, change: impl FnOnce(&mut Value)) {
-        if let Some(container) = self.world().containers.get_mut(id) {
+        if let Some(container) = self.lock().containers.get_mut(id) {
             change(container);
         }
     }
 
-    /// From now on a container can't be inspected, or can again.
-    pub fn spoil(&self, id: &str, broken: Option<Broken>) {
-        let mut world = self.world();
-        world.broken.remove(id);
-        world.broken.extend(broken.map(|broken| (id.to_owned(), broken)));
+    /// Makes inspections of a container fail, or succeed again if `broken` is `None`.
+    pub fn fail_inspect(&self, id: &str, broken: Option<Broken>) {
+        let mut inner = self.lock();
+        inner.broken.remove(id);
+        inner.broken.extend(broken.map(|broken| (id.to_owned(), broken)));
     }
 
     fn end(&self, id: &str, code: i64) {
-        self.change(id, |one| {
-            one["State"]["Running"] = json!(false);
-            one["State"]["Status"] = json!("exited");
-            one["State"]["ExitCode"] = json!(code);
-            one["NetworkSettings"]["Ports"] = json!({});
+        self.change(id, |container| {
+            container["State"]["Running"] = json!(false);
+            container["State"]["Status"] = json!("exited");
+            container["State"]["ExitCode"] = json!(code);
+            container["NetworkSettings"]["Ports"] = json!({});
         });
     }
 
-    /// Its process ends: it is not running, then its end is told.
+    /// Marks a container as exited, then sends its `die` event.
     pub fn die(&self, id: &str, code: i64) {
         self.end(id, code);
         self.container_event("die", id, &[("exitCode", &code.to_string())]);
     }
 
-    /// `docker stop`.
+    /// Simulates `docker stop`.
     pub fn stop_container(&self, id: &str) {
         self.container_event("kill", id, &[("signal", "15")]);
         self.die(id, 0);
         self.container_event("stop", id, &[]);
     }
 
-    /// A container ends and goes with no word about it.
-    pub fn vanish(&self, id: &str) {
-        self.world().containers.remove(id);
+    /// Removes a container without sending an event.
+    pub fn remove_silently(&self, id: &str) {
+        self.lock().containers.remove(id);
     }
 
-    /// Any other event about a container.
-    pub fn say(&self, action: &str, id: &str, more: &[(&str, &str)]) {
+    /// Sends a container event without changing the container.
+    pub fn emit(&self, action: &str, id: &str, more: &[(&str, &str)]) {
         self.container_event(action, id, more);
     }
 }
 
-/// A value as the body of an answer.
+/// A JSON response body.
 struct Json(Value);
 
 impl IntoResponse for Json {
@@ -303,13 +303,13 @@ impl IntoResponse for Json {
     }
 }
 
-fn count(engine: &Engine, question: &str) {
-    *engine.world().asked.entry(question.to_owned()).or_default() += 1;
+fn count(engine: &Engine, kind: &str) {
+    *engine.lock().requests.entry(kind.to_owned()).or_default() += 1;
 }
 
 async fn version(State(engine): State<Engine>) -> Json {
     count(&engine, "version");
-    let kind = engine.world().kind.clone().unwrap_or_default();
+    let kind = engine.lock().kind.clone().unwrap_or_default();
     Json(json!({
         "Components": [{"Name": kind, "Version": "29.3.1"}], "Version": "29.3.1", "ApiVersion": "1.52", "MinAPIVersion": "1.44",
         "Os": "linux", "Arch": "amd64",
@@ -318,26 +318,26 @@ async fn version(State(engine): State<Engine>) -> Json {
 
 async fn events(State(engine): State<Engine>, uri: Uri) -> Response {
     count(&engine, "events");
-    assert!(uri.query().unwrap_or_default().contains("filters"), "events are asked for with a filter");
+    assert!(uri.query().unwrap_or_default().contains("filters"), "the events request has no filter");
     let (sender, receiver) = mpsc::unbounded_channel();
-    let mut world = engine.world();
-    world.streams += 1;
-    world.listeners.push(sender);
-    drop(world);
+    let mut inner = engine.lock();
+    inner.streams += 1;
+    inner.listeners.push(sender);
+    drop(inner);
     let stream = futures::stream::unfold(receiver, |mut receiver| async {
-        receiver.recv().await.map(|piece| (piece, receiver))
+        receiver.recv().await.map(|chunk| (chunk, receiver))
     });
     Body::from_stream(stream.boxed()).into_response()
 }
 
-/// As Podman does, it leaves paused containers out unless it is asked for them.
+/// Lists the running containers. Like Podman, omits paused containers unless the request asks for them.
 async fn list(State(engine): State<Engine>, uri: Uri) -> Json {
     count(&engine, "list");
-    let world = engine.world();
-    let is_asked = |state: &str| uri.query().unwrap_or_default().contains(state);
-    let running = world.containers.values().filter(|one| {
+    let inner = engine.lock();
+    let is_requested = |state: &str| uri.query().unwrap_or_default().contains(state);
+    let running = inner.containers.values().filter(|one| {
         one["State"]["Running"] == json!(true)
-            && (one["State"]["Paused"] != json!(true) || is_asked("paused"))
+            && (one["State"]["Paused"] != json!(true) || is_requested("paused"))
     });
     let all: Vec<Value> = running
         .map(|one| {
@@ -361,26 +361,26 @@ async fn list(State(engine): State<Engine>, uri: Uri) -> Json {
 
 async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Response {
     count(&engine, "inspect");
-    let broken = engine.world().broken.get(&id).copied();
+    let broken = engine.lock().broken.get(&id).copied();
     match broken {
         None => {}
         Some(Broken::Hangs) => return std::future::pending().await,
         Some(Broken::Fails) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-        Some(Broken::Goes) => {
-            let words =
+        Some(Broken::Removing) => {
+            let message =
                 json!({"message": format!("container {id} does not exist in database: no such container")});
-            return (StatusCode::INTERNAL_SERVER_ERROR, Json(words)).into_response();
+            return (StatusCode::INTERNAL_SERVER_ERROR, Json(message)).into_response();
         }
-        Some(Broken::BreaksOff) => return r#"{"Config": {"Env": ["A=hidden-word"#.into_response(),
+        Some(Broken::Truncated) => return r#"{"Config": {"Env": ["A=hidden-word"#.into_response(),
     }
-    match engine.world().containers.get(&id) {
+    match engine.lock().containers.get(&id) {
         Some(container) => Json(container.clone()).into_response(),
         None => (StatusCode::NOT_FOUND, Json(json!({"message": format!("No such container: {id}")})))
             .into_response(),
     }
 }
 
-/// The driver of a network is its ID.
+/// Returns a network whose driver name is the same as its ID.
 async fn network(Path(id): Path<String>) -> Json {
     Json(json!({"Id": id, "Driver": id}))
 }
@@ -388,7 +388,7 @@ async fn network(Path(id): Path<String>) -> Json {
 async fn forbidden(State(engine): State<Engine>, request: Request) -> StatusCode {
     let allowed = request.method() == Method::GET && request.uri().path() == "/_ping";
     if !allowed {
-        engine.world().forbidden.push(format!("{} {}", request.method(), request.uri().path()));
+        engine.lock().forbidden.push(format!("{} {}", request.method(), request.uri().path()));
     }
     if allowed { StatusCode::OK } else { StatusCode::FORBIDDEN }
 }

@@ -1,6 +1,6 @@
-//! What the tests of the running program share: a scripted engine, a real etcd, and the program between them.
+//! Fixtures for running the registrator: a fake Docker engine, an etcd client, and the process itself.
 
-#![allow(dead_code, reason = "the tests and the benchmark each use a part of it")]
+#![allow(dead_code, reason = "the tests and the benchmark each use only part of this module")]
 pub mod engine;
 pub mod program;
 pub mod registry;
@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use crate::common::HANG_TIMEOUT;
 
-/// Waits for something to become true, and returns how long that took.
+/// Waits until a condition is true, and returns the elapsed time.
 pub async fn eventually<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) -> Duration {
     let began = Instant::now();
     while !done().await {
-        assert!(began.elapsed() < HANG_TIMEOUT, "{what}: not within {HANG_TIMEOUT:?}");
+        assert!(began.elapsed() < HANG_TIMEOUT, "timed out after {HANG_TIMEOUT:?} waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     began.elapsed()

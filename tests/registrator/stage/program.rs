@@ -1,4 +1,4 @@
-//! The program itself, as a process.
+//! The registrator as a child process.
 
 use std::{
     fs::File,
@@ -11,23 +11,24 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::HANG_TIMEOUT;
 
-/// A registrator that runs; it is killed when it is dropped.
+/// A running registrator, which is killed on drop.
 pub struct Program {
     child: Child,
     log: PathBuf,
 }
 
 impl Program {
-    /// Starts it with the name `host1` and the address 10.9.17.201, unless the arguments say otherwise.
+    /// Starts a registrator with host name `host1` and address 10.9.17.201, unless `arguments` overrides
+    /// them.
     pub fn start(
         binary: &str,
-        folder: &Path,
+        dir: &Path,
         docker: &str,
         arguments: &[&str],
         environment: &[(&str, &str)],
     ) -> Self {
-        let number = std::fs::read_dir(folder).unwrap().count();
-        let log = folder.join(format!("registrator-{number}.log"));
+        let number = std::fs::read_dir(dir).unwrap().count();
+        let log = dir.join(format!("registrator-{number}.log"));
         let output = File::create(&log).unwrap();
         let child = Command::new(binary)
             .args(["-ip=10.9.17.201", "-host-name=host1"])
@@ -61,14 +62,14 @@ impl Program {
         self.wait()
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> ExitStatus {
         let began = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
-            assert!(began.elapsed() < HANG_TIMEOUT, "it does not end; it said:\n{}", self.log());
+            assert!(began.elapsed() < HANG_TIMEOUT, "the registrator did not exit; log:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -78,7 +79,7 @@ impl Program {
         let _ = self.child.wait();
     }
 
-    /// A line of `/proc/PID/status`, in KiB.
+    /// Returns a field of `/proc/PID/status`, in KiB.
     pub fn memory(&self, line: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let found = status.lines().find_map(|one| one.strip_prefix(line)).unwrap();

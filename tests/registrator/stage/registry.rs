@@ -1,4 +1,4 @@
-//! What is in etcd, as somebody else sees it.
+//! Access to etcd that is independent of the registrator under test.
 
 use std::{
     collections::BTreeMap,
@@ -9,22 +9,22 @@ use std::{
 use etcd_client::{Client, ConnectOptions, EventType, GetOptions, PutOptions, WatchOptions};
 use tokio::task::JoinHandle;
 
-/// A client of a test.
+/// The test's etcd client.
 #[derive(Clone)]
 pub struct Registry {
     pub client: Client,
 }
 
-/// A change of a key, and when it was seen.
+/// A change to a key, and the time at which it was observed.
 #[derive(Debug, Clone)]
 pub struct Change {
     pub key: String,
-    /// The value; nothing when the key was deleted.
+    /// The new value, or `None` if the key was deleted.
     pub value: Option<String>,
     pub at: Instant,
 }
 
-/// All changes below a prefix from now on.
+/// Records all changes under a prefix.
 pub struct Watcher {
     changes: Arc<Mutex<Vec<Change>>>,
     task: JoinHandle<()>,
@@ -40,15 +40,11 @@ impl Registry {
         Self { client: Client::connect([url], Some(options)).await.unwrap() }
     }
 
-    /// Keys and values below a prefix.
+    /// Returns the keys and values under a prefix.
     pub async fn all(&self, prefix: &str) -> BTreeMap<String, String> {
         let options = GetOptions::new().with_prefix();
         let found = self.client.kv_client().get(prefix, Some(options)).await.unwrap();
-        found
-            .kvs()
-            .iter()
-            .map(|one| (one.key_str().unwrap().into(), one.value_str().unwrap().into()))
-            .collect()
+        found.kvs().iter().map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into())).collect()
     }
 
     pub async fn keys(&self, prefix: &str) -> Vec<String> {
@@ -57,7 +53,7 @@ impl Registry {
 
     pub async fn value(&self, key: &str) -> Option<String> {
         let found = self.client.kv_client().get(key, None).await.unwrap();
-        found.kvs().first().map(|one| one.value_str().unwrap().to_owned())
+        found.kvs().first().map(|kv| kv.value_str().unwrap().to_owned())
     }
 
     pub async fn lease_of(&self, key: &str) -> i64 {
@@ -73,7 +69,7 @@ impl Registry {
         self.client.kv_client().delete(key, None).await.unwrap();
     }
 
-    /// The revision of the store: it grows with every write.
+    /// Returns etcd's current revision, which increases with every write.
     pub async fn revision(&self) -> i64 {
         self.client.kv_client().get("x", None).await.unwrap().header().unwrap().revision()
     }
@@ -84,13 +80,13 @@ impl Registry {
         let changes: Arc<Mutex<Vec<Change>>> = Arc::default();
         let seen = Arc::clone(&changes);
         let task = tokio::spawn(async move {
-            while let Ok(Some(answer)) = stream.message().await {
+            while let Ok(Some(response)) = stream.message().await {
                 let at = Instant::now();
-                for event in answer.events() {
-                    let Some(one) = event.kv() else { continue };
+                for event in response.events() {
+                    let Some(kv) = event.kv() else { continue };
                     let value =
-                        (event.event_type() == EventType::Put).then(|| one.value_str().unwrap().to_owned());
-                    seen.lock().unwrap().push(Change { key: one.key_str().unwrap().to_owned(), value, at });
+                        (event.event_type() == EventType::Put).then(|| kv.value_str().unwrap().to_owned());
+                    seen.lock().unwrap().push(Change { key: kv.key_str().unwrap().to_owned(), value, at });
                 }
             }
         });
@@ -103,7 +99,7 @@ impl Watcher {
         self.changes.lock().unwrap().clone()
     }
 
-    /// Keys that were deleted.
+    /// Returns the keys that were deleted.
     pub fn deleted(&self) -> Vec<String> {
         self.changes().into_iter().filter(|one| one.value.is_none()).map(|one| one.key).collect()
     }
