@@ -1,14 +1,14 @@
-//! How long one decision takes: `plan::decide` alone, one thread, for worlds of three, five and nine members.
+//! Measures `plan::decide` on one thread, for clusters of three, five and nine members.
 //!
-//! A decision is made at each pass, so this bounds how many clusters one core could look after if asking etcd took no
-//! time; it also shows when a rule begins to cost more than it should.
+//! Every reconcile pass makes one decision, so the result bounds the number of clusters that one core could
+//! manage if etcd requests took no time. It also reveals a rule that has become too expensive.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a measurement says that there is nothing to measure"
+    reason = "a benchmark panics if it cannot take a measurement"
 )]
 
 #[path = "../report/mod.rs"]
@@ -26,7 +26,7 @@ use std::{
 use quorate::plan::*;
 use report::quantile;
 
-/// How long one sample takes, so that the clock's own time does not count.
+/// The minimum duration of a sample, long enough to make the cost of reading the clock negligible.
 const SAMPLE: Duration = Duration::from_millis(20);
 const SAMPLES: usize = 25;
 
@@ -47,15 +47,15 @@ fn main() {
             ]);
         }
     }
-    report.say("### Decisions");
-    report.say(&format!(
+    report.paragraph("### Decisions");
+    report.paragraph(&format!(
         "`plan::decide` on one thread; median of {SAMPLES} samples of {} ms.",
         SAMPLE.as_millis()
     ));
-    report.table(&["state", "members", "decision", "ns", "decisions a second"], &rows);
+    report.table(&["state", "members", "decision", "ns", "decisions per second"], &rows);
 }
 
-/// The median time of one decision.
+/// Returns the median duration of one decision.
 fn nanoseconds(world: &World) -> u64 {
     let now = worlds::second(worlds::NOW);
     let mut count = 1;
@@ -79,7 +79,7 @@ fn sample(world: &World, now: jiff::Timestamp, count: u32) -> Duration {
     began.elapsed()
 }
 
-/// What was decided, so that a reader sees that the state is what its name says.
+/// Summarizes a decision, so that the report shows whether each state matches its name.
 fn brief(decision: &Decision) -> String {
     match decision {
         Decision::Settled => "settled".into(),

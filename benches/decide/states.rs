@@ -1,4 +1,4 @@
-//! The states that are measured.
+//! The cluster states that are measured.
 
 use quorate::plan::{ClusterState, Incarnation, Membership, Process, Record, World};
 
@@ -6,16 +6,16 @@ use super::worlds::{admission, ago, cluster, learner, listed, member, none, plac
 
 type Make = fn(u64) -> World;
 
-/// Each for a wanted number of members.
+/// The name of each state, and a function that builds it for a desired cluster size.
 pub const ALL: [(&str, Make); 9] = [
-    ("nothing exists", |size| none(size.cast_signed())),
-    ("bootstrap, places are made", |size| founding(size, place)),
-    ("bootstrap, members start", |size| founding(size, |serial| starting(serial, size))),
+    ("no members", |size| none(size.cast_signed())),
+    ("bootstrap, members created", |size| founding(size, place)),
+    ("bootstrap, members starting", |size| founding(size, |serial| starting(serial, size))),
     ("settled", |size| formed(size, size)),
-    ("one more is wanted", |size| formed(size - 1, size)),
+    ("scale up by one", |size| formed(size - 1, size)),
     ("learner behind", |size| joining(size, 100)),
     ("learner caught up", |size| joining(size, 1000)),
-    ("replacement: data of a voter lost", replacing),
+    ("replacement: a voter lost its data", replacing),
     ("no quorum", without_quorum),
 ];
 
@@ -35,12 +35,12 @@ fn starting(serial: u64, size: u64) -> Incarnation {
     }
 }
 
-/// `count` healthy voters, of which `size` are wanted.
+/// Returns a cluster with `count` healthy voters and the desired size `size`.
 fn formed(count: u64, size: u64) -> World {
     cluster(count, size.cast_signed())
 }
 
-/// The last of the members wanted is a learner that has applied so many of a thousand entries.
+/// Returns a cluster whose last member is a learner that has applied `applied_index` of 1,000 entries.
 fn joining(size: u64, applied_index: u64) -> World {
     let mut world = formed(size - 1, size);
     let (listed, mut one) = learner(size);

@@ -1,14 +1,16 @@
-//! What a cluster over hosts costs: forming, planned changes under 200 puts a second, a loss of power beside bare etcd, and the agents
-//! beside `quorate up`. It takes eight minutes, root, and the script that `tests/common/hosts.rs` names.
+//! Measures a cluster on hosts: bootstrap, planned changes under 200 puts per second, a power loss compared
+//! with bare etcd, and the agents' footprint compared with `quorate up`. It takes eight minutes, and requires
+//! root and the script named in `tests/common/hosts.rs`.
 //!
-//! The hosts share this machine's processors and keep their disks in memory. `QUORATE_BENCH_PROGRAM` names the program to measure.
+//! The hosts share this machine's CPUs and keep their disks in memory. `QUORATE_BENCH_PROGRAM` selects the
+//! binary to measure.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a measurement says that there is nothing to measure"
+    reason = "a benchmark panics if it cannot take a measurement"
 )]
 
 #[path = "../../tests/common/mod.rs"]
@@ -36,12 +38,12 @@ use report::{
 };
 
 const RATE: u32 = 200;
-/// How often the leader loses power: an election takes between one and two seconds, by chance.
+/// The number of times that the leader loses power. An election takes a random time of one to two seconds.
 const RUNS: usize = 5;
 const IDLE: Duration = Duration::from_secs(60);
 
 fn main() {
-    // `cargo test --all-targets` starts bench programs too.
+    // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
     if std::env::args().any(|one| one == "--bench") {
         measure(&mut Report::open());
     }
@@ -49,10 +51,13 @@ fn main() {
 
 fn measure(report: &mut Report) -> Option<()> {
     let hosts = Hosts::prepare(5);
-    report.say("### Hosts");
+    report.paragraph("### Hosts");
     let began = Instant::now();
     succeeded(hosts.try_up("size: 3", 3, 60));
-    report.say(&format!("`quorate up` on three hosts that have the programs: {}.", s(began.elapsed())));
+    report.paragraph(&format!(
+        "`quorate up` on three hosts that already have the binaries: {}.",
+        s(began.elapsed())
+    ));
     footprint(report, &hosts);
     let with_agents: Vec<_> = (0..RUNS)
         .map(|_| {
@@ -66,7 +71,7 @@ fn measure(report: &mut Report) -> Option<()> {
     planned(report, &hosts);
     drop(hosts);
 
-    let (mut bare, mut taken_in) = (Vec::new(), Vec::new());
+    let (mut bare, mut adopted) = (Vec::new(), Vec::new());
     for run in 0..=RUNS {
         let hosts = Hosts::prepare(3);
         hosts.start_by_hand(&[1, 2, 3]);
@@ -75,12 +80,12 @@ fn measure(report: &mut Report) -> Option<()> {
                 .max_by_key(|host| hosts.sh(*host, "grep 'became leader' /var/log/etcd.log | tail -n 1"))?;
             bare.push(power_loss(&hosts, leader));
         } else {
-            taken_in = change(&hosts, "three by hand are taken in", || {
+            adopted = change(&hosts, "adopt three manually started members", || {
                 _ = hosts.up("size: 3, bootstrap: {adopt: true}", 3)
             });
         }
     }
-    report.table(&HEAD, &[taken_in]);
+    report.table(&HEAD, &[adopted]);
     let ratio = quantile(&with_agents, 0.5).div_duration_f64(quantile(&bare, 0.5));
     let row =
         vec!["the leader loses power".into(), several(&with_agents), several(&bare), format!("{ratio:.2}")];
@@ -96,7 +101,8 @@ fn power_loss(hosts: &Hosts, host: usize) -> Duration {
     hosts.end_load("power").longest_gap()
 }
 
-const HEAD: [&str; 5] = ["change", "took", "longest gap", "first tries failed", "failed after a retry"];
+const HEAD: [&str; 5] =
+    ["change", "duration", "longest gap", "failed first attempts", "failed after a retry"];
 
 fn change(hosts: &Hosts, name: &str, work: impl FnOnce()) -> Vec<String> {
     let began = Instant::now();
@@ -115,12 +121,12 @@ fn change(hosts: &Hosts, name: &str, work: impl FnOnce()) -> Vec<String> {
 fn planned(report: &mut Report, hosts: &Hosts) {
     let upgrade = format!("size: 3, version: {}", binary(Minor::V3_7).version);
     let rows = [
-        change(hosts, "two hosts are added", || (4..=5).for_each(|host| hosts.add(host))),
+        change(hosts, "add two hosts", || (4..=5).for_each(|host| hosts.add(host))),
         change(hosts, "3 → 5", || hosts.carry_out(&["scale", "5"])),
         change(hosts, "5 → 3", || hosts.carry_out(&["scale", "3"])),
-        change(hosts, "all are restarted", || hosts.carry_out(&["restart", "--all"])),
+        change(hosts, "rolling restart", || hosts.carry_out(&["restart", "--all"])),
         change(hosts, "3.6 → 3.7", || _ = hosts.up(&upgrade, 5)),
-        change(hosts, "the leader's host is removed", || {
+        change(hosts, "remove the leader's host", || {
             hosts.carry_out(&["host", "remove", &format!("host{}", hosts.leader())])
         }),
     ];
@@ -133,10 +139,10 @@ fn footprint(report: &mut Report, hosts: &Hosts) {
     up.run();
     up.wait_ready(3);
     let engine = hosts.engine();
-    let name = |host| if host == engine { "the agent with the engine" } else { "another agent" };
+    let name = |host| if host == engine { "the leading agent" } else { "another agent" };
     let all: Vec<_> =
         (1..=3).map(|host| (name(host), agent(hosts, host))).chain([("`quorate up`", up.pid())]).collect();
-    // Without its folder nobody asks the agents for the status.
+    // Move the admin directory aside, so that nothing polls the agents for their status.
     let aside = hosts.dir().with_extension("aside");
     fs::rename(hosts.dir(), &aside).unwrap();
     let before: Vec<_> = all.iter().map(|(_, pid)| cpu(*pid)).collect();
@@ -149,13 +155,13 @@ fn footprint(report: &mut Report, hosts: &Hosts) {
         ]
     };
     report.table(
-        &["idle, under TLS", "of one core", "VmHWM"],
+        &["idle, with TLS", "CPU, of one core", "VmHWM"],
         &all.iter().zip(before).map(row).collect::<Vec<_>>(),
     );
     fs::rename(aside, hosts.dir()).unwrap();
 }
 
-/// The process of a host's agent, by its number on this machine.
+/// Returns the PID of a host's agent, in this machine's PID namespace.
 fn agent(hosts: &Hosts, host: usize) -> u32 {
     let namespace = hosts.sh(host, "readlink /proc/self/ns/pid");
     let mut pids =

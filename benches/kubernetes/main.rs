@@ -1,9 +1,10 @@
-//! The installed operator on the Kubernetes of `KUBECONFIG`, whose node must be this machine: memory, idle CPU, start-up,
-//! write gaps and many users. Install the image of `make image`, because the image of `make e2e` is not optimized.
+//! Measures the operator that is installed in the Kubernetes cluster of `KUBECONFIG`: memory, idle CPU,
+//! startup, write gaps and many users. The cluster's node must be this machine. Install the image from `make
+//! image`, because the image from `make e2e` is not optimized.
 //!
 //! ```text
 //! cargo bench --bench kubernetes                  # every section
-//! cargo bench --bench kubernetes -- footprint     # some sections
+//! cargo bench --bench kubernetes -- footprint     # selected sections
 //! ```
 
 #![allow(
@@ -11,7 +12,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a measurement says that there is nothing to measure"
+    reason = "a benchmark panics if it cannot take a measurement"
 )]
 
 #[path = "../../tests/common/mod.rs"]
@@ -43,12 +44,12 @@ const SECTIONS: [(&str, Section); 5] = [
 
 fn main() {
     let (flags, chosen): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|one| one.starts_with('-'));
-    // `cargo test --all-targets` starts benchmarks too.
+    // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
     if !flags.iter().any(|flag| flag == "--bench") {
         return;
     }
     let mut report = Report::open();
-    report.say("### The operator on Kubernetes");
+    report.paragraph("### The operator on Kubernetes");
     for (name, section) in SECTIONS {
         if chosen.is_empty() || chosen.iter().any(|one| one == name) {
             until_all_gone();
@@ -63,8 +64,9 @@ fn footprint(report: &mut Report) {
     let before = process::used();
     sleep(SECONDS(60));
     let after = process::used();
-    report.say(&format!(
-        "With one cluster the operator's peak memory is {}; the aim is 25 MiB. Its first minute takes {:.2} s of CPU time.",
+    report.paragraph(&format!(
+        "With one cluster, the operator's peak memory is {} (target: 25 MiB). It uses {:.2} s of CPU time in \
+         the first minute.",
         mib(after.peak),
         (after.ticks - before.ticks) as f64 / 100.0
     ));

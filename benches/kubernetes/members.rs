@@ -1,4 +1,4 @@
-//! How long a cluster takes to start, and to get back a deleted Pod, beside a plain StatefulSet with the same members.
+//! Measures cluster startup and recovery from a deleted Pod, compared with a plain etcd StatefulSet.
 
 use std::time::{Duration, Instant};
 
@@ -12,9 +12,9 @@ use crate::{
     report::{Report, ms, quantile, several},
 };
 
-/// How often each cluster is created.
+/// The number of times that each kind of cluster is created.
 const RUNS: usize = 3;
-/// How often the Pods of a follower and of the leader are each deleted.
+/// The number of Pod deletions for a follower, and again for the leader.
 const PODS: usize = 2;
 
 const STATEFUL_SET: &str = r#"
@@ -90,7 +90,7 @@ pub fn start(report: &mut Report) {
     report.table(&["from apply to 3 ready members", "Quorate", "StatefulSet", "ratio of medians"], &rows);
 }
 
-/// Deletes a Pod of the StatefulSet, and answers how long it took until all three were ready again.
+/// Deletes a Pod of the StatefulSet, and returns the time until its replacement is ready.
 fn plain_again(namespace: &TestNamespace) -> Duration {
     let before = namespace.pod_uid("plain-0");
     let start = Instant::now();
@@ -98,20 +98,20 @@ fn plain_again(namespace: &TestNamespace) -> Duration {
     while namespace.pod_uid("plain-0").is_none_or(|uid| Some(&uid) == before.as_ref())
         || !namespace.pod_ready("plain-0")
     {
-        assert!(start.elapsed() < SECONDS(60), "the StatefulSet's Pod does not come back");
+        assert!(start.elapsed() < SECONDS(60), "the StatefulSet's Pod was not recreated or is not ready");
         std::thread::sleep(Duration::from_millis(50));
     }
     start.elapsed()
 }
 
-/// Waits until a deleted Pod is gone and has been recreated, and returns how long there was none.
+/// Waits until a deleted Pod is recreated, and returns the time during which it did not exist.
 fn absence(namespace: &TestNamespace, name: &str) -> Duration {
     let config = watcher::Config::default().fields(&format!("metadata.name={name}"));
     namespace.wait_for(async {
         let mut events = watcher(namespace.api::<Pod>(), config).boxed();
         let mut gone = None;
         loop {
-            match events.try_next().await.expect("a watch that is not cut") {
+            match events.try_next().await.expect("the Pod watch failed") {
                 Some(watcher::Event::Delete(_)) => gone = Some(Instant::now()),
                 Some(watcher::Event::Apply(_)) => {
                     if let Some(gone) = gone {
@@ -139,7 +139,7 @@ pub fn deleted_pods(report: &mut Report) {
         let start = Instant::now();
         namespace.delete_pod(&name);
         absent.push(absence(&namespace, &name));
-        namespace.wait("demo", "another Pod, ready", SECONDS(60), |status| {
+        namespace.wait("demo", "the new Pod is ready", SECONDS(60), |status| {
             let uid = namespace.pod_uid(&name);
             uid.is_some() && uid != before && status.is("Ready") && namespace.pod_ready(&name)
         });
@@ -151,10 +151,10 @@ pub fn deleted_pods(report: &mut Report) {
         &["from deleting a Pod until it is ready", "Quorate", "StatefulSet", "ratio of medians"],
         &rows,
     );
-    report.say(&format!("Median time without a Pod: {}. The load: {outcome}.", ms(quantile(&absent, 0.5))));
+    report.paragraph(&format!("Median time without a Pod: {}. Load: {outcome}.", ms(quantile(&absent, 0.5))));
 }
 
-/// The longest gap between two acknowledged writes while every Pod is evicted, as by `kubectl drain`.
+/// Measures the longest gap between acknowledged writes while every Pod is evicted, as by `kubectl drain`.
 pub fn drain(report: &mut Report) {
     let namespace = TestNamespace::with_cluster("quorate-drain", 3);
     let load = namespace.load(200);
@@ -162,5 +162,5 @@ pub fn drain(report: &mut Report) {
         crate::common::etcd::wait_until("the eviction is granted", || namespace.evict(&name).ok);
     }
     namespace.wait_ready("demo", 3);
-    report.say(&format!("Evicting every Pod: {}.", load.finish()));
+    report.paragraph(&format!("Evicting every Pod: {}.", load.finish()));
 }

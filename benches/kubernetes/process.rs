@@ -13,24 +13,24 @@ pub fn restart() {
     };
     kubectl(&["rollout", "restart", "deployment/quorate"]);
     kubectl(&["rollout", "status", "deployment/quorate", "--timeout=120s"]);
-    // The Pods that were replaced have a while to end.
+    // Wait for the old Pods to terminate.
     kubectl(&["wait", "--for=jsonpath={.status.replicas}=2", "--timeout=60s", "deployment/quorate"]);
 }
 
-/// What a process of the operator used.
+/// The resource usage of an operator process.
 #[derive(Debug, Clone, Copy)]
 pub struct Used {
-    /// The most memory it ever had, in KiB.
+    /// The peak resident memory, in KiB.
     pub peak: u64,
-    /// Processor time since its start, in hundredths of a second.
+    /// The CPU time since the process started, in hundredths of a second.
     pub ticks: u64,
 }
 
-/// What the busiest of the operator's processes on this machine used: that of the replica that leads.
+/// Returns the usage of the operator process with the most CPU time, which is the leading replica.
 pub fn used() -> Used {
     let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| Some(entry.ok()?.path()));
     let all = processes.filter_map(|process| of(&process));
-    all.max_by_key(|used| used.ticks).expect("the operator runs on this machine")
+    all.max_by_key(|used| used.ticks).expect("no operator process is running on this machine")
 }
 
 fn of(process: &Path) -> Option<Used> {

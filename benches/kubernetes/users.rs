@@ -1,4 +1,4 @@
-//! How long the operator takes to create 1,000 etcd users and their Secrets.
+//! Measures how long the operator takes to create 1,000 etcd users and their Secrets.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ pub fn measure(report: &mut Report) {
     home.kubectl.must(&["create", "--filename", "-"], &many(USERS));
     let began = Instant::now();
     home.apply("demo", spec);
-    let in_etcd = home.wait("demo", "etcd has them", LIMIT, |status| {
+    let in_etcd = home.wait("demo", "all users exist in etcd", LIMIT, |status| {
         status.is("AuthReady") && status.observed_generation == Some(3)
     });
     let reasons = ["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[0].reason}"];
@@ -30,7 +30,7 @@ pub fn measure(report: &mut Report) {
         assert!(began.elapsed() < LIMIT, "some users have no Secret");
         std::thread::sleep(Duration::from_secs(3));
     }
-    report.say(&format!(
+    report.paragraph(&format!(
         "{USERS} users are in etcd after {} and have their Secrets after {}. Peak memory grew from {} to {}.",
         s(in_etcd),
         s(began.elapsed()),

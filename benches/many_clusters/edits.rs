@@ -1,4 +1,4 @@
-//! How long it takes from an edit to the first write of the operator that follows from it.
+//! Measures the time from an edit to the operator's first resulting write.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use super::{
     seen::{Watches, uid},
 };
 
-/// How many edits of each kind there are.
+/// The number of edits of each kind.
 const EDITS: usize = 100;
-/// How often one cluster is made larger and smaller again: a whole change takes seconds.
+/// The number of times that a single cluster is scaled up and down. Each round takes several seconds.
 const ROUNDS: usize = 5;
-/// Rest between two edits, so that what follows from one does not meet the next.
-const REST: Duration = Duration::from_millis(200);
+/// The pause between edits, so that the effects of one edit do not overlap with the next.
+const PAUSE: Duration = Duration::from_millis(200);
 
-/// The clusters that are edited, one after another.
+/// Edits the clusters one at a time.
 pub struct Edits<'a> {
     pub client: &'a Client,
     pub watches: &'a Watches,
@@ -38,7 +38,8 @@ impl Edits<'_> {
         Api::namespaced(self.client.clone(), NAMESPACE)
     }
 
-    /// No operator: from a write to the event of it in a watch, which every other figure has in it twice.
+    /// Measures the baseline without the operator: the time from a write to its watch event. Every other
+    /// measurement includes this time twice.
     pub async fn none(&self) -> Vec<Duration> {
         let api = self.api::<ConfigMap>();
         let name = "edited";
@@ -46,7 +47,7 @@ impl Edits<'_> {
         api.create(&PostParams::default(), &made).await.unwrap();
         let mut times = Vec::new();
         for count in 0..EDITS {
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(PAUSE).await;
             let text = Value::from(count.to_string());
             let change = json!({ "data": { "count": text } });
             let edit = async { merge(&api, name, change).await };
@@ -58,14 +59,15 @@ impl Edits<'_> {
         times
     }
 
-    /// A Pod is deleted; another one of its name is made.
+    /// Measures the time from deleting a Pod until it is recreated.
     pub async fn pod_deleted(&self) -> Vec<Duration> {
         let api = self.api::<Pod>();
         let pods = self.watches.names("Pod");
         let mut times = Vec::new();
         for count in 0..EDITS {
-            tokio::time::sleep(REST).await;
-            // A stride that is prime to the number of Pods: one after another of the same cluster would lose its quorum.
+            tokio::time::sleep(PAUSE).await;
+            // The stride is coprime to the number of Pods. Deleting consecutive Pods of one cluster would
+            // cost it its quorum.
             let name = &pods[count * 7 % pods.len()];
             let Some(old) = self.watches.get("Pod", name) else { continue };
             let now = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
@@ -81,13 +83,13 @@ impl Edits<'_> {
         times
     }
 
-    /// `spec.paused` is set, or taken away again; the status says so.
+    /// Measures the time from toggling `spec.paused` until the status reflects it.
     pub async fn paused(&self) -> Vec<Duration> {
         let api = self.api::<EtcdCluster>();
         let mut times = Vec::new();
         for count in 0..EDITS {
-            tokio::time::sleep(REST).await;
-            // Each cluster is paused and goes on again before the next.
+            tokio::time::sleep(PAUSE).await;
+            // Each cluster is paused and resumed before the next cluster is edited.
             let (name, paused) = (&self.clusters[count / 2 % self.clusters.len()], count % 2 == 0);
             let edit = async { merge(&api, name, json!({ "spec": { "paused": paused } })).await };
             let seen = self.watches.after(edit, |seen| {
@@ -98,7 +100,7 @@ impl Edits<'_> {
         times
     }
 
-    /// `spec.size` becomes 5; an EtcdMember is made.
+    /// Measures the time from setting `spec.size` to 5 until a new EtcdMember is created.
     pub async fn grown(&self) -> Vec<Duration> {
         let mut times = Vec::new();
         if let [only] = self.clusters {
@@ -111,9 +113,9 @@ impl Edits<'_> {
             }
             return times;
         }
-        // What follows from one goes on while the next is edited.
+        // Each cluster continues scaling while the next cluster is edited.
         for name in self.clusters.iter().take(EDITS) {
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(PAUSE).await;
             times.extend(self.grow(name).await);
         }
         for name in self.clusters.iter().take(EDITS) {
@@ -135,10 +137,10 @@ impl Edits<'_> {
         seen.await
     }
 
-    /// Waits until the status says that the cluster has that size, and is ready.
+    /// Waits until the cluster's status is Ready with the given size.
     async fn settled(&self, name: &str, size: i64) {
         for _ in 0..3_000 {
-            let cluster = self.watches.get("EtcdCluster", name).expect("the cluster is there");
+            let cluster = self.watches.get("EtcdCluster", name).expect("the cluster does not exist");
             let conditions = cluster.data["status"]["conditions"].as_array().cloned().unwrap_or_default();
             let ready = conditions.iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
             if ready && cluster.data["status"]["size"] == size {
@@ -146,7 +148,7 @@ impl Edits<'_> {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        panic!("{name} does not come to {size} ready members");
+        panic!("cluster {name} did not reach {size} ready members");
     }
 }
 

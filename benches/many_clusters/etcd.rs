@@ -1,4 +1,4 @@
-//! One etcd cluster that is only acted: its member list and its leader, changed by the calls that the operator makes.
+//! A simulated etcd cluster: a member list and a leader, which the operator's requests modify.
 
 use std::collections::BTreeSet;
 
@@ -6,39 +6,39 @@ use prost::Message;
 
 use super::messages::{Add, Added, HashKv, Header, Member, Members, Status, Target};
 
-/// The revision of every cluster: nobody writes.
+/// The revision of every cluster. It is constant because there are no writes.
 const REVISION: i64 = 1;
 const TERM: u64 = 2;
-/// The size of an etcd database that holds nothing.
+/// The size of an empty etcd database.
 const DATABASE: i64 = 20_480;
-/// The hash of nothing.
+/// The hash that every member reports for its empty database.
 const HASH: u32 = 0x5eed;
 
-/// A call that was refused: the code of gRPC, and etcd's words.
-pub struct Refusal(pub u32, pub &'static str);
+/// An error response: the gRPC status code and etcd's message.
+pub struct GrpcError(pub u32, pub &'static str);
 
-const NO_LEADER: Refusal = Refusal(14, "etcdserver: no leader");
-const NOT_FOUND: Refusal = Refusal(5, "etcdserver: member not found");
-const NOT_LEADER: Refusal = Refusal(9, "etcdserver: not leader");
-const NOT_READY: Refusal =
-    Refusal(9, "etcdserver: can only promote a learner member which is in sync with leader");
-const UNKNOWN: Refusal = Refusal(12, "unknown call");
-const MALFORMED: Refusal = Refusal(13, "malformed request");
+const NO_LEADER: GrpcError = GrpcError(14, "etcdserver: no leader");
+const NOT_FOUND: GrpcError = GrpcError(5, "etcdserver: member not found");
+const NOT_LEADER: GrpcError = GrpcError(9, "etcdserver: not leader");
+const NOT_READY: GrpcError =
+    GrpcError(9, "etcdserver: can only promote a learner member which is in sync with leader");
+const UNKNOWN: GrpcError = GrpcError(12, "unknown call");
+const MALFORMED: GrpcError = GrpcError(13, "malformed request");
 
-/// An etcd cluster.
+/// A simulated etcd cluster.
 #[derive(Default)]
 pub struct Etcd {
     id: u64,
     members: Vec<Member>,
-    /// Who runs.
+    /// The IDs of the running members.
     running: BTreeSet<u64>,
     leader: u64,
-    given_out: u64,
+    allocated: u64,
 }
 
 impl Etcd {
-    /// A founder starts: the first one brings the list that all were told.
-    pub fn found(&mut self, id: u64, name: &str, list: impl Iterator<Item = (String, String)>) -> u64 {
+    /// Starts a bootstrap member and returns its ID. The first member to start sets the initial member list.
+    pub fn bootstrap(&mut self, id: u64, name: &str, list: impl Iterator<Item = (String, String)>) -> u64 {
         if self.members.is_empty() {
             self.id = id;
             for (name, url) in list {
@@ -49,7 +49,7 @@ impl Etcd {
         self.start(|member| member.name == name)
     }
 
-    /// A member starts that was added before: from then on it has a name.
+    /// Starts a member that was already added, sets its name, and returns its ID.
     pub fn join(&mut self, name: &str, peer_url: &str) -> u64 {
         if let Some(member) =
             self.members.iter_mut().find(|one| one.peer_urls.iter().any(|url| url == peer_url))
@@ -68,24 +68,24 @@ impl Etcd {
         id
     }
 
-    /// A member's process ends.
+    /// Marks a member as stopped.
     pub fn stop(&mut self, id: u64) {
         self.running.remove(&id);
         self.elect();
     }
 
-    /// Whether a member is one of them.
+    /// Returns whether a member is in the member list.
     pub fn lists(&self, id: u64) -> bool {
         self.members.iter().any(|member| member.id == id)
     }
 
-    /// Whether it answers `/readyz` well.
+    /// Returns whether a member's `/readyz` succeeds.
     pub fn ready(&self, id: u64) -> bool {
         self.leader != 0 && self.running.contains(&id)
     }
 
-    /// The list as peers tell it, without a quorum.
-    pub fn hearsay(&self) -> serde_json::Value {
+    /// Returns the member list that a peer URL serves, which does not require a quorum.
+    pub fn peer_members(&self) -> serde_json::Value {
         let member = |one: &Member| {
             serde_json::json!({
                 "id": one.id,
@@ -98,7 +98,7 @@ impl Etcd {
         self.members.iter().map(member).collect()
     }
 
-    /// The leader stays while it runs; without a majority of voters there is none.
+    /// Updates the leader. A running leader stays in place, and there is no leader without a quorum.
     fn elect(&mut self) {
         let voters = || self.members.iter().filter(|one| !one.learner);
         let up: Vec<_> = voters().map(|one| one.id).filter(|id| self.running.contains(id)).collect();
@@ -110,12 +110,12 @@ impl Etcd {
     }
 
     fn new_member(&mut self, name: String, url: String, learner: bool) -> Member {
-        self.given_out += 1;
-        Member { id: self.id ^ self.given_out, name, peer_urls: vec![url], client_urls: Vec::new(), learner }
+        self.allocated += 1;
+        Member { id: self.id ^ self.allocated, name, peer_urls: vec![url], client_urls: Vec::new(), learner }
     }
 
-    /// Answers a call made to the member `own`.
-    pub fn answer(&mut self, own: u64, path: &str, request: &[u8]) -> Result<Vec<u8>, Refusal> {
+    /// Handles a gRPC request to the member `own`.
+    pub fn answer(&mut self, own: u64, path: &str, request: &[u8]) -> Result<Vec<u8>, GrpcError> {
         let header =
             Some(Header { cluster_id: self.id, member_id: own, revision: REVISION, raft_term: TERM });
         let bare = || Ok(Members { header: header.clone(), members: Vec::new() }.encode_to_vec());
@@ -186,6 +186,6 @@ impl Etcd {
     }
 }
 
-fn target(request: &[u8]) -> Result<Target, Refusal> {
+fn target(request: &[u8]) -> Result<Target, GrpcError> {
     Target::decode(request).map_err(|_| MALFORMED)
 }

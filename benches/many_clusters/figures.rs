@@ -1,4 +1,4 @@
-//! What was measured, as tables, and beside it what is promised.
+//! Formats the results as tables and compares them with the performance targets.
 
 use std::time::Duration;
 
@@ -7,53 +7,59 @@ use super::{
     scale::{IDLE, Measured},
 };
 
-/// The most memory of an operator that looks after so many clusters, or fewer.
+/// The operator's memory targets, each as a maximum number of clusters and a limit in KiB.
 const MEMORY: [(usize, u64); 2] = [(1, 16 * 1024), (300, 40 * 1024)];
-/// From an edit to the first write, p99, with 300 clusters or fewer.
-const FOLLOWED: Duration = Duration::from_millis(250);
+/// The p99 target for the time from an edit to the first write, with up to 300 clusters.
+const REACTION_TARGET: Duration = Duration::from_millis(250);
 
-/// All tables.
-pub fn tell(report: &mut Report, all: &[Measured]) {
-    let head: Vec<_> = all.iter().map(|one| format!("{} cluster(s)", one.clusters)).collect();
+/// Writes all tables to the report.
+pub fn write_tables(report: &mut Report, all: &[Measured]) {
+    let head: Vec<_> = all.iter().map(|result| format!("{} cluster(s)", result.clusters)).collect();
     let head =
         |first: &'static str| [first].into_iter().chain(head.iter().map(String::as_str)).collect::<Vec<_>>();
     report.table(&head("the operator"), &operator(all));
-    report.say(&format!(
-        "Idle is {} s in which nobody changes anything. VmHWM is the most memory that was ever resident, VmRSS what is.",
+    report.paragraph(&format!(
+        "Idle means {} s without any changes. VmHWM is the peak resident memory, and VmRSS is the current \
+         resident memory.",
         IDLE.as_secs()
     ));
     report.table(&head("from an edit to the first write, p50 / p99 (n)"), &edits(all));
-    report.say(
-        "One edit after another, from before it is sent until the benchmark's own watch shows what the operator wrote: \
-         the API server's time for both writes is in it, and the first row is that of one write.",
+    report.paragraph(
+        "Edits are made one at a time. Each is timed from before it is sent until the benchmark's watch \
+         sees the operator's write, which includes the API server's latency for both writes. The first row \
+         is the latency of a single write.",
     );
-    report.table(&["promise", "no more than", "measured", "ratio", "holds"], &budget(all));
+    report.table(&["target", "limit", "measured", "ratio", "met"], &budget(all));
 }
 
 fn operator(all: &[Measured]) -> Vec<Vec<String>> {
     let row = |name: &str, of: &dyn Fn(&Measured) -> String| {
         [name.to_owned()].into_iter().chain(all.iter().map(of)).collect::<Vec<_>>()
     };
-    let each = |count: u64, one: &Measured| format!("{:.1}", count as f64 / one.clusters as f64);
+    let each = |count: u64, result: &Measured| format!("{:.1}", count as f64 / result.clusters as f64);
     vec![
-        row("all applied at once, until all are Available", &|one| s(one.available)),
-        row("until all are Ready", &|one| s(one.ready)),
-        row("writes for that, a cluster", &|one| each(one.making.writes, one)),
-        row("reads for that, a cluster", &|one| each(one.making.reads, one)),
-        row("passes for that, a cluster", &|one| each(one.making.passes, one)),
-        row("CPU for that", &|one| format!("{:.2} s", one.making.cpu)),
-        row("VmHWM after that", &|one| mib(one.made_kib)),
-        row("idle: writes", &|one| one.idle.writes.to_string()),
-        row("idle: reads", &|one| one.idle.reads.to_string()),
-        row("idle: passes", &|one| one.idle.passes.to_string()),
-        row("idle: calls to etcd", &|one| one.idle.etcd_calls.to_string()),
-        row("idle: CPU", &|one| {
-            format!("{:.2} s, {:.1} % of a core", one.idle.cpu, 100.0 * one.idle.cpu / IDLE.as_secs_f64())
+        row("all applied at once, until all are Available", &|result| s(result.available)),
+        row("until all are Ready", &|result| s(result.ready)),
+        row("creation: writes per cluster", &|result| each(result.creation.writes, result)),
+        row("creation: reads per cluster", &|result| each(result.creation.reads, result)),
+        row("creation: reconciles per cluster", &|result| each(result.creation.passes, result)),
+        row("creation: CPU", &|result| format!("{:.2} s", result.creation.cpu)),
+        row("creation: VmHWM", &|result| mib(result.created_kib)),
+        row("idle: writes", &|result| result.idle.writes.to_string()),
+        row("idle: reads", &|result| result.idle.reads.to_string()),
+        row("idle: reconciles", &|result| result.idle.passes.to_string()),
+        row("idle: etcd requests", &|result| result.idle.etcd_calls.to_string()),
+        row("idle: CPU", &|result| {
+            format!(
+                "{:.2} s, {:.1} % of a core",
+                result.idle.cpu,
+                100.0 * result.idle.cpu / IDLE.as_secs_f64()
+            )
         }),
-        row("idle: VmRSS", &|one| mib(one.resident_kib)),
-        row("idle: VmHWM", &|one| mib(one.peak_kib)),
-        row("idle: open files and connections", &|one| one.open_files.to_string()),
-        row("VmHWM after all edits", &|one| mib(one.edited_kib)),
+        row("idle: VmRSS", &|result| mib(result.resident_kib)),
+        row("idle: VmHWM", &|result| mib(result.peak_kib)),
+        row("idle: open files and connections", &|result| result.open_files.to_string()),
+        row("VmHWM after all edits", &|result| mib(result.edited_kib)),
     ]
 }
 
@@ -63,30 +69,30 @@ fn edits(all: &[Measured]) -> Vec<Vec<String>> {
         format!("{} / {} ({})", ms(quantile(times, 0.5)), ms(quantile(times, 0.99)), times.len())
     };
     let row = |(at, (name, _)): (usize, &(&'static str, Vec<Duration>))| {
-        [(*name).to_owned()].into_iter().chain(all.iter().map(|one| cell(&one.edits[at].1))).collect()
+        [(*name).to_owned()].into_iter().chain(all.iter().map(|result| cell(&result.edits[at].1))).collect()
     };
     first.edits.iter().enumerate().map(row).collect()
 }
 
 fn budget(all: &[Measured]) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
-    let mut row = |promise: String, bound: String, measured: String, ratio: f64| {
+    let mut row = |target: String, bound: String, measured: String, ratio: f64| {
         let verdict = if ratio <= 1.0 { "yes" } else { "**no**" };
-        rows.push(vec![promise, bound, measured, format!("{ratio:.2}"), verdict.to_owned()]);
+        rows.push(vec![target, bound, measured, format!("{ratio:.2}"), verdict.to_owned()]);
     };
-    for one in all {
-        let clusters = one.clusters;
+    for result in all {
+        let clusters = result.clusters;
         if let Some((_, bound)) = MEMORY.iter().find(|(most, _)| clusters <= *most) {
-            let ratio = one.edited_kib as f64 / *bound as f64;
-            row(format!("memory (VmHWM), {clusters} cluster(s)"), mib(*bound), mib(one.edited_kib), ratio);
+            let ratio = result.edited_kib as f64 / *bound as f64;
+            row(format!("memory (VmHWM), {clusters} cluster(s)"), mib(*bound), mib(result.edited_kib), ratio);
         }
-        let writes = one.idle.writes;
+        let writes = result.idle.writes;
         let ratio = if writes == 0 { 0.0 } else { f64::INFINITY };
         row(format!("writes while idle, {clusters} cluster(s)"), "0".into(), writes.to_string(), ratio);
-        for (name, times) in &one.edits[1..] {
+        for (name, times) in &result.edits[1..] {
             let slow = quantile(times, 0.99);
-            let ratio = slow.as_secs_f64() / FOLLOWED.as_secs_f64();
-            row(format!("{name}, p99, {clusters} cluster(s)"), ms(FOLLOWED), ms(slow), ratio);
+            let ratio = slow.as_secs_f64() / REACTION_TARGET.as_secs_f64();
+            row(format!("{name}, p99, {clusters} cluster(s)"), ms(REACTION_TARGET), ms(slow), ratio);
         }
     }
     rows

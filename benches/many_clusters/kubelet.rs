@@ -1,5 +1,5 @@
-//! What plays scheduler, kubelet and provisioner: every Pod gets an address of its own on loopback and runs at once,
-//! every claim is bound.
+//! Simulates the scheduler, the kubelet and the volume provisioner. Every Pod gets its own loopback address
+//! and runs immediately, and every PVC is bound.
 
 use std::{collections::HashMap, net::Ipv4Addr, sync::Arc};
 
@@ -22,22 +22,23 @@ use quorate::{
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::JoinSet};
 
-/// The addresses that Pods get: all of 127.0.0.0/8 is this machine, and who else uses these is unlikely.
+/// The first two octets of the Pod addresses. All of 127.0.0.0/8 is local, and this range is unlikely to be
+/// in use.
 const NETWORK: [u8; 2] = [127, 77];
 
-/// A Pod that runs.
-struct Runs {
+/// A running Pod.
+struct RunningPod {
     address: Ipv4Addr,
     ready: bool,
     _serving: JoinSet<()>,
 }
 
-/// Follows the events for ever.
+/// Handles watch events until the channel is closed.
 pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<Seen>) {
-    let acted = Arc::new(Pods::default());
+    let simulated = Arc::new(Pods::default());
     let (pods, claims) = (api::<Pod>(&client), api::<PersistentVolumeClaim>(&client));
-    let mut running: HashMap<String, Runs> = HashMap::new();
-    let mut given_out: u16 = 0;
+    let mut running: HashMap<String, RunningPod> = HashMap::new();
+    let mut allocated: u16 = 0;
     let mut writes = JoinSet::new();
     while let Some(seen) = events.recv().await {
         while writes.try_join_next().is_some() {}
@@ -45,21 +46,21 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<Seen>) {
         match (seen.kind(), seen.gone) {
             ("Pod", true) => {
                 if let Some(pod) = running.remove(&uid) {
-                    acted.end(pod.address);
+                    simulated.end(pod.address);
                 }
             }
             ("Pod", false) => match running.get_mut(&uid) {
                 None => {
-                    given_out += 1;
-                    let [high, low] = given_out.to_be_bytes();
+                    allocated += 1;
+                    let [high, low] = allocated.to_be_bytes();
                     let address = Ipv4Addr::new(NETWORK[0], NETWORK[1], high, low);
                     let (cluster, assignment) = assignment(&seen);
-                    let serving = serve::pod(&acted, address).await;
-                    acted.begin(address, &cluster, assignment);
-                    running.insert(uid, Runs { address, ready: false, _serving: serving });
-                    writes.spawn(status(pods.clone(), name, runs(address)));
+                    let serving = serve::pod(&simulated, address).await;
+                    simulated.begin(address, &cluster, assignment);
+                    running.insert(uid, RunningPod { address, ready: false, _serving: serving });
+                    writes.spawn(status(pods.clone(), name, running_status(address)));
                 }
-                // It counts as ready once its gate is open, which may be before it is known to run.
+                // The readiness gate may be set before the phase is Running, so check both.
                 Some(pod)
                     if !pod.ready
                         && seen.is(labels::IN_SERVICE)
@@ -74,7 +75,7 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<Seen>) {
                 }
                 Some(_) => {}
             },
-            ("PersistentVolumeClaim", true) => acted.wipe(&name),
+            ("PersistentVolumeClaim", true) => simulated.wipe(&name),
             ("PersistentVolumeClaim", false)
                 if seen.field("/status/phase").is_none_or(|phase| phase != "Bound") =>
             {
@@ -97,17 +98,17 @@ where
     Api::namespaced(client.clone(), NAMESPACE)
 }
 
-/// What the operator told the guard in a Pod, and the cluster it is of.
+/// Returns a Pod's cluster name and the guard's assignment.
 fn assignment(seen: &Seen) -> (String, Assignment) {
     let environment = seen.field("/spec/containers/0/env").and_then(Value::as_array).into_iter().flatten();
     let told = environment.filter(|one| one["name"] == ASSIGNMENT).find_map(|one| one["value"].as_str());
     let assignment =
-        serde_json::from_str(told.expect("a Pod tells its guard")).expect("words of this version");
+        serde_json::from_str(told.expect("the Pod has no assignment")).expect("invalid assignment");
     (seen.object.labels()[labels::CLUSTER].clone(), assignment)
 }
 
-/// The status of a Pod whose container runs and whose gate is not open yet.
-fn runs(address: Ipv4Addr) -> Value {
+/// Returns the status of a running Pod whose readiness gate is not set yet.
+fn running_status(address: Ipv4Addr) -> Value {
     let now = format!("{:.0}", Timestamp::now());
     let conditions =
         [("PodScheduled", true), ("Initialized", true), ("ContainersReady", true), ("Ready", false)];
@@ -133,7 +134,7 @@ fn condition(kind: &str, holds: bool) -> Value {
     json!({ "type": kind, "status": if holds { "True" } else { "False" } })
 }
 
-/// Writes a status. An object that went meanwhile needs none.
+/// Patches an object's status, unless the object has been deleted.
 async fn status<K>(api: Api<K>, name: String, status: Value)
 where
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
@@ -142,6 +143,6 @@ where
     if let Err(error) = api.patch_status(&name, &PatchParams::default(), &patch).await
         && !matches!(&error, kube::Error::Api(status) if status.is_not_found())
     {
-        eprintln!("the status of {name} can't be written: {error}");
+        eprintln!("cannot write the status of {name}: {error}");
     }
 }

@@ -1,14 +1,14 @@
-//! What the operator takes on Kubernetes when it looks after many clusters, and how soon it follows an edit.
+//! Measures the operator's resource usage and reaction time when it manages many clusters on Kubernetes.
 //!
-//! etcd and kube-apiserver are real and the benchmark's own, and so is the operator. What would be a kubelet, a
-//! provisioner, guards and etcd members is acted by this program: 300 clusters of three members need no 900 processes
-//! then, and every answer comes at once, so that what is measured is the operator's own part.
+//! The benchmark starts a real operator, kube-apiserver and backing etcd. It simulates the kubelet, the
+//! volume provisioner, the guards and the etcd members. As a result, 300 three-member clusters do not need
+//! 900 processes, and every response is immediate, so that only the operator's own work is measured.
 //!
 //! ```text
 //! cargo bench --bench many_clusters             # 1, 100 and 300 clusters: about eight minutes
 //! cargo bench --bench many_clusters -- 1 50     # other numbers of clusters
-//! QUORATE_BENCH_REPORT=report.md                # a file that gets the output too
-//! QUORATE_BENCH_PROGRAM=…/quorate               # another program than the one built for this, such as that of an image
+//! QUORATE_BENCH_REPORT=report.md                # also append the output to this file
+//! QUORATE_BENCH_PROGRAM=…/quorate               # measure a different binary, such as the one in an image
 //! ```
 
 #![allow(
@@ -16,7 +16,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a measurement says that there is nothing to measure"
+    reason = "a benchmark panics if it cannot take a measurement"
 )]
 
 mod edits;
@@ -37,49 +37,49 @@ use report::{Report, busy::busy};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use server::Programs;
 
-/// Where everything is.
+/// The namespace of all objects.
 const NAMESPACE: &str = "many";
-/// How many clusters there are, one after another, if nobody says.
+/// The default numbers of clusters to measure.
 const SCALES: [usize; 3] = [1, 100, 300];
 
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     if !arguments.iter().any(|one| one == "--bench") {
-        println!("this measures for minutes: run it with `cargo bench`");
+        println!("this benchmark takes several minutes; run it with `cargo bench`");
         return;
     }
     let mut report = Report::open();
-    report.say("### Many clusters on Kubernetes");
+    report.paragraph("### Many clusters on Kubernetes");
     let programs = match Programs::find() {
         Ok(programs) => programs,
-        Err(why) => return report.say(&format!("not measured: {why}")),
+        Err(why) => return report.paragraph(&format!("not measured: {why}")),
     };
     let mut scales: Vec<usize> = arguments.iter().filter_map(|one| one.parse().ok()).collect();
     if scales.is_empty() {
         scales.extend(SCALES);
     }
     allow_many_connections();
-    report.say(&format!(
-        "One operator, and an etcd and a kube-apiserver of the benchmark's own, without fsync, on the same machine; \
-         kubelet, guards and three members a cluster are acted. Before: {}.",
+    report.paragraph(&format!(
+        "One operator, kube-apiserver and its etcd (without fsync) run on the same machine. The kubelet, the \
+         guards and the three members of each cluster are simulated. Before: {}.",
         busy()
     ));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let mut measured = Vec::new();
     for count in scales {
         eprintln!("{count} cluster(s) …");
-        // In a thread, so that one number of clusters that comes to nothing does not take the others with it.
+        // Use a thread, so that a panic at one scale does not abort the other scales.
         let run = || runtime.block_on(scale::measure(&programs, count));
         match std::thread::scope(|scope| scope.spawn(run).join()) {
             Ok(one) => measured.push(one),
-            Err(_) => report.say(&format!("{count} cluster(s): not measured, see the standard error.")),
+            Err(_) => report.paragraph(&format!("{count} cluster(s): not measured, see stderr.")),
         }
     }
-    figures::tell(&mut report, &measured);
-    report.say(&format!("At the end: {}.", busy()));
+    figures::write_tables(&mut report, &measured);
+    report.paragraph(&format!("At the end: {}.", busy()));
 }
 
-/// A member takes three connections on either side, and four sockets that listen.
+/// Raises the open file limit. Each member needs four listening sockets, and three connections at each end.
 fn allow_many_connections() {
     let limit = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, rustix::process::Rlimit { current: limit.maximum, ..limit });

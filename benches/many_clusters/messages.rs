@@ -1,5 +1,5 @@
-//! The messages of etcd's gRPC that the operator exchanges with members: numbers and types as in etcd's
-//! `api/etcdserverpb/rpc.proto`, fields that nobody reads left out.
+//! The etcd gRPC messages that the operator exchanges with members. Field numbers and types follow etcd's
+//! `api/etcdserverpb/rpc.proto`. Unused fields are omitted.
 
 use prost::Message;
 
@@ -29,8 +29,8 @@ pub struct Member {
     pub learner: bool,
 }
 
-/// MemberList, MemberRemove, MemberUpdate and MemberPromote answer with it; MoveLeader, and Alarm when none is raised, with
-/// the header alone.
+/// The response to MemberList, MemberRemove, MemberUpdate and MemberPromote. With only the header, it is also
+/// the response to MoveLeader, and to Alarm when no alarm is active.
 #[derive(Clone, PartialEq, Message)]
 pub struct Members {
     #[prost(message, optional, tag = "1")]
@@ -57,8 +57,8 @@ pub struct Added {
     pub members: Vec<Member>,
 }
 
-/// What MemberRemove, MemberPromote, MemberUpdate and MoveLeader begin with: the ID of a member. MemberUpdate goes on
-/// with peer URLs.
+/// The request of MemberRemove, MemberPromote, MemberUpdate and MoveLeader. All start with a member ID, and
+/// only MemberUpdate has peer URLs.
 #[derive(Clone, PartialEq, Message)]
 pub struct Target {
     #[prost(uint64, tag = "1")]

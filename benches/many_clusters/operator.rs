@@ -1,4 +1,4 @@
-//! The operator as a child process, and what it takes.
+//! The operator as a child process, and its resource usage.
 
 use std::{
     collections::BTreeMap,
@@ -14,14 +14,14 @@ use super::{
     server::{Running, Server, free_ports, spawn, tail},
 };
 
-/// The program that is measured, if not the one that was built with the benchmark: that of an image, for instance.
+/// The environment variable that selects a different binary to measure, such as the one in an image.
 const PROGRAM: &str = "QUORATE_BENCH_PROGRAM";
-/// How long a reading of the metrics may take.
+/// The timeout of an HTTP request to the operator.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long it may take to begin with its work.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time that the operator may take to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The operator.
+/// A running operator.
 pub struct Operator {
     child: Running,
     http: Http,
@@ -29,24 +29,24 @@ pub struct Operator {
     log: PathBuf,
 }
 
-/// What was counted and taken up to a moment.
+/// A snapshot of the operator's cumulative counters.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Reading {
-    /// Seconds of CPU.
+    /// CPU time in seconds.
     pub cpu: f64,
-    /// Calls to the API server that change something.
+    /// Write requests to the API server.
     pub writes: u64,
-    /// Calls to the API server that only read.
+    /// Read requests to the API server.
     pub reads: u64,
-    /// Calls to etcd.
+    /// Requests to etcd.
     pub etcd_calls: u64,
-    /// Passes over clusters.
+    /// Reconcile passes of the cluster controller.
     pub passes: u64,
 }
 
 impl Operator {
-    /// Starts it and waits until its watches have listed. It needs no Lease: on a machine that is busy with other things
-    /// it would lose it, and end.
+    /// Starts the operator and waits until its watches have synced. Leader election is disabled, because on a
+    /// busy machine the operator would lose its Lease and exit.
     pub async fn start(server: &Server) -> Self {
         let [port] = free_ports();
         let address = format!("127.0.0.1:{port}");
@@ -57,42 +57,42 @@ impl Operator {
                 .args(["--no-leader-election", "--identity", "bench", "--http", &address])
                 .env("KUBECONFIG", server.kubeconfig())
                 .env_remove("QUORATE_NAMESPACES"),
-            server.folder(),
+            server.dir(),
             "operator",
         );
-        let log = server.folder().join("operator.log");
+        let log = server.dir().join("operator.log");
         let operator = Self { child, http: Http::new(), address, log };
         let began = Instant::now();
         while operator.get("/readyz").await.is_none() {
-            assert!(began.elapsed() < PATIENCE, "the operator is not ready: {}", operator.log());
+            assert!(began.elapsed() < READY_TIMEOUT, "the operator is not ready: {}", operator.log());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         operator
     }
 
-    /// The end of its log.
+    /// Returns the last lines of the log.
     pub fn log(&self) -> String {
         tail(&self.log)
     }
 
-    /// The most memory it ever had resident.
+    /// Returns the peak resident memory.
     pub fn peak_kib(&self) -> u64 {
         process::peak_kib(self.child.0.id())
     }
 
-    /// The memory it has resident now.
+    /// Returns the current resident memory.
     pub fn resident_kib(&self) -> u64 {
         process::resident_kib(self.child.0.id())
     }
 
-    /// How many files and connections it has open.
+    /// Returns the number of open files and connections.
     pub fn open_files(&self) -> usize {
         process::open_files(self.child.0.id())
     }
 
-    /// What was counted up to now.
+    /// Reads the current counters.
     pub async fn reading(&self) -> Reading {
-        let text = self.get("/metrics").await.expect("the operator tells its metrics");
+        let text = self.get("/metrics").await.expect("cannot read the operator's metrics");
         let mut reading = Reading { cpu: process::cpu(self.child.0.id()), ..Reading::default() };
         for sample in text.lines().filter_map(Sample::of) {
             match (sample.name, sample.label("verb")) {
@@ -115,7 +115,7 @@ impl Operator {
 }
 
 impl Reading {
-    /// What came since an earlier one.
+    /// Returns the increase since an earlier reading.
     pub fn since(self, earlier: Self) -> Self {
         Self {
             cpu: self.cpu - earlier.cpu,

@@ -1,4 +1,4 @@
-//! What runs in the Pods: guards that say what guards say, and the members of acted etcd clusters.
+//! The simulated guards and etcd members in the Pods.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -6,7 +6,7 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-use super::etcd::{Etcd, Refusal};
+use super::etcd::{Etcd, GrpcError};
 use jiff::Timestamp;
 use quorate::{
     member::guard::protocol::{Assignment, GuardState, Phase, Start},
@@ -32,7 +32,7 @@ struct Pod {
     assignment: Assignment,
     told: Option<Admission>,
     since: Option<Timestamp>,
-    /// The member's ID, once its etcd runs.
+    /// The member ID, or 0 until etcd has started.
     id: u64,
 }
 
@@ -41,7 +41,7 @@ impl Pods {
         self.state.lock().unwrap()
     }
 
-    /// A Pod got an address: its guard begins. A member that has data starts at once.
+    /// Starts the guard of a Pod that has been assigned an address. A member with data starts immediately.
     pub fn begin(&self, address: Ipv4Addr, cluster: &str, assignment: Assignment) {
         let mut state = self.lock();
         let known = state.data.contains(&assignment.name.0);
@@ -52,7 +52,7 @@ impl Pods {
         }
     }
 
-    /// A Pod is gone, and its processes with it.
+    /// Stops the processes of a deleted Pod.
     pub fn end(&self, address: Ipv4Addr) {
         let mut state = self.lock();
         if let Some(pod) = state.pods.remove(&address)
@@ -62,12 +62,12 @@ impl Pods {
         }
     }
 
-    /// A claim is gone, and its volume with it.
+    /// Discards a member's data after its PVC is deleted.
     pub fn wipe(&self, member: &str) {
         self.lock().data.remove(member);
     }
 
-    /// `GET /state`.
+    /// Handles the guard's `GET /state`.
     pub fn guard(&self, address: Ipv4Addr) -> Option<GuardState> {
         let state = self.lock();
         let pod = state.pods.get(&address)?;
@@ -82,7 +82,7 @@ impl Pods {
             restored: None,
             phase,
             unfit: None,
-            why: (phase != Phase::Running).then(|| "it waits, or was removed from its cluster".into()),
+            why: (phase != Phase::Running).then(|| "waiting to start, or removed from the cluster".into()),
             started: known || pod.assignment.started,
             present: known,
             since: pod.since,
@@ -91,7 +91,7 @@ impl Pods {
         })
     }
 
-    /// `POST /start`.
+    /// Handles the guard's `POST /start`. Returns whether etcd was started.
     pub fn start(&self, address: Ipv4Addr, body: &[u8]) -> bool {
         let Ok(Start { admission }) = serde_json::from_slice(body) else { return false };
         let mut state = self.lock();
@@ -102,18 +102,18 @@ impl Pods {
         waiting
     }
 
-    /// Whether there is a member that runs, and `/readyz` of it says so.
+    /// Returns whether the member is running and its `/readyz` succeeds.
     pub fn ready(&self, address: Ipv4Addr) -> bool {
         self.with_etcd(address, |etcd, id| etcd.ready(id)).unwrap_or_default()
     }
 
-    /// `GET /members` of a peer URL.
-    pub fn hearsay(&self, address: Ipv4Addr) -> Option<serde_json::Value> {
-        self.with_etcd(address, |etcd, _| etcd.hearsay())
+    /// Handles `GET /members` on a peer URL.
+    pub fn peer_members(&self, address: Ipv4Addr) -> Option<serde_json::Value> {
+        self.with_etcd(address, |etcd, _| etcd.peer_members())
     }
 
-    /// A call of gRPC; nobody answers where no etcd runs.
-    pub fn call(&self, address: Ipv4Addr, path: &str, request: &[u8]) -> Option<Result<Vec<u8>, Refusal>> {
+    /// Handles a gRPC request. Returns `None` if etcd is not running in the Pod.
+    pub fn call(&self, address: Ipv4Addr, path: &str, request: &[u8]) -> Option<Result<Vec<u8>, GrpcError>> {
         self.with_etcd(address, |etcd, id| etcd.answer(id, path, request))
     }
 
@@ -125,7 +125,7 @@ impl Pods {
 }
 
 impl State {
-    /// Starts etcd in a Pod: for the first time with an admission, again without.
+    /// Starts etcd in a Pod. The first start has an admission, and a restart has none.
     fn run(&mut self, address: Ipv4Addr, admission: Option<Admission>) {
         let Some(pod) = self.pods.get_mut(&address) else { return };
         let count = u64::try_from(self.etcds.len()).unwrap() + 1;
@@ -134,7 +134,7 @@ impl State {
         pod.id = match &admission {
             Some(admission) if admission.state == ClusterState::New => {
                 let list = admission.initial_cluster.iter().map(|peer| (peer.name.clone(), peer.url.clone()));
-                etcd.found(count << 32, &name.0, list)
+                etcd.bootstrap(count << 32, &name.0, list)
             }
             _ => etcd.join(&name.0, peer_url),
         };

@@ -1,4 +1,4 @@
-//! One number of clusters, from an empty API server on.
+//! Measures one number of clusters, starting with an empty API server.
 
 use std::time::{Duration, Instant};
 
@@ -20,42 +20,45 @@ use super::{
     server::{Programs, Server},
 };
 
-/// How many resources are applied at the same time.
+/// The number of resources that are applied concurrently.
 const AT_ONCE: usize = 16;
-/// How long after everything is ready it counts as idle: by then each cluster is looked at as rarely as it ever is.
-const CALM: Duration = Duration::from_secs(120);
-/// How long it is watched then.
+/// The delay between readiness and the idle measurement. By then, each cluster is reconciled at its lowest
+/// rate.
+const SETTLE: Duration = Duration::from_secs(120);
+/// The duration of the idle measurement.
 pub const IDLE: Duration = Duration::from_secs(60);
 
-/// What was measured with one number of clusters.
+/// The results for one number of clusters.
 pub struct Measured {
     pub clusters: usize,
-    /// From the first resource applied until all clusters were available, and until all members were ready.
+    /// The time from applying the first resource until all clusters are Available (`ready`: until all are
+    /// Ready).
     pub available: Duration,
     pub ready: Duration,
-    /// What the operator did for that.
-    pub making: Reading,
-    pub made_kib: u64,
-    /// What it did in the idle minute.
+    /// The operator's activity while it creates the clusters.
+    pub creation: Reading,
+    pub created_kib: u64,
+    /// The operator's activity during the idle minute.
     pub idle: Reading,
     pub resident_kib: u64,
     pub peak_kib: u64,
     pub open_files: usize,
-    /// From an edit to the first write.
+    /// The times from an edit to the first write, for each kind of edit.
     pub edits: [(&'static str, Vec<Duration>); 4],
     pub edited_kib: u64,
 }
 
-/// Measures.
+/// Runs all measurements with `count` clusters.
 pub async fn measure(programs: &Programs, count: usize) -> Measured {
     let server = Server::start(programs).await;
     let client = server.client().await;
     prepare(&client).await;
-    // Dropped last, as members outlive their operator; the watches end with their API server.
-    let mut acted = JoinSet::new();
+    // Dropped after the operator, because members outlive their operator. The watches end with the API
+    // server.
+    let mut simulated = JoinSet::new();
     let (events, seen) = mpsc::unbounded_channel();
-    let watches = Watches::start(&mut acted, &client, events);
-    acted.spawn(kubelet::run(client.clone(), seen));
+    let watches = Watches::start(&mut simulated, &client, events);
+    simulated.spawn(kubelet::run(client.clone(), seen));
     let operator = Operator::start(&server).await;
     let names: Vec<_> = (1..=count).map(|number| format!("cluster-{number}")).collect();
 
@@ -69,11 +72,11 @@ pub async fn measure(programs: &Programs, count: usize) -> Measured {
     };
     let available = until("Available").await;
     let ready = until("Ready").await;
-    let making = operator.reading().await.since(before);
-    let made_kib = operator.peak_kib();
-    eprintln!("ready after {ready:.1?}, {made_kib} KiB, {making:?}");
+    let creation = operator.reading().await.since(before);
+    let created_kib = operator.peak_kib();
+    eprintln!("ready after {ready:.1?}, {created_kib} KiB, {creation:?}");
 
-    tokio::time::sleep(CALM).await;
+    tokio::time::sleep(SETTLE).await;
     let before = operator.reading().await;
     tokio::time::sleep(IDLE).await;
     let idle = operator.reading().await.since(before);
@@ -83,10 +86,10 @@ pub async fn measure(programs: &Programs, count: usize) -> Measured {
 
     let edits = Edits { client: &client, watches: &watches, clusters: &names };
     let edits = [
-        ("a write by the benchmark to its own watch, no operator in it", edits.none().await),
-        ("a Pod deleted: its successor made", edits.pod_deleted().await),
+        ("baseline without the operator: a write until its watch event", edits.none().await),
+        ("Pod deleted: Pod recreated", edits.pod_deleted().await),
         ("`spec.paused` set or unset: status written", edits.paused().await),
-        ("`spec.size` 3 → 5: EtcdMember made", edits.grown().await),
+        ("`spec.size` 3 → 5: EtcdMember created", edits.grown().await),
     ];
     let edited_kib = operator.peak_kib();
     eprintln!("edited: {edited_kib} KiB");
@@ -95,8 +98,8 @@ pub async fn measure(programs: &Programs, count: usize) -> Measured {
         clusters: count,
         available,
         ready,
-        making,
-        made_kib,
+        creation,
+        created_kib,
         idle,
         resident_kib,
         peak_kib,
@@ -106,7 +109,7 @@ pub async fn measure(programs: &Programs, count: usize) -> Measured {
     }
 }
 
-/// Makes the definitions and the namespace.
+/// Creates the CRDs and the namespace.
 async fn prepare(client: &Client) {
     let definitions = Api::<CustomResourceDefinition>::all(client.clone());
     for definition in crds::definitions().unwrap() {
@@ -114,7 +117,7 @@ async fn prepare(client: &Client) {
     }
     let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": NAMESPACE } })).unwrap();
     Api::all(client.clone()).create(&PostParams::default(), &namespace).await.unwrap();
-    // A definition takes a moment until its resources are served.
+    // The API server takes a moment to start serving a new CRD.
     let params = Default::default();
     let (clusters, members) =
         (Api::<EtcdCluster>::all(client.clone()), Api::<EtcdMember>::all(client.clone()));
@@ -128,7 +131,7 @@ async fn apply(client: &Client, name: &str) {
         "apiVersion": "quorate.dev/v1alpha1",
         "kind": "EtcdCluster",
         "metadata": { "name": name, "namespace": NAMESPACE },
-        // The answers of etcd that are acted here are in plain text.
+        // The simulated members do not support TLS.
         "spec": { "size": 3, "tls": { "peer": { "mode": "Disabled" }, "client": { "mode": "Disabled" } } },
     }))
     .unwrap();

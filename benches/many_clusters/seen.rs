@@ -1,4 +1,4 @@
-//! What the benchmark sees through watches of its own.
+//! The benchmark's own watches on the API server.
 
 use std::{
     collections::HashMap,
@@ -21,36 +21,34 @@ use tokio::{
 
 use super::NAMESPACE;
 
-/// Events that a slow reader may be behind; they are looked at as they come.
+/// The number of events that a slow reader may lag behind. Events are normally processed as they arrive.
 const BACKLOG: usize = 65_536;
-/// How long the making of all clusters may take.
-const PATIENCE: Duration = Duration::from_secs(400);
-/// How long the operator may take to follow an edit: far more than it does on any machine that is not choked.
-const FOLLOWED: Duration = Duration::from_secs(60);
+/// The time allowed for creating all clusters.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(400);
+/// The time allowed for the operator to react to an edit. Only an overloaded machine comes close to it.
+const EDIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One event of a watch.
+/// A watch event.
 #[derive(Debug, Clone)]
 pub struct Seen {
-    /// Whether the object is gone.
+    /// Whether the object was deleted.
     pub gone: bool,
-    /// When it was seen.
+    /// When the event was received.
     pub at: Instant,
-    /// The object.
     pub object: Arc<DynamicObject>,
 }
 
 impl Seen {
-    /// The kind of the object.
     pub fn kind(&self) -> &str {
         self.object.types.as_ref().map_or("", |types| &types.kind)
     }
 
-    /// Whether a condition of the object is true.
+    /// Returns whether a condition of the object is True.
     pub fn is(&self, condition: &str) -> bool {
         holds(&self.object, condition)
     }
 
-    /// A field of the object.
+    /// Returns the field at a JSON pointer.
     pub fn field(&self, pointer: &str) -> Option<&serde_json::Value> {
         self.object.data.pointer(pointer)
     }
@@ -61,14 +59,14 @@ fn holds(object: &DynamicObject, condition: &str) -> bool {
     conditions.into_iter().flatten().any(|one| one["type"] == condition && one["status"] == "True")
 }
 
-/// All watches.
+/// The watches, and the latest version of each object.
 pub struct Watches {
     events: broadcast::Sender<Seen>,
     latest: Mutex<HashMap<(String, String), Arc<DynamicObject>>>,
 }
 
 impl Watches {
-    /// Starts them. Every event goes to `kubelet` too, which must not miss one.
+    /// Starts the watches. Every event is also sent to `kubelet`, which must not miss any.
     pub fn start(
         tasks: &mut JoinSet<()>,
         client: &Client,
@@ -112,12 +110,12 @@ impl Watches {
         }
     }
 
-    /// An object as it was seen last.
+    /// Returns the latest version of an object.
     pub fn get(&self, kind: &str, name: &str) -> Option<Arc<DynamicObject>> {
         self.latest.lock().unwrap().get(&(kind.to_owned(), name.to_owned())).cloned()
     }
 
-    /// The names of all objects of a kind, in order.
+    /// Returns the sorted names of all objects of a kind.
     pub fn names(&self, kind: &str) -> Vec<String> {
         let latest = self.latest.lock().unwrap();
         let mut names: Vec<_> =
@@ -126,18 +124,18 @@ impl Watches {
         names
     }
 
-    /// How many EtcdClusters have that condition.
+    /// Returns the number of EtcdClusters for which a condition is True.
     pub fn count(&self, condition: &str) -> usize {
         let latest = self.latest.lock().unwrap();
         let clusters = latest.iter().filter(|((kind, _), _)| kind == "EtcdCluster");
         clusters.filter(|(_, object)| holds(object, condition)).count()
     }
 
-    /// Waits until so many EtcdClusters have that condition; `None` if they never do.
+    /// Waits until a condition is True for `count` EtcdClusters. Returns `None` on timeout.
     pub async fn until(&self, condition: &str, count: usize) -> Option<Instant> {
         let began = Instant::now();
         while self.count(condition) < count {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > CREATE_TIMEOUT {
                 return None;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -145,36 +143,35 @@ impl Watches {
         Some(Instant::now())
     }
 
-    /// Makes an edit, and waits for the first event after it that fits. Answers how long it took, from before the edit
-    /// was sent; `None` when nothing came of it.
+    /// Makes an edit and waits for the first matching event. Returns the time since just before the edit was
+    /// sent, or `None` on timeout.
     pub async fn after(
         &self,
         edit: impl Future<Output = kube::Result<()>>,
-        fits: impl Fn(&Seen) -> bool,
+        matches: impl Fn(&Seen) -> bool,
     ) -> Option<Duration> {
         let mut events = self.events.subscribe();
         let began = Instant::now();
-        edit.await.expect("the edit is accepted");
+        edit.await.expect("the edit was rejected");
         let first = async {
             loop {
                 if let Ok(seen) = events.recv().await
-                    && fits(&seen)
+                    && matches(&seen)
                 {
                     return seen.at;
                 }
             }
         };
-        match tokio::time::timeout(FOLLOWED, first).await {
+        match tokio::time::timeout(EDIT_TIMEOUT, first).await {
             Ok(at) => Some(at.saturating_duration_since(began)),
             Err(_) => {
-                eprintln!("nothing came of an edit within {FOLLOWED:?}");
+                eprintln!("no matching event within {EDIT_TIMEOUT:?} of an edit");
                 None
             }
         }
     }
 }
 
-/// The UID of an object.
 pub fn uid(object: &DynamicObject) -> &str {
     object.meta().uid.as_deref().unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The addresses of the Pods: guard, etcd's client port, metrics and peers, all of them by one handler.
+//! Serves the guard, client, metrics and peer ports of each Pod with a single handler.
 
 use std::{
     convert::Infallible,
@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{etcd::Refusal, pods::Pods};
+use super::{etcd::GrpcError, pods::Pods};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::{
     Method, Request, Response,
@@ -24,9 +24,9 @@ use tokio::{
     task::JoinSet,
 };
 
-type Answer = Response<BoxBody<Bytes, Infallible>>;
+type Reply = Response<BoxBody<Bytes, Infallible>>;
 
-/// What gRPC puts before a message: not compressed, and the length in four bytes.
+/// The length of the gRPC message prefix: a compression flag and a four-byte length.
 const PREFIX: usize = 5;
 
 /// Serves a Pod's address until the tasks are dropped.
@@ -50,48 +50,48 @@ async fn accept(listener: TcpListener, pods: Arc<Pods>, address: Ipv4Addr) {
 }
 
 async fn connection(stream: TcpStream, pods: Arc<Pods>, address: Ipv4Addr) {
-    let service = service_fn(move |request| answer(Arc::clone(&pods), address, request));
-    // How a connection ends is of no interest.
+    let service = service_fn(move |request| handle(Arc::clone(&pods), address, request));
+    // Connection errors do not affect the measurement.
     let _ = auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
 }
 
-/// An answer; an error closes the connection, as if nobody were there.
-async fn answer(
+/// Handles a request. An error closes the connection.
+async fn handle(
     pods: Arc<Pods>,
     address: Ipv4Addr,
     request: Request<Incoming>,
-) -> Result<Answer, hyper::Error> {
+) -> Result<Reply, hyper::Error> {
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
     Ok(match (&head.method, head.uri.path()) {
         (&Method::GET, "/state") => json(serde_json::to_vec(&pods.guard(address)).unwrap()),
-        (&Method::GET, "/members") => json(serde_json::to_vec(&pods.hearsay(address)).unwrap()),
+        (&Method::GET, "/members") => json(serde_json::to_vec(&pods.peer_members(address)).unwrap()),
         (&Method::POST, "/start") if pods.start(address, &body) => plain(200, "ok"),
-        (&Method::POST, "/start") => plain(409, "it runs already"),
+        (&Method::POST, "/start") => plain(409, "etcd is already running"),
         (&Method::GET, "/readyz") if pods.ready(address) => plain(200, "ok"),
         (&Method::GET, _) => plain(503, "not ready"),
         (_, path) => match pods.call(address, path, body.get(PREFIX..).unwrap_or_default()) {
             Some(Ok(message)) => grpc(Some(&message), 0, ""),
-            Some(Err(Refusal(code, words))) => grpc(None, code, words),
-            None => grpc(None, 14, "no etcd runs here"),
+            Some(Err(GrpcError(code, text))) => grpc(None, code, text),
+            None => grpc(None, 14, "etcd is not running"),
         },
     })
 }
 
-fn json(body: Vec<u8>) -> Answer {
+fn json(body: Vec<u8>) -> Reply {
     Response::new(Full::from(body).boxed())
 }
 
-fn plain(status: u16, words: &'static str) -> Answer {
-    Response::builder().status(status).body(Full::from(words).boxed()).unwrap()
+fn plain(status: u16, text: &'static str) -> Reply {
+    Response::builder().status(status).body(Full::from(text).boxed()).unwrap()
 }
 
-/// One message, or none, and how the call ended.
-fn grpc(message: Option<&[u8]>, code: u32, words: &'static str) -> Answer {
+/// Builds a gRPC response from an optional message and a status.
+fn grpc(message: Option<&[u8]>, code: u32, text: &'static str) -> Reply {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", code.into());
-    if !words.is_empty() {
-        trailers.insert("grpc-message", hyper::http::HeaderValue::from_static(words));
+    if !text.is_empty() {
+        trailers.insert("grpc-message", hyper::http::HeaderValue::from_static(text));
     }
     let mut framed = Vec::new();
     if let Some(message) = message {

@@ -1,5 +1,5 @@
-//! An API server of the benchmark's own: etcd and kube-apiserver on free ports, below a temporary folder. Nothing else of
-//! Kubernetes runs, so that the operator and the API server have the machine for themselves.
+//! A private API server: etcd and kube-apiserver on free ports, in a temporary directory. No other Kubernetes
+//! component runs, so the operator and the API server have the machine to themselves.
 
 use std::{
     fs::{self, File},
@@ -15,19 +15,19 @@ use kube::{
 };
 use tempfile::TempDir;
 
-/// Who presents it may do everything; the server ends with the benchmark and listens on loopback only.
+/// A token with full permissions. The server listens only on loopback and stops with the benchmark.
 const TOKEN: &str = "many-clusters";
-/// How long both programs may take to be ready: seconds, on a machine that has nothing else to do.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The time allowed for both processes to become ready. An idle machine needs only seconds.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Where the programs are.
+/// The paths of the etcd and kube-apiserver binaries.
 pub struct Programs {
     etcd: PathBuf,
     api_server: PathBuf,
 }
 
 impl Programs {
-    /// Finds them, or says what is missing.
+    /// Finds the binaries, or returns an error that names the missing one.
     pub fn find() -> Result<Self, String> {
         let cache = std::env::var_os("XDG_CACHE_HOME")
             .map(PathBuf::from)
@@ -35,16 +35,16 @@ impl Programs {
             .unwrap_or_default();
         let program = |name: &str| {
             let path = cache.join("quorate/bin").join(name);
-            if path.is_file() { Ok(path) } else { Err(format!("{} is not there", path.display())) }
+            if path.is_file() { Ok(path) } else { Err(format!("{} does not exist", path.display())) }
         };
         if Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_err() {
-            return Err("there is no program openssl".into());
+            return Err("openssl is not installed".into());
         }
         Ok(Self { etcd: program("etcd")?, api_server: program("kube-apiserver")? })
     }
 }
 
-/// A process that ends with its owner.
+/// A child process that is killed on drop.
 pub struct Running(pub Child);
 
 impl Drop for Running {
@@ -54,18 +54,18 @@ impl Drop for Running {
     }
 }
 
-/// The API server and what it stores its objects in.
+/// The API server and its etcd.
 pub struct Server {
     api_server: Running,
     _etcd: Running,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Server {
-    /// Starts both and waits until they are ready.
+    /// Starts etcd and the API server, and waits until they are ready.
     pub async fn start(programs: &Programs) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let at = folder.path();
+        let dir = tempfile::tempdir().unwrap();
+        let at = dir.path();
         let [client, peer, port] = free_ports();
         let (etcd_url, peer_url) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
         let etcd = spawn(
@@ -78,10 +78,13 @@ impl Server {
             "etcd",
         );
         fs::write(at.join("tokens.csv"), format!("{TOKEN},bench,bench,system:masters\n")).unwrap();
-        // It insists on a key for the tokens of service accounts, of which none is ever made.
+        // kube-apiserver requires a key for service account tokens, although none is ever issued.
         let mut key = Command::new("openssl");
         key.args(["genrsa", "-out", "accounts.key", "2048"]).current_dir(at);
-        assert!(key.output().expect("openssl runs").status.success(), "openssl makes no key");
+        assert!(
+            key.output().expect("cannot run openssl").status.success(),
+            "openssl failed to generate a key"
+        );
         let api_server = spawn(
             Command::new(&programs.api_server)
                 .args(["--etcd-servers", &etcd_url, "--bind-address", "127.0.0.1"])
@@ -91,26 +94,27 @@ impl Server {
                 .args(["--service-account-signing-key-file", "accounts.key"])
                 .args(["--service-account-issuer", "https://kubernetes.default.svc"])
                 .args(["--service-cluster-ip-range", "10.96.0.0/16", "--endpoint-reconciler-type", "none"])
-                // What these two ask for is made, or taken away again, by controllers that do not run here.
+                // These two plugins depend on controllers that do not run here.
                 .args(["--disable-admission-plugins", "ServiceAccount,StorageObjectInUseProtection"]),
             at,
             "kube-apiserver",
         );
         fs::write(at.join("kubeconfig"), kubeconfig(port)).unwrap();
-        let mut server = Self { api_server, _etcd: etcd, folder };
+        let mut server = Self { api_server, _etcd: etcd, dir };
         server.ready().await;
         server
     }
 
-    /// Waits until it answers. The certificate appears with the first start, and a client can't be made without it.
+    /// Waits until the API server is ready. A client needs the certificate that the server creates at
+    /// startup.
     async fn ready(&mut self) {
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < READY_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(200)).await;
             if let Some(status) = self.api_server.0.try_wait().unwrap() {
-                panic!("kube-apiserver ended, {status}: {}", self.log("kube-apiserver"));
+                panic!("kube-apiserver exited with {status}: {}", self.log("kube-apiserver"));
             }
-            if self.folder.path().join("certificates/apiserver.crt").is_file()
+            if self.dir.path().join("certificates/apiserver.crt").is_file()
                 && let Ok(request) = hyper::Request::get("/readyz").body(Vec::new())
                 && self.client().await.request_text(request).await.is_ok()
             {
@@ -120,7 +124,7 @@ impl Server {
         panic!("kube-apiserver is not ready: {}", self.log("kube-apiserver"));
     }
 
-    /// A client of its own.
+    /// Creates a new client.
     pub async fn client(&self) -> Client {
         let kubeconfig = Kubeconfig::read_from(self.kubeconfig()).unwrap();
         let mut config =
@@ -130,37 +134,37 @@ impl Server {
         Client::try_from(config).unwrap()
     }
 
-    /// The file that a client connects with.
+    /// Returns the path of the kubeconfig file.
     pub fn kubeconfig(&self) -> PathBuf {
-        self.folder.path().join("kubeconfig")
+        self.dir.path().join("kubeconfig")
     }
 
-    /// The folder that is gone at the end.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// Returns the temporary directory, which is removed on drop.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
-    /// The end of a program's log.
+    /// Returns the last lines of a process's log.
     fn log(&self, name: &str) -> String {
-        tail(&self.folder.path().join(format!("{name}.log")))
+        tail(&self.dir.path().join(format!("{name}.log")))
     }
 }
 
-/// Starts a program in a folder, its output in a file there.
-pub fn spawn(command: &mut Command, folder: &Path, name: &str) -> Running {
-    let log = File::create(folder.join(format!("{name}.log"))).unwrap();
-    command.current_dir(folder).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-    Running(command.spawn().unwrap_or_else(|error| panic!("{name} can't be started: {error}")))
+/// Starts a process in a directory, with its output in `NAME.log` in that directory.
+pub fn spawn(command: &mut Command, dir: &Path, name: &str) -> Running {
+    let log = File::create(dir.join(format!("{name}.log"))).unwrap();
+    command.current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+    Running(command.spawn().unwrap_or_else(|error| panic!("cannot start {name}: {error}")))
 }
 
-/// The last lines of a file.
+/// Returns the last 15 lines of a file.
 pub fn tail(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
     lines[lines.len().saturating_sub(15)..].join("\n")
 }
 
-/// Ports that nobody listens on, a moment ago.
+/// Returns ports that were free at the time of the call.
 pub fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
     let listeners = [(); COUNT].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     listeners.map(|listener| listener.local_addr().unwrap().port())

@@ -1,8 +1,10 @@
-//! What a backup and a restore cost, beside the same by hand with etcd's own programs; and what recording costs.
+//! Measures backup and restore, compared with the manual procedure using etcd's tools, and the overhead of
+//! recording the change log.
 //!
-//! The store is a folder in memory, which stands for another machine's disk. `QUORATE_BENCH_STORE` names another place for it. For S3,
-//! versitygw serves that folder, and the bare upload is one PUT of curl.
-//! Restores are of half the data, but for that of a guard, whose memory is measured.
+//! The backup store is a directory in memory, which stands in for another machine's disk.
+//! `QUORATE_BENCH_STORE` selects a different location. For S3, versitygw serves that directory, and the
+//! manual upload is a single PUT with curl. Restores use half of the data, except for the restore that
+//! measures a guard's memory.
 
 use std::{
     fs::{self, File},
@@ -30,27 +32,27 @@ use super::{
     machine,
     report::{
         Report, ms,
-        process::{cpu, living_peak_kib, mib, peak_kib},
+        process::{cpu, mib, peak_kib, try_peak_kib},
         quantile, s, several,
     },
     runs,
-    tally::{REST, under_load},
+    tally::{PAUSE, under_load},
 };
 
-/// How much a cluster holds, in keys of one MiB. `QUORATE_BENCH_MIB` says otherwise.
+/// The cluster's data size, written as 1 MiB values. `QUORATE_BENCH_MIB` overrides it.
 const MIB: usize = 2048;
 const QUOTA: u64 = 8 << 30;
-/// How long changes are recorded.
+/// The duration of each change log measurement.
 const RECORDED: Duration = Duration::from_secs(30);
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
     let given = std::env::var("QUORATE_BENCH_MIB").ok();
-    let size = given.map_or(MIB, |text| text.parse().expect("QUORATE_BENCH_MIB is a number"));
+    let size = given.map_or(MIB, |text| text.parse().expect("QUORATE_BENCH_MIB must be a number"));
     let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
-    report.say("### Backups");
-    report.say(&format!(
-        "etcd {}, three members with {size} MiB, the store a folder in {place}. Before: {}.",
+    report.paragraph("### Backups");
+    report.paragraph(&format!(
+        "etcd {}, three members with {size} MiB, backup store in {place}. Before: {}.",
         binary.version,
         machine::busy()
     ));
@@ -63,16 +65,16 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     up.wait_ready(3);
     let (store, half) = (away.path().join("backups/store"), folder.path().join("half"));
     let saved = folder.path().join("by-hand.db");
-    let (in_folder, in_s3) = (text(&store), "s3://backups/store".to_owned());
+    let (in_dir, in_s3) = (text(&store), "s3://backups/store".to_owned());
     let clear = || {
         quorate::files::make_empty(&store).unwrap();
         quorate::files::remove(&saved).unwrap();
-        // The machine stalls while it takes back gigabytes, which is no part of a backup.
+        // The machine stalls while it frees gigabytes, which must not count toward the next backup.
         rustix::fs::sync();
-        sleep(REST);
+        sleep(PAUSE);
     };
     clear();
-    let (_, small) = back_up(&up, &in_folder, &[]);
+    let (_, small) = back_up(&up, &in_dir, &[]);
     let small_guard = guard_memory(binary, &store);
     let copy = |file: &Path| {
         fs::copy(file, store.join("copy.db")).unwrap();
@@ -85,24 +87,24 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         assert!(curl.arg(format!("{}/backups/store/copy.db", cloud.url)).status().unwrap().success());
     };
     runtime().block_on(fill(&endpoints(&up.dir())[0], 0..size / 2));
-    let said = up.succeed(&["backup", "--skip-verification", "--to", &text(&half)]);
-    let file = Path::new(said.split_whitespace().nth(1).unwrap()).join("snapshot.db");
+    let output = up.succeed(&["backup", "--skip-verification", "--to", &text(&half)]);
+    let file = Path::new(output.split_whitespace().nth(1).unwrap()).join("snapshot.db");
     runtime().block_on(fill(&endpoints(&up.dir())[0], size / 2..size));
     settle(&endpoints(&up.dir())[0]);
 
     let mut rows = Vec::new();
-    for (name, store, put) in [("S3", &in_s3, &upload as &dyn Fn(&Path)), ("a folder", &in_folder, &copy)] {
+    for (name, store, put) in [("S3", &in_s3, &upload as &dyn Fn(&Path)), ("directory", &in_dir, &copy)] {
         clear();
-        let by_hand = save(&up, &saved, put);
+        let manual = save(&up, &saved, put);
         clear();
         let (took, _) = back_up(&up, store, &["--skip-verification"]);
         clear();
         let (verified, peak) = back_up(&up, store, &[]);
         rows.push(vec![
             name.into(),
-            s(by_hand),
-            beside(took, by_hand),
-            beside(verified, by_hand),
+            s(manual),
+            with_ratio(took, manual),
+            with_ratio(verified, manual),
             mib(peak),
             mib(small),
         ]);
@@ -110,9 +112,9 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     report.table(
         &[
             "store",
-            "`etcdctl snapshot save`, and a copy",
+            "`etcdctl snapshot save` and copy",
             "`quorate backup`",
-            "… and verified",
+            "… with verification",
             "VmHWM",
             "… with no data",
         ],
@@ -120,37 +122,37 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     );
 
     let rows = [
-        gaps("by hand", &up, clear, || _ = save(&up, &saved, &copy)),
-        gaps("a backup", &up, clear, || _ = back_up(&up, &in_folder, &["--skip-verification"])),
-        gaps("a verified backup", &up, clear, || _ = back_up(&up, &in_folder, &[])),
+        gaps("manual snapshot", &up, clear, || _ = save(&up, &saved, &copy)),
+        gaps("backup", &up, clear, || _ = back_up(&up, &in_dir, &["--skip-verification"])),
+        gaps("verified backup", &up, clear, || _ = back_up(&up, &in_dir, &[])),
     ];
     let head = [
-        "into a folder, under load",
-        "took",
+        "to a directory, under load",
+        "duration",
         "gap p99",
         "longest gap",
-        "failed: first try / after one retry",
+        "failed: first attempt / after one retry",
         "lost",
     ];
     report.table(&head, &rows);
     drop(up);
 
     let row = vec![mib(guard_memory(binary, &store)), mib(small_guard)];
-    report.table(&["VmHWM of a guard that restores", "… with no data"], &[row]);
+    report.table(&["VmHWM of a guard during a restore", "… with no data"], &[row]);
     restore(report, binary, &half, &file);
     record(report, binary);
 }
 
-/// The gaps during some work, beside those of as long a time without it: the longer one looks, the longer is the longest gap. Both
-/// are the medians of all runs.
+/// Returns a row that compares the write gaps during `work` with a baseline of the same duration, because the
+/// longest gap grows with the observation time. Both values are medians over all runs.
 fn gaps(name: &str, up: &Up, clear: impl Fn(), work: impl Fn()) -> Vec<String> {
     let (mut times, mut with, mut without) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs() {
         clear();
         let (took, outcome, _) = under_load(up, |_| work());
-        sleep(REST);
+        sleep(PAUSE);
         let (_, quiet, _) = under_load(up, |_| sleep(took));
-        eprintln!("{name}: {outcome}\nwithout: {quiet}");
+        eprintln!("{name}: {outcome}\nbaseline: {quiet}");
         times.push(took);
         with.push(outcome);
         without.push(quiet);
@@ -158,7 +160,7 @@ fn gaps(name: &str, up: &Up, clear: impl Fn(), work: impl Fn()) -> Vec<String> {
     let at = |part| {
         let [own, quiet] = [&with, &without]
             .map(|all| quantile(&all.iter().map(|one| quantile(&one.gaps(), part)).collect::<Vec<_>>(), 0.5));
-        format!("{}, without {} ({:.1}×)", ms(own), ms(quiet), own.div_duration_f64(quiet))
+        format!("{}, baseline {} ({:.1}×)", ms(own), ms(quiet), own.div_duration_f64(quiet))
     };
     let sum = |of: fn(&Outcome) -> usize| with.iter().map(of).sum::<usize>();
     let failed = format!("{} / {}", sum(|one| one.first_failed), sum(|one| one.failed));
@@ -174,8 +176,8 @@ fn prepare(binary: &Binary) -> Up {
     up
 }
 
-fn beside(took: Duration, by_hand: Duration) -> String {
-    format!("{} ({:.2}×)", s(took), took.as_secs_f64() / by_hand.as_secs_f64())
+fn with_ratio(took: Duration, manual: Duration) -> String {
+    format!("{} ({:.2}×)", s(took), took.as_secs_f64() / manual.as_secs_f64())
 }
 
 fn text(path: &Path) -> String {
@@ -186,7 +188,7 @@ pub async fn fill(url: &str, numbers: Range<usize>) {
     let mut client = Client::connect([url], None).await.unwrap();
     let mut value: Vec<_> = (0..1_u64 << 17).flat_map(u64::to_le_bytes).collect();
     for number in numbers {
-        // No two are alike, in case something on the way would notice.
+        // Make every value different, in case some layer deduplicates data.
         value.rotate_left(1);
         let began = Instant::now();
         while let Err(error) = client.put(format!("large-{number}"), value.clone(), None).await {
@@ -195,8 +197,8 @@ pub async fn fill(url: &str, numbers: Range<usize>) {
     }
 }
 
-/// Brings a cluster that was filled to its next raft snapshot. All members delete gigabytes of their logs then, within half a
-/// minute, and the disk stands still for whatever is being measured.
+/// Drives a freshly filled cluster to its next raft snapshot and waits. Within 30 s of the snapshot, all
+/// members delete gigabytes of WAL files, which would stall the disk during a measurement.
 pub fn settle(url: &str) {
     runtime().block_on(async {
         let client = Client::connect([url], None).await.unwrap();
@@ -211,7 +213,7 @@ pub fn settle(url: &str) {
     rustix::fs::sync();
 }
 
-/// By hand: a file beside the cluster, and then into the store.
+/// Takes a manual backup: saves a snapshot to a local file, then copies it to the store.
 fn save(up: &Up, file: &Path, put: &dyn Fn(&Path)) -> Duration {
     let began = Instant::now();
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
@@ -222,7 +224,7 @@ fn save(up: &Up, file: &Path, put: &dyn Fn(&Path)) -> Duration {
     began.elapsed()
 }
 
-/// How long a backup takes, and the most memory that the command has.
+/// Runs `quorate backup`, and returns its duration and peak memory in KiB.
 fn back_up(up: &Up, store: &str, flags: &[&str]) -> (Duration, u64) {
     let began = Instant::now();
     let mut command = up.prepared(&["backup", "--to", store]);
@@ -230,7 +232,7 @@ fn back_up(up: &Up, store: &str, flags: &[&str]) -> (Duration, u64) {
     let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut peak = 0;
     loop {
-        peak = peak.max(living_peak_kib(child.id()).unwrap_or_default());
+        peak = peak.max(try_peak_kib(child.id()).unwrap_or_default());
         if let Some(status) = child.try_wait().unwrap() {
             assert!(status.success());
             return (began.elapsed(), peak);
@@ -239,13 +241,13 @@ fn back_up(up: &Up, store: &str, flags: &[&str]) -> (Duration, u64) {
     }
 }
 
-/// `quorate restore` into a new folder.
-fn bring_back(new: &Up, store: &str) -> String {
+/// Runs `quorate restore` in a new directory, and returns its output.
+fn run_restore(new: &Up, store: &str) -> String {
     let (etcd, port) = (text(&new.binary.path), new.port().to_string());
     new.succeed(&["restore", "--from", store, "--etcd", &etcd, "--port", &port])
 }
 
-/// The most memory of a guard whose member begins with a backup.
+/// Returns the peak memory, in KiB, of a guard that restores its member from a backup.
 fn guard_memory(binary: &Binary, store: &Path) -> u64 {
     let folder = tempfile::tempdir().unwrap();
     let mut guard = Guard::prepare(binary, "a", folder.path());
@@ -253,17 +255,20 @@ fn guard_memory(binary: &Binary, store: &Path) -> u64 {
         Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
     guard.start();
     guard.tell(&admission(ClusterState::New, std::slice::from_ref(&guard)));
-    wait_until("the member serves", || guard.ready());
+    wait_until("the member is ready", || guard.ready());
     peak_kib(guard.pid())
 }
 
-/// `etcdutl snapshot restore` for one member, and two more that join it as learners.
-fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
+/// Restores one member with `etcdutl snapshot restore`, then adds two more members as learners and promotes
+/// them.
+fn restore_manually(binary: &Binary, file: &Path) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let [mut first, mut others @ ..] = ["a", "b", "c"].map(|name| Etcd::prepare(binary, name, folder.path()));
     let flags = ["--unsafe-no-fsync=false", &format!("--quota-backend-bytes={QUOTA}")];
     let serves = |one: &Etcd| {
-        wait_until("it serves", || http_status(&format!("{}/readyz", one.metrics_url)) == Some(200));
+        wait_until("the member is ready", || {
+            http_status(&format!("{}/readyz", one.metrics_url)) == Some(200)
+        });
     };
     let began = Instant::now();
     let mut command = Command::new(binary.path.with_file_name("etcdutl"));
@@ -289,7 +294,7 @@ fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
     let mut client = runtime.block_on(Client::connect([&first.client_url], None)).unwrap();
     for one in &mut others {
         let mut id = None;
-        wait_until("it is added", || {
+        wait_until("the learner is added", || {
             let added =
                 client.member_add([one.peer_url.clone()], Some(MemberAddOptions::new().with_is_learner()));
             id = runtime.block_on(added).ok().map(|added| added.member().unwrap().id());
@@ -297,30 +302,32 @@ fn restore_by_hand(binary: &Binary, file: &Path) -> Duration {
         });
         peers.push(one.peer());
         one.start("existing", &peers, &flags);
-        wait_until("it votes", || runtime.block_on(client.member_promote(id.unwrap())).is_ok());
+        wait_until("the learner is promoted", || {
+            runtime.block_on(client.member_promote(id.unwrap())).is_ok()
+        });
         serves(one);
     }
     began.elapsed()
 }
 
 fn restore(report: &mut Report, binary: &Binary, store: &Path, file: &Path) {
-    let by_hand = restore_by_hand(binary, file);
+    let manual = restore_manually(binary, file);
     let mut new = prepare(binary);
     let began = Instant::now();
-    bring_back(&new, &text(store));
+    run_restore(&new, &text(store));
     new.run();
-    new.wait("the first member serves", SECONDS(300), |status| status.ready_members >= 1);
+    new.wait("the first member is ready", SECONDS(300), |status| status.ready_members >= 1);
     let serves = began.elapsed();
-    new.wait("all serve", SECONDS(600), |status| status.ready_members == 3 && status.is("Ready"));
+    new.wait("all members are ready", SECONDS(600), |status| status.ready_members == 3 && status.is("Ready"));
     let head = [
         "`etcdutl snapshot restore` and joins",
-        "`quorate restore`, until a member serves",
-        "… until three voters do",
+        "`quorate restore`, until one member is ready",
+        "… until three voters are ready",
     ];
-    report.table(&head, &[vec![s(by_hand), s(serves), beside(began.elapsed(), by_hand)]]);
+    report.table(&head, &[vec![s(manual), s(serves), with_ratio(began.elapsed(), manual)]]);
 }
 
-/// What `spec.backup.continuous` costs under 1,000 puts a second.
+/// Measures the overhead of `spec.backup.continuous` under 1,000 puts per second.
 fn record(report: &mut Report, binary: &Binary) {
     let up = Up::start(binary, 3);
     up.wait_ready(3);
@@ -344,7 +351,7 @@ fn record(report: &mut Report, binary: &Binary) {
     up.write_manifest(&format!("{{size: 3, backup: {policy}}}"));
     up.wait("changes are recorded", SECONDS(60), |status| status.is("Recording"));
     let head = [
-        "1,000 puts a second",
+        "1,000 puts per second",
         "puts",
         "longest gap",
         "CPU of `up`, of one core",
@@ -352,10 +359,10 @@ fn record(report: &mut Report, binary: &Binary) {
         "VmHWM of `up`",
     ];
     report.table(&head, &[without, run("recorded")]);
-    // The last changes wait for ten seconds.
+    // The recorder buffers the last changes for up to ten seconds.
     sleep(SECONDS(11));
     let began = Instant::now();
-    let said = bring_back(&Up::prepare(binary, 3), &store);
-    assert!(said.contains("what was recorded after it"), "{said}");
-    report.say(&format!("A restore with all that was recorded took {}.", s(began.elapsed())));
+    let output = run_restore(&Up::prepare(binary, 3), &store);
+    assert!(output.contains("plus the change log"), "{output}");
+    report.paragraph(&format!("A restore that replayed the whole change log took {}.", s(began.elapsed())));
 }

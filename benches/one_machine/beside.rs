@@ -1,5 +1,5 @@
-//! `quorate up` of two builds in turns, so that what else the machine does falls on both: starting, memory, CPU, and the gaps
-//! of planned changes under load.
+//! Compares `quorate up` from two builds: startup, memory, CPU, and write gaps during planned changes. The
+//! builds alternate, so that background load affects both equally.
 
 use std::{
     env,
@@ -19,20 +19,20 @@ use super::{
     tally::RATE,
 };
 
-/// Turns of each build for one of `QUORATE_BENCH_RUNS`.
-const TURNS: usize = 5;
-/// How long an idle cluster is watched.
+/// The number of rounds for each build, multiplied by `QUORATE_BENCH_RUNS`.
+const ROUNDS: usize = 5;
+/// The duration of the idle measurement.
 const IDLE: Duration = Duration::from_secs(20);
 
-/// What is measured in a turn, with the words for it.
+/// The names of the values that each round measures.
 const FIGURES: [&str; 7] = [
-    "until three are ready, s",
+    "time to three ready members, s",
     "memory when idle, MiB",
     "CPU in 20 idle seconds, s",
-    "3 → 5 → 3 and a restart of all, s",
-    "longest gap in that, ms",
-    "most memory, MiB",
-    "CPU in all, s",
+    "3 → 5 → 3 and a rolling restart, s",
+    "longest gap during these changes, ms",
+    "peak memory, MiB",
+    "total CPU, s",
 ];
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
@@ -43,18 +43,18 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     };
     let today = super::common::up::program();
     let binary = &versions[versions.len() / 2];
-    let turns = TURNS * runs();
+    let rounds = ROUNDS * runs();
     let mut figures = [Vec::new(), Vec::new()];
-    for turn in 0..turns {
-        // Who begins changes too.
-        let order = if turn % 2 == 0 { [0, 1] } else { [1, 0] };
+    for round in 0..rounds {
+        // Alternate which build goes first.
+        let order = if round % 2 == 0 { [0, 1] } else { [1, 0] };
         for index in order {
-            figures[index].push(one(binary, if index == 0 { &other } else { &today }));
+            figures[index].push(run_round(binary, if index == 0 { &other } else { &today }));
         }
     }
-    report.say("### Beside another build");
-    report.say(&format!(
-        "etcd {}, medians of {turns} turns with the range: {}.",
+    report.paragraph("### Comparison with another build");
+    report.paragraph(&format!(
+        "etcd {}, median and range of {rounds} rounds. The other build is {}.",
         binary.version,
         other.display()
     ));
@@ -63,11 +63,11 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
             figures.each_ref().map(|all| median(all.iter().map(|one| one[row])));
         vec![(*name).to_owned(), range, todays, format!("{:.2}", today / other)]
     });
-    report.table(&["", "the other build", "this one", "ratio"], &rows.collect::<Vec<_>>());
+    report.table(&["", "other build", "this build", "ratio"], &rows.collect::<Vec<_>>());
 }
 
-/// One turn: a new cluster, idle and then changed under load.
-fn one(binary: &Binary, program: &Path) -> [f64; FIGURES.len()] {
+/// Runs one round: creates a cluster, leaves it idle, then changes it under load.
+fn run_round(binary: &Binary, program: &Path) -> [f64; FIGURES.len()] {
     let mut up = Up::prepare(binary, 3);
     up.program = program.to_owned();
     let began = Instant::now();
@@ -101,7 +101,7 @@ fn one(binary: &Binary, program: &Path) -> [f64; FIGURES.len()] {
     ]
 }
 
-/// The middle one, and how it is shown.
+/// Returns the median, and the median formatted with its range.
 fn median(all: impl Iterator<Item = f64>) -> (f64, String) {
     let mut all: Vec<_> = all.collect();
     all.sort_by(f64::total_cmp);

@@ -1,4 +1,4 @@
-//! What is promised, beside what was measured.
+//! Compares the results with the performance targets.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::{
     tally::Tally,
 };
 
-/// The worst of everything that a promise is about, from all versions.
+/// The results that have a target, from all etcd versions.
 #[derive(Default)]
 pub struct Budget {
     pub three_ready: Vec<Duration>,
@@ -28,16 +28,17 @@ const MEMORY_KIB: u64 = 25 * 1024;
 const IDLE_PERCENT: f64 = 1.0;
 
 impl Budget {
-    /// The table of promises. Sections that did not run have no line in it.
+    /// Writes the table of targets. Sections that did not run are omitted.
     pub fn compare(&self, report: &mut Report) {
         let mut rows = Vec::new();
-        let mut row = |promise: &str, bound: String, measured: String, holds: bool| {
+        let mut row = |target: &str, bound: String, measured: String, holds: bool| {
             let verdict = if holds { "yes" } else { "**no**" };
-            rows.push(vec![promise.to_owned(), bound, measured, verdict.to_owned()]);
+            rows.push(vec![target.to_owned(), bound, measured, verdict.to_owned()]);
         };
         if let Some(slowest) = self.three_ready.iter().max() {
             let within = self.three_ready.iter().filter(|time| **time <= THREE_READY).count();
-            let measured = format!("{}; {within} of {} runs within", s(*slowest), self.three_ready.len());
+            let measured =
+                format!("{}; {within} of {} runs within the limit", s(*slowest), self.three_ready.len());
             row("three ready members", s(THREE_READY), measured, *slowest <= THREE_READY);
         }
         if let Some(longest) = self.planned.iter().map(Tally::longest).max() {
@@ -46,11 +47,12 @@ impl Budget {
             row("gap in a planned change", ms(GAP), measured, longest <= GAP);
             let sum = |of: fn(&Tally) -> usize| self.planned.iter().map(of).sum::<usize>();
             let (puts, first, failed) = (sum(|t| t.puts), sum(|t| t.first_failed), sum(|t| t.failed));
-            // Tens of changes of a few seconds each: the sum is what a client sees, the worst is told beside it.
+            // There are dozens of changes of a few seconds each. A client sees the total, so the target
+            // applies to the total, and the worst change is shown for reference.
             let worst = self.planned.iter().max_by_key(|t| t.first_failed * 1_000_000 / t.puts.max(1));
             let worst = worst.map(|t| format!("{} in {}", t.first_failed, t.puts)).unwrap_or_default();
             row(
-                "first tries that fail, over all planned changes",
+                "failed first attempts, over all planned changes",
                 format!("1 in {PUTS_PER_FAILED_TRY}"),
                 format!("{first} in {puts}; worst change {worst}"),
                 first * PUTS_PER_FAILED_TRY <= puts,
@@ -62,7 +64,7 @@ impl Budget {
             row("acknowledged writes lost", "0".into(), lost.to_string(), lost == 0);
         }
         if let Some(slowest) = self.replaced.iter().max() {
-            row("a lost member replaced", s(REPLACED), s(*slowest), *slowest <= REPLACED);
+            row("replacement of a lost member", s(REPLACED), s(*slowest), *slowest <= REPLACED);
         }
         if let (Some(idle), Some(peak)) = (self.idle_kib.iter().max(), self.peak_kib.iter().max()) {
             row("memory of `up`, idle", mib(MEMORY_KIB), mib(*idle), *idle <= MEMORY_KIB);
@@ -75,8 +77,8 @@ impl Budget {
                 cpu <= IDLE_PERCENT,
             );
         }
-        report.say("### Budgets");
-        report.say("The worst of all versions and runs above.");
-        report.table(&["promise", "no more than", "measured", "holds"], &rows);
+        report.paragraph("### Budgets");
+        report.paragraph("The worst results of all versions and runs above.");
+        report.table(&["target", "limit", "measured", "met"], &rows);
     }
 }

@@ -1,4 +1,4 @@
-//! What `quorate up` itself takes: memory at its highest, and CPU.
+//! Measures the peak memory and CPU time of the `quorate up` process.
 
 use std::{thread::sleep, time::Duration};
 
@@ -12,28 +12,28 @@ use super::{
     },
 };
 
-/// How long an idle cluster is watched.
+/// The duration of the idle measurement.
 const IDLE: Duration = Duration::from_secs(60);
-/// How long after everything is ready it counts as idle.
-const CALM: Duration = Duration::from_secs(5);
+/// The delay between readiness and the idle measurement.
+const SETTLE: Duration = Duration::from_secs(5);
 
 pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
-    report.say("### Memory and CPU of `quorate up`");
-    report.say(&format!(
-        "VmHWM and utime + stime of its process; the members' own processes are not in it. Idle is {} s with three members \
-         under TLS and no clients. Before: {}.",
+    report.paragraph("### Memory and CPU of `quorate up`");
+    report.paragraph(&format!(
+        "VmHWM and utime + stime of the `up` process, excluding the etcd processes. Idle means {} s with \
+         three members, TLS and no clients. Before: {}.",
         IDLE.as_secs(),
         machine::busy()
     ));
     let mut rows = Vec::new();
     for binary in versions {
         let mut up = Up::prepare(binary, 3);
-        // As people get it: under TLS.
+        // Use the default configuration, which has TLS enabled.
         up.write_spec(&format!("{{size: 3, version: {}}}", binary.version));
         up.run();
         up.wait_ready(3);
         let started = cpu(up.pid());
-        sleep(CALM);
+        sleep(SETTLE);
         let before = cpu(up.pid());
         sleep(IDLE);
         let idle = 100.0 * (cpu(up.pid()) - before) / IDLE.as_secs_f64();

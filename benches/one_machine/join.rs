@@ -1,4 +1,5 @@
-//! What it costs to join three members that were started by hand: each learner beside one by hand, and the leader's processor.
+//! Measures the migration of three manually started members: the time for each learner, compared with adding
+//! a learner manually, and the leader's CPU time.
 
 use std::{
     sync::Arc,
@@ -17,7 +18,7 @@ use super::{
         up::Up,
     },
     report::{Report, ms, process::cpu, s},
-    tally::{RATE, REST},
+    tally::{PAUSE, RATE},
 };
 
 const LIMIT: Duration = Duration::from_secs(1800);
@@ -26,7 +27,7 @@ const FLAGS: [&str; 2] = ["--unsafe-no-fsync=false", "--quota-backend-bytes=1717
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
     let size = std::env::var("QUORATE_BENCH_JOIN_MIB").map_or(1024, |text| text.parse().unwrap());
-    // With etcd's defaults, each member would keep thousands of these large entries in memory, and on its disk.
+    // With etcd's defaults, each member would keep thousands of these large entries in memory and on disk.
     let old = Cluster::start(
         binary,
         3,
@@ -61,13 +62,13 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
     let (etcdctl, mut learner, mut id) =
         (Etcdctl::at(binary, &urls, ""), old.prepare("learner"), String::new());
-    let until_done = |words: String| {
-        wait_until(&words, || {
+    let until_done = |command: String| {
+        wait_until(&command, || {
             sleep(Duration::from_millis(500));
-            etcdctl.command(&words).output().unwrap().status.success()
+            etcdctl.command(&command).output().unwrap().status.success()
         })
     };
-    row("a learner by hand", at_old(), &mut || {
+    row("learner added manually", at_old(), &mut || {
         id = etcdctl
             .run(&format!("member add learner --learner --peer-urls={}", learner.peer_url))
             .split_whitespace()
@@ -79,13 +80,15 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
             &Vec::from_iter(old.members.iter().chain([&learner]).map(Etcd::peer)),
             &FLAGS,
         );
-        wait_until("it answers", || http_status(&format!("{}/version", learner.client_url)).is_some());
+        wait_until("the learner responds", || {
+            http_status(&format!("{}/version", learner.client_url)).is_some()
+        });
         until_done(format!("member promote {id}"));
     });
     until_done(format!("member remove {id}"));
     learner.kill();
     std::fs::remove_dir_all(&learner.folder).unwrap();
-    sleep(REST);
+    sleep(PAUSE);
 
     let mut up = Up::prepare(binary, 3);
     up.apply(
@@ -94,27 +97,27 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     );
     up.run();
     let voters = |count| {
-        _ = up.wait("a voter more", LIMIT, |status| {
+        _ = up.wait("another voter", LIMIT, |status| {
             status.members.iter().filter(|one| one.name.starts_with("demo") && one.ready).count() >= count
         })
     };
-    row("the first learner", at_old(), &mut || voters(1));
-    row("the second", at_old(), &mut || voters(2));
-    sleep(REST * 2);
+    row("first learner", at_old(), &mut || voters(1));
+    row("second learner", at_old(), &mut || voters(2));
+    sleep(PAUSE * 2);
     up.succeed(&["join", "finish"]);
-    row("the third", Load::start(&up.dir(), RATE), &mut || voters(3));
-    row("the old members are retired", Load::start(&up.dir(), RATE), &mut || {
-        _ = up.wait("the end", LIMIT, |status| status.is("Joined"))
+    row("third learner", Load::start(&up.dir(), RATE), &mut || voters(3));
+    row("source members retired", Load::start(&up.dir(), RATE), &mut || {
+        _ = up.wait("the migration is complete", LIMIT, |status| status.is("Joined"))
     });
-    report.say(&format!("### Joining {size} MiB, etcd {}", binary.version));
-    report.table(&["what", "time", "the old leader's processor", "gap", "failed", "lost"], &rows);
+    report.paragraph(&format!("### Migrating {size} MiB, etcd {}", binary.version));
+    report.table(&["step", "duration", "CPU of the source leader", "longest gap", "failed", "lost"], &rows);
 }
 
-/// Restarts the members without the flags for filling them, and gives their client URLs.
+/// Restarts the members without the flags used for filling them, and returns their client URLs.
 fn with_defaults(mut old: Cluster) -> (Cluster, Vec<String>) {
     let peers = Vec::from_iter(old.members.iter().map(Etcd::peer));
     old.members.iter_mut().for_each(|one| one.start("existing", &peers, &FLAGS));
-    wait_until("all serve", || {
+    wait_until("all members are healthy", || {
         old.members.iter().all(|one| http_status(&format!("{}/health", one.client_url)) == Some(200))
     });
     let urls = old.members.iter().map(|one| one.client_url.clone()).collect();

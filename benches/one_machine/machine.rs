@@ -1,4 +1,4 @@
-//! The machine that the figures are of, and how busy it was with other things.
+//! Describes the machine that the benchmark runs on, and its background load.
 
 use std::{fs, io::Write, time::Instant};
 
@@ -10,7 +10,7 @@ use super::{
     report::{Report, ms, quantile},
 };
 
-/// Says what this machine is.
+/// Writes a table of the machine's properties to the report.
 pub fn describe(report: &mut Report, versions: &[Binary]) {
     let versions: Vec<_> = versions.iter().map(|one| one.version.to_string()).collect();
     let rows = [
@@ -20,12 +20,12 @@ pub fn describe(report: &mut Report, versions: &[Binary]) {
         ("CPU", format!("{} × {}", cores(), field("/proc/cpuinfo", "model name"))),
         ("memory", memory()),
         ("kernel", format!("Linux {}", read("/proc/sys/kernel/osrelease"))),
-        ("data folders on", file_system()),
-        ("4 KiB appended and synced there", synced()),
+        ("file system of the data directories", file_system()),
+        ("4 KiB append and sync", synced()),
         ("before the start", busy()),
     ];
-    report.say("### Machine");
-    report.table(&["what", "value"], &rows.map(|(what, value)| vec![what.to_owned(), value]));
+    report.paragraph("### Machine");
+    report.table(&["property", "value"], &rows.map(|(what, value)| vec![what.to_owned(), value]));
 }
 
 fn cores() -> usize {
@@ -38,7 +38,7 @@ fn memory() -> String {
     format!("{:.0} GiB", kib as f64 / f64::from(1 << 20))
 }
 
-/// The file system that holds the temporary folders, from the longest mount point above them.
+/// Returns the file system of the temporary directory, found by the longest matching mount point.
 fn file_system() -> String {
     let folder = fs::canonicalize(std::env::temp_dir()).unwrap();
     let mounts = read("/proc/self/mounts");
@@ -48,7 +48,7 @@ fn file_system() -> String {
     found.map_or_else(|| "?".into(), |mount| format!("{} on {}", mount[2], mount[0]))
 }
 
-/// What etcd waits for at each write: the log is on the disk before anybody is told.
+/// Measures the disk sync latency. etcd syncs its WAL before it acknowledges a write.
 fn synced() -> String {
     let mut file = tempfile::tempfile().unwrap();
     let times: Vec<_> = (0..200)
@@ -62,7 +62,7 @@ fn synced() -> String {
     format!("p50 {}, p99 {}", ms(quantile(&times, 0.5)), ms(quantile(&times, 0.99)))
 }
 
-/// The first `key: value` of a file of `/proc`.
+/// Returns the value of the first `key: value` line with the given key in a `/proc` file.
 fn field(path: &str, key: &str) -> String {
     let text = read(path);
     let mut lines = text.lines().filter_map(|line| line.split_once(':'));

@@ -1,35 +1,38 @@
-//! What `quorate up` costs and does on this machine, with real etcd of each version: starting, changes under load, faults under
-//! load, memory and CPU. `make bench` runs it; nothing fails for being slow, and nothing is left out.
+//! Measures `quorate up` in local mode with each etcd version: startup, changes and faults under load, memory
+//! and CPU. `make bench` runs it. Slow results are reported in full and do not fail the run.
 //!
 //! ```text
-//! cargo bench --bench one_machine                        # everything: about eight minutes a version
-//! cargo bench --bench one_machine -- planned footprint   # some sections
-//! QUORATE_BENCH_RUNS=5                                   # runs of each change and fault; 1 if absent
-//! QUORATE_BENCH_JOIN_MIB=8192                            # the data of the section `join`, eight times on the disk; 1024 if absent
-//! QUORATE_BENCH_REPORT=report.md                         # a file that gets the output too
-//! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # the etcd programs; `make bench` names one a version
-//! QUORATE_BENCH_PROGRAM=/path/quorate                    # the program to measure, such as that of the image
-//! QUORATE_BENCH_BESIDE=/path/quorate                     # another build, for the section `beside`: scripts/beside
+//! cargo bench --bench one_machine                        # all sections: about eight minutes per version
+//! cargo bench --bench one_machine -- planned footprint   # selected sections
+//! QUORATE_BENCH_RUNS=5                                   # runs of each change and fault (default: 1)
+//! QUORATE_BENCH_JOIN_MIB=8192                            # data for `join` (default: 1024), 8× on disk
+//! QUORATE_BENCH_REPORT=report.md                         # also append the output to this file
+//! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # etcd binaries; `make bench` passes one per version
+//! QUORATE_BENCH_PROGRAM=/path/quorate                    # the binary to measure, such as the image's
+//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside`; see scripts/beside
 //! ```
 //!
-//! How to read the figures:
+//! How to read the results:
 //!
-//! * The load is 200 puts a second, sent at a steady rate whether or not earlier ones were answered: one second a try, then one
-//!   retry at the next endpoint. At the end every acknowledged key is read back linearizably; a missing key counts as lost.
-//! * A gap is the time between two successive acknowledgements, 5 ms without any trouble. The longest gap of fifteen quiet
-//!   seconds shows what the disk and other programs do to it. The longest gap of a longer time is larger by chance alone.
-//! * A change took until the status says `Ready` again. That includes the rests that `plan::Policy` keeps on purpose.
-//! * A member that joins takes 0.3 s, or a second or two when the leader sends it a snapshot: etcd then keeps its port for
-//!   clients closed for 7 s, and opens it at once when it is started again.
-//! * All members and the load share one machine, so a new member takes CPU and disk from the others.
-//! * cargo builds benchmarks without LTO. For the memory of the published binary, set `QUORATE_BENCH_PROGRAM`.
+//! * The load is 200 puts per second, sent at a constant rate regardless of responses. Each attempt times out
+//!   after one second and is retried once at the next endpoint. At the end, every acknowledged key is read
+//!   back linearizably, and a missing key counts as lost.
+//! * A gap is the time between two consecutive acknowledgements, ideally 5 ms. The longest gap of a 15 s
+//!   baseline shows the effect of the disk and other processes. A longer run has a larger longest gap by
+//!   chance alone.
+//! * A change lasts until the status is `Ready` again, including the deliberate pauses of `plan::Policy`.
+//! * Adding a member takes 0.3 s, or one to two seconds if the leader sends it a snapshot. After a snapshot,
+//!   etcd keeps its client port closed for 7 s, but opens it immediately when it is restarted.
+//! * All members and the load share one machine, so a new member competes with the others for CPU and disk.
+//! * cargo builds benchmarks without LTO. For the memory of the published binary, set
+//!   `QUORATE_BENCH_PROGRAM`.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a measurement says that there is nothing to measure"
+    reason = "a benchmark panics if it cannot take a measurement"
 )]
 
 mod backups;
@@ -54,8 +57,8 @@ use report::Report;
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     if !arguments.iter().any(|one| one == "--bench") {
-        // `cargo test --all-targets` starts bench programs too, and nobody means to wait for this one then.
-        println!("this measures for minutes: run it with `cargo bench`");
+        // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
+        println!("this benchmark takes several minutes; run it with `cargo bench`");
         return;
     }
     let sections: Vec<_> = arguments.into_iter().filter(|one| !one.starts_with('-')).collect();
@@ -71,7 +74,7 @@ fn main() {
         }
     }
     budget.compare(&mut report);
-    report.say(&format!("At the end: {}.", machine::busy()));
+    report.paragraph(&format!("At the end: {}.", machine::busy()));
 }
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
@@ -89,8 +92,8 @@ const SECTIONS: [(&str, Section); 10] = [
     ("users", maintenance::users),
 ];
 
-/// How often each change and each fault is measured.
+/// Returns the number of runs for each change and fault.
 fn runs() -> usize {
     let given = std::env::var("QUORATE_BENCH_RUNS").ok();
-    given.map_or(1, |text| text.parse().expect("QUORATE_BENCH_RUNS is a number"))
+    given.map_or(1, |text| text.parse().expect("QUORATE_BENCH_RUNS must be a number"))
 }

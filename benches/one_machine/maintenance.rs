@@ -1,4 +1,4 @@
-//! What defragmenting costs clients, and what a thousand users cost `quorate up`.
+//! Measures the effect of defragmentation on clients, and the cost of 1,000 users to `quorate up`.
 
 use std::{
     fs,
@@ -23,7 +23,7 @@ use super::{
 const LIMIT: Duration = Duration::from_secs(600);
 const USERS: usize = 1000;
 
-/// A file of 1 GiB, of which half is in use.
+/// Measures defragmentation of a 1 GiB database that is half in use.
 pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
     let mut up = Up::prepare(binary, 3);
@@ -49,16 +49,16 @@ pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     rows.without_change(&up);
     let outcome = under_load(&up, |up| {
         apply(up, "Automatic");
-        up.wait("smaller files", LIMIT, |status| {
+        up.wait("the databases shrink", LIMIT, |status| {
             status.is("Ready") && status.members.iter().all(|one| one.db_size < Some(700 << 20))
         });
     });
-    rows.add("three members are defragmented", outcome);
-    report.say("### Defragmenting");
-    rows.tell(report, &format!("etcd {}", binary.version));
+    rows.add("defragment three members", outcome);
+    report.paragraph("### Defragmentation");
+    rows.write(report, &format!("etcd {}", binary.version));
 }
 
-/// Beside four calls of etcdctl for each, which make no certificate.
+/// Measures the creation of users, compared with four etcdctl calls per user, which issue no certificate.
 pub fn users(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
     let start = || {
@@ -99,9 +99,9 @@ pub fn users(report: &mut Report, versions: &[Binary], _: &mut Budget) {
             );
         }
     }
-    report.say("### A thousand users");
+    report.paragraph("### 1,000 users");
     report.table(
-        &["`quorate up`", "etcdctl", "VmHWM before", "after"],
+        &["`quorate up`", "etcdctl", "VmHWM before", "VmHWM after"],
         &[vec![s(took), s(began.elapsed()), mib(before), mib(after)]],
     );
 }

@@ -1,4 +1,4 @@
-//! Each change that a person can ask for, under load, beside the same load without any change.
+//! Measures each planned change under load, compared with the same load without a change.
 
 use std::{
     sync::Arc,
@@ -22,43 +22,44 @@ use super::{
     machine,
     report::Report,
     runs,
-    tally::{AROUND, Price, RATE, REST, Rows, Run, under_load},
+    tally::{AROUND, Impact, PAUSE, RATE, Rows, Run, under_load},
 };
 
-/// How long certificates live that shall be seen ending.
+/// The certificate lifetime for the renewal measurement, short enough for certificates to expire during it.
 const LIFE: Duration = Duration::from_secs(30);
 
 struct Change {
     name: &'static str,
     prepare: fn(&Up),
-    make: fn(&Up),
+    apply: fn(&Up),
 }
 
-/// In this order on one cluster, each finding the three, five or seven members that it begins with.
+/// The changes run in this order on one cluster, and each starts with the size that the previous change left.
 const CHANGES: [Change; 14] = [
-    Change { name: "3 → 5", prepare: |_| {}, make: |up| scale(up, 5) },
-    Change { name: "5 → 3, followers go", prepare: lead_by_oldest, make: |up| scale(up, 3) },
-    Change { name: "3 → 5", prepare: |_| {}, make: |up| scale(up, 5) },
-    Change { name: "5 → 3, the leader goes first", prepare: lead_by_youngest, make: |up| scale(up, 3) },
-    Change { name: "3 → 7", prepare: |_| {}, make: |up| scale(up, 7) },
-    Change { name: "7 → 3, the leader goes first", prepare: lead_by_youngest, make: |up| scale(up, 3) },
-    Change { name: "replace a follower", prepare: |_| {}, make: |up| replace(up, &up.follower()) },
-    Change { name: "replace the leader", prepare: |_| {}, make: |up| replace(up, &up.leader()) },
-    Change { name: "restart a follower", prepare: |_| {}, make: |up| restart(up, &up.follower()) },
-    Change { name: "restart the leader", prepare: |_| {}, make: |up| restart(up, &up.leader()) },
-    Change { name: "a flag, all three roll", prepare: |_| {}, make: roll },
-    Change { name: "plain text → TLS", prepare: |_| {}, make: |up| talk(up, "Managed", "https://") },
-    Change { name: "new authorities of certificates", prepare: |_| {}, make: rotate },
-    Change { name: "TLS → plain text", prepare: |_| {}, make: |up| talk(up, "Disabled", "http://") },
+    Change { name: "3 → 5", prepare: |_| {}, apply: |up| scale(up, 5) },
+    Change { name: "5 → 3, followers removed", prepare: lead_by_oldest, apply: |up| scale(up, 3) },
+    Change { name: "3 → 5", prepare: |_| {}, apply: |up| scale(up, 5) },
+    Change { name: "5 → 3, leader removed first", prepare: lead_by_youngest, apply: |up| scale(up, 3) },
+    Change { name: "3 → 7", prepare: |_| {}, apply: |up| scale(up, 7) },
+    Change { name: "7 → 3, leader removed first", prepare: lead_by_youngest, apply: |up| scale(up, 3) },
+    Change { name: "replace a follower", prepare: |_| {}, apply: |up| replace(up, &up.follower()) },
+    Change { name: "replace the leader", prepare: |_| {}, apply: |up| replace(up, &up.leader()) },
+    Change { name: "restart a follower", prepare: |_| {}, apply: |up| restart(up, &up.follower()) },
+    Change { name: "restart the leader", prepare: |_| {}, apply: |up| restart(up, &up.leader()) },
+    Change { name: "rolling update of a flag", prepare: |_| {}, apply: roll },
+    Change { name: "plain text → TLS", prepare: |_| {}, apply: |up| set_tls(up, "Managed", "https://") },
+    Change { name: "CA rotation", prepare: |_| {}, apply: rotate },
+    Change { name: "TLS → plain text", prepare: |_| {}, apply: |up| set_tls(up, "Disabled", "http://") },
 ];
 
 pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
-    report.say("### Planned changes under load");
-    report.say(&format!(
-        "{} run(s) of each, {RATE} puts a second sent at a steady rate whatever becomes of them, 1 s a try, one retry at \
-         the next endpoint, endpoints from the status. A gap is the time between two acknowledged puts; in brackets, its \
-         ratio to the same load without any change. The term is how far the raft term rose, and members say themselves \
-         whether they are ready; the worst of all runs. Before: {}.",
+    report.paragraph("### Planned changes under load");
+    report.paragraph(&format!(
+        "{} run(s) of each change. The load is a constant {RATE} puts per second to the endpoints in the \
+         status, with a 1 s timeout and one retry at the next endpoint. A gap is the time between two \
+         acknowledged puts, and the value in parentheses is its ratio to the same load without a change. \
+         The last two columns are the increase of the raft term and the fewest members that reported \
+         themselves ready, both for the worst run. Before: {}.",
         runs(),
         machine::busy()
     ));
@@ -67,38 +68,38 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         for _ in 0..runs() {
             one_run(binary, &mut rows);
         }
-        tell(report, &format!("etcd {}", binary.version), rows, budget);
+        report_rows(report, &format!("etcd {}", binary.version), rows, budget);
     }
 }
 
-fn tell(report: &mut Report, title: &str, rows: Rows, budget: &mut Budget) {
-    rows.tell(report, title);
+fn report_rows(report: &mut Report, title: &str, rows: Rows, budget: &mut Budget) {
+    rows.write(report, title);
     budget.planned.extend(rows.changes.into_iter().map(|(_, tally)| tally));
     budget.baseline.push(rows.baseline);
 }
 
-/// From each version to the next one, and so on to the newest.
+/// Measures the upgrade from each etcd version to the next.
 pub fn upgrade(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
     let [first, later @ ..] = versions else { return };
     if later.is_empty() {
         return;
     }
-    report.say("### Upgrades under load");
-    report.say(&format!("{} run(s), the same load. Before: {}.", runs(), machine::busy()));
+    report.paragraph("### Upgrades under load");
+    report.paragraph(&format!("{} run(s), the same load. Before: {}.", runs(), machine::busy()));
     let mut rows = Rows::default();
     for _ in 0..runs() {
         let mut up = Up::prepare(first, 3);
         up.others = later.to_vec();
         up.run();
         up.wait_ready(3);
-        sleep(REST);
+        sleep(PAUSE);
         rows.without_change(&up);
         for (from, to) in versions.iter().zip(later) {
             let name = format!("{} → {}", from.version, to.version);
             rows.add(&name, under_load(&up, |up| to_version(up, to)));
         }
     }
-    tell(report, "upgrade", rows, budget);
+    report_rows(report, "upgrade", rows, budget);
 }
 
 fn to_version(up: &Up, to: &Binary) {
@@ -113,19 +114,19 @@ fn to_version(up: &Up, to: &Binary) {
 fn one_run(binary: &Binary, rows: &mut Rows) {
     let up = Up::start(binary, 3);
     up.wait_ready(3);
-    sleep(REST);
+    sleep(PAUSE);
     rows.without_change(&up);
     for change in &CHANGES {
         (change.prepare)(&up);
-        sleep(REST);
-        rows.add(change.name, under_load(&up, change.make));
+        sleep(PAUSE);
+        rows.add(change.name, under_load(&up, change.apply));
     }
     drop(up);
     rows.add("certificates renewed", renewal(binary));
 }
 
-/// All certificates of a cluster are renewed, and those of before end, while the load runs. `up` gives them a year, so its
-/// engine runs here with shorter lives.
+/// Measures a period under load in which all certificates are renewed and the old certificates expire. `up`
+/// issues certificates for a year, so this runs the reconciler in process with a shorter lifetime.
 fn renewal(binary: &Binary) -> Run {
     let up = Up::prepare(binary, 3);
     up.write_spec(&format!("{{size: 3, version: {}}}", binary.version));
@@ -145,8 +146,8 @@ fn renewal(binary: &Binary) -> Run {
     let after = runtime.block_on(drive(&up, policy(), LIFE * 3, go_on, ended));
     let took = began.elapsed();
     let terms = i64::try_from(term(&after) - term(&before)).unwrap_or_default();
-    let price = Price { terms, ready: watch.lowest().own };
-    (took, load.finish(), price)
+    let impact = Impact { terms, ready: watch.lowest().own };
+    (took, load.finish(), impact)
 }
 
 fn scale(up: &Up, size: i64) {
@@ -157,16 +158,16 @@ fn scale(up: &Up, size: i64) {
 fn roll(up: &Up) {
     let generation = up.status().observed_generation;
     up.write_manifest(&format!("{{size: 3, version: {}, etcd: {{snapshotCount: 5000}}}}", up.binary.version));
-    up.wait("the roll", SECONDS(90), |status| {
+    up.wait("the rolling update", SECONDS(90), |status| {
         status.observed_generation > generation && status.updated_members == 3 && status.is("Ready")
     });
 }
 
-fn talk(up: &Up, mode: &str, scheme: &str) {
+fn set_tls(up: &Up, mode: &str, scheme: &str) {
     let tls = format!("{{peer: {{mode: {mode}}}, client: {{mode: {mode}}}}}");
     let version = up.binary.version;
     up.write_spec(&format!("{{size: 3, version: {version}, tls: {tls}, etcd: {{snapshotCount: 5000}}}}"));
-    up.wait("the move", SECONDS(180), |status| {
+    up.wait("the TLS change", SECONDS(180), |status| {
         let mut urls = status.members.iter().flat_map(|one| [&one.peer_url, &one.client_url]);
         urls.all(|url| url.starts_with(scheme)) && status.updated_members == 3 && status.is("Ready")
     });
@@ -181,7 +182,7 @@ fn rotate(up: &Up) {
     };
     let before = signs(&up.status());
     up.succeed(&["rotate-certificates"]);
-    up.wait("new authorities", SECONDS(180), |status| {
+    up.wait("the CA rotation", SECONDS(180), |status| {
         let now = signs(status);
         let replaced = now.iter().zip(&before).all(|(now, old)| now.0 != old.0 && now.1.is_none());
         replaced && status.updated_members == 3 && status.is("Ready")

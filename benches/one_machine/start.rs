@@ -1,4 +1,5 @@
-//! From `quorate up` in a fresh folder to three ready members, and which part of it is etcd's first election.
+//! Measures the time from `quorate up` in an empty directory to three ready members, and the share of etcd's
+//! first election.
 
 use std::{fs, time::Duration};
 
@@ -12,28 +13,28 @@ use super::{
     report::{Report, quantile, s},
 };
 
-/// Enough to see both the quick and the slow starts: they fall into groups.
+/// Enough runs to see both fast and slow starts, which form distinct groups.
 const RUNS: usize = 10;
-/// A member that was not elected stands again after ten to twenty ticks of 100 ms. An election that took longer than
-/// nine was split: nobody won the first time.
+/// A candidate that is not elected campaigns again after 10 to 20 ticks of 100 ms, so an election that takes
+/// more than 9 ticks had a split vote.
 const SPLIT: Duration = Duration::from_millis(900);
 
-/// One start: the whole, and its parts by the members' logs.
+/// The duration of one start, and its phases according to the members' logs.
 struct Start {
     whole: Duration,
-    /// Until the first member stands for election.
+    /// The time until the first member campaigns.
     stands: Duration,
-    /// From then until one has won.
+    /// The time from the first campaign until a leader is elected.
     election: Duration,
-    /// From then until the status says that all three are ready.
+    /// The time from the election until the status shows three ready members.
     ready: Duration,
 }
 
 pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
-    report.say("### From `quorate up` to three ready members");
-    report.say(&format!(
-        "{RUNS} runs, each in a fresh folder; the parts are medians with the longest in brackets, by the members' own \
-         logs. Before: {}.",
+    report.paragraph("### From `quorate up` to three ready members");
+    report.paragraph(&format!(
+        "{RUNS} runs, each in an empty directory. The phases come from the members' logs, and show the \
+         median with the maximum in parentheses. Before: {}.",
         machine::busy()
     ));
     let mut rows = Vec::new();
@@ -60,11 +61,11 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         "etcd",
         "median",
         "range",
-        "until a member stands",
+        "until the first campaign",
         "election",
-        "leader until ready",
+        "from election to ready",
         "split elections",
-        "all, in seconds",
+        "all runs, in seconds",
     ];
     report.table(&head, &rows);
 }
@@ -77,7 +78,7 @@ fn once(binary: &Binary) -> Start {
     let ready = Timestamp::now();
     let logs = up.names().into_iter().map(|name| up.member_dir(&name).join("etcd.log"));
     let text: String = logs.map(|path| fs::read_to_string(path).unwrap()).collect();
-    let first = |words| text.lines().filter(|line| line.contains(words)).map(time).min().expect(words);
+    let first = |needle| text.lines().filter(|line| line.contains(needle)).map(time).min().expect(needle);
     let (stood, won) = (first(" is starting a new election at term "), first(" became leader at term "));
     Start {
         whole: elapsed(began, ready),
@@ -87,8 +88,8 @@ fn once(binary: &Binary) -> Start {
     }
 }
 
-/// The time of a line of etcd's log.
+/// Returns the timestamp of an etcd log line.
 fn time(line: &str) -> Timestamp {
-    let line: serde_json::Value = serde_json::from_str(line).expect("a line of JSON");
-    line["ts"].as_str().and_then(|ts| ts.parse().ok()).expect("a line with its time")
+    let line: serde_json::Value = serde_json::from_str(line).expect("the log line is not JSON");
+    line["ts"].as_str().and_then(|ts| ts.parse().ok()).expect("the log line has no timestamp")
 }

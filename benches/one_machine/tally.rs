@@ -1,4 +1,4 @@
-//! What happens to a cluster under load, beside the same load without any change.
+//! Collects the effects of changes under load, and compares them with the same load without a change.
 
 use std::{
     thread::sleep,
@@ -14,31 +14,32 @@ use super::{
     report::{Report, ms, quantile, several},
 };
 
-/// Puts a second.
+/// Puts per second.
 pub const RATE: u32 = 200;
-/// How long the load runs without any change.
+/// The duration of the baseline load.
 const BASELINE: Duration = Duration::from_secs(15);
-/// How long the load runs before a change and after it: what comes late belongs to the change too.
+/// How long the load runs before and after a change, so that delayed effects are attributed to the change.
 pub const AROUND: Duration = Duration::from_secs(2);
-/// Rest between two changes, longer than Quorate's own between two disruptions, so that none waits for the last one.
-pub const REST: Duration = Duration::from_secs(4);
+/// The pause between changes. It exceeds Quorate's own pause between disruptions, so that no change has to
+/// wait.
+pub const PAUSE: Duration = Duration::from_secs(4);
 
-/// How long a change took, what came of the load, and what it cost the cluster.
-pub type Run = (Duration, Outcome, Price);
+/// The duration of a change, the outcome of the load, and the impact on the cluster.
+pub type Run = (Duration, Outcome, Impact);
 
 /// Makes a change while the load runs.
 pub fn under_load(up: &Up, change: impl FnOnce(&Up)) -> Run {
-    let (load, till) = (Load::start(&up.dir(), RATE), Till::open(up));
+    let (load, meter) = (Load::start(&up.dir(), RATE), Meter::open(up));
     sleep(AROUND);
     let began = Instant::now();
     change(up);
     let took = began.elapsed();
     sleep(AROUND);
-    let price = till.close(up);
-    (took, load.finish(), price)
+    let impact = meter.close(up);
+    (took, load.finish(), impact)
 }
 
-/// A table: a row for each kind of change, after that of the load without any.
+/// A table with a baseline row and a row for each kind of change.
 #[derive(Default)]
 pub struct Rows {
     pub baseline: Tally,
@@ -46,15 +47,15 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Adds a run in which nothing is changed.
+    /// Adds a baseline run.
     pub fn without_change(&mut self, up: &Up) {
-        let (load, till) = (Load::start(&up.dir(), RATE), Till::open(up));
+        let (load, meter) = (Load::start(&up.dir(), RATE), Meter::open(up));
         sleep(BASELINE);
-        let price = till.close(up);
-        self.baseline.add((BASELINE, load.finish(), price));
+        let impact = meter.close(up);
+        self.baseline.add((BASELINE, load.finish(), impact));
     }
 
-    /// Adds one run to the row of that name, which is made if it is the first.
+    /// Adds a run to the named row, creating the row if necessary.
     pub fn add(&mut self, name: &str, run: Run) {
         eprintln!("{name}: {}", run.1);
         let at = self.changes.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
@@ -64,7 +65,7 @@ impl Rows {
         self.changes[at].1.add(run);
     }
 
-    pub fn tell(&self, report: &mut Report, title: &str) {
+    pub fn write(&self, report: &mut Report, title: &str) {
         let mut rows = vec![self.baseline.row("no change", &self.baseline)];
         rows.extend(self.changes.iter().map(|(name, tally)| tally.row(name, &self.baseline)));
         report.table(&std::iter::once(title).chain(HEAD).collect::<Vec<_>>(), &rows);
@@ -80,39 +81,39 @@ pub struct Tally {
     pub first_failed: usize,
     pub failed: usize,
     pub lost: usize,
-    prices: Vec<Price>,
+    impacts: Vec<Impact>,
 }
 
-/// What a change cost the cluster.
+/// The impact of a change on the cluster.
 #[derive(Clone, Copy)]
-pub struct Price {
-    /// By how much the raft term rose.
+pub struct Impact {
+    /// The increase of the raft term.
     pub terms: i64,
-    /// The fewest members that called themselves ready at once.
+    /// The lowest number of members that reported themselves ready at the same time.
     pub ready: i64,
 }
 
-/// Watches what a change costs.
-struct Till {
+/// Measures the impact of a change.
+struct Meter {
     watch: Watch,
     term: Option<i64>,
 }
 
-impl Till {
+impl Meter {
     fn open(up: &Up) -> Self {
         Self { watch: Watch::begin(up), term: up.status().term }
     }
 
-    fn close(self, up: &Up) -> Price {
+    fn close(self, up: &Up) -> Impact {
         let terms = up.status().term.zip(self.term).map_or(0, |(now, before)| now - before);
-        Price { terms, ready: self.watch.lowest().own }
+        Impact { terms, ready: self.watch.lowest().own }
     }
 }
 
 impl Tally {
-    fn add(&mut self, (took, outcome, price): Run) {
+    fn add(&mut self, (took, outcome, impact): Run) {
         self.took.push(took);
-        self.prices.push(price);
+        self.impacts.push(impact);
         self.gaps.extend(outcome.gaps());
         self.puts += outcome.puts;
         self.first_failed += outcome.first_failed;
@@ -120,18 +121,18 @@ impl Tally {
         self.lost += outcome.lost;
     }
 
-    /// The longest time without an acknowledged put, of all runs.
+    /// Returns the longest time without an acknowledged put, over all runs.
     pub fn longest(&self) -> Duration {
         self.gaps.iter().max().copied().unwrap_or_default()
     }
 
-    /// What [`HEAD`] names, beside what it is without any change.
+    /// Returns the name and the columns of [`HEAD`], with each gap compared with the baseline.
     fn row(&self, name: &str, baseline: &Self) -> Vec<String> {
         let beside = |own: Duration, quiet: Duration| {
             format!("{} ({:.1}×)", ms(own), own.as_secs_f64() / quiet.as_secs_f64().max(1e-6))
         };
         let at = |part| beside(quantile(&self.gaps, part), quantile(&baseline.gaps, part));
-        let worst = |of: fn(&Price) -> i64| self.prices.iter().map(of).min().unwrap_or_default();
+        let worst = |of: fn(&Impact) -> i64| self.impacts.iter().map(of).min().unwrap_or_default();
         vec![
             name.to_owned(),
             several(&self.took),
@@ -141,20 +142,20 @@ impl Tally {
             self.puts.to_string(),
             format!("{} / {}", self.first_failed, self.failed),
             self.lost.to_string(),
-            format!("+{}", -worst(|price| -price.terms)),
-            worst(|price| price.ready).to_string(),
+            format!("+{}", -worst(|impact| -impact.terms)),
+            worst(|impact| impact.ready).to_string(),
         ]
     }
 }
 
 /// The columns of [`Tally::row`], after the first.
 const HEAD: [&str; 9] = [
-    "took",
+    "duration",
     "gap p50",
     "gap p99",
     "longest gap",
     "puts",
-    "failed: first try / after one retry",
+    "failed: first attempt / after one retry",
     "lost",
     "raft term",
     "fewest ready",

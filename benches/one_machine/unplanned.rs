@@ -1,4 +1,4 @@
-//! Faults under load: a member's folder deleted under its process, a member's process killed.
+//! Measures faults under load: deleting a running member's data directory, and killing a member.
 
 use std::thread::sleep;
 
@@ -10,39 +10,39 @@ use super::{
     machine,
     report::Report,
     runs,
-    tally::{REST, Rows, under_load},
+    tally::{PAUSE, Rows, under_load},
 };
 
 struct Fault {
     name: &'static str,
     victim: fn(&Up) -> String,
-    strike: fn(&Up, &str),
-    /// Whether the member is replaced, and not just started again.
+    inject: fn(&Up, &str),
+    /// Whether the member is replaced rather than restarted.
     replaces: bool,
 }
 
 const FAULTS: [Fault; 4] = [
     Fault {
-        name: "folder of a follower deleted",
+        name: "data directory of a follower deleted",
         victim: Up::follower,
-        strike: Up::delete_data,
+        inject: Up::delete_data,
         replaces: true,
     },
     Fault {
-        name: "folder of the leader deleted",
+        name: "data directory of the leader deleted",
         victim: Up::leader,
-        strike: Up::delete_data,
+        inject: Up::delete_data,
         replaces: true,
     },
-    Fault { name: "SIGKILL of a follower", victim: Up::follower, strike: kill, replaces: false },
-    Fault { name: "SIGKILL of the leader", victim: Up::leader, strike: kill, replaces: false },
+    Fault { name: "SIGKILL of a follower", victim: Up::follower, inject: kill, replaces: false },
+    Fault { name: "SIGKILL of the leader", victim: Up::leader, inject: kill, replaces: false },
 ];
 
 pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
-    report.say("### Faults under load");
-    report.say(&format!(
-        "{} run(s) of each, the same load. It took until the member was replaced by a new one, or ready again on its own \
-         data, and the whole cluster `Ready`. Before: {}.",
+    report.paragraph("### Faults under load");
+    report.paragraph(&format!(
+        "{} run(s) of each fault, under the same load. The duration is the time until the member is \
+         replaced or restarted on its own data, and the cluster is `Ready`. Before: {}.",
         runs(),
         machine::busy()
     ));
@@ -51,15 +51,15 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         for _ in 0..runs() {
             let up = Up::start(binary, 3);
             up.wait_ready(3);
-            sleep(REST);
+            sleep(PAUSE);
             rows.without_change(&up);
             for fault in &FAULTS {
                 let victim = (fault.victim)(&up);
-                rows.add(fault.name, under_load(&up, |up| strike(up, fault, &victim)));
-                sleep(REST);
+                rows.add(fault.name, under_load(&up, |up| inject(up, fault, &victim)));
+                sleep(PAUSE);
             }
         }
-        rows.tell(report, &format!("etcd {}", binary.version));
+        rows.write(report, &format!("etcd {}", binary.version));
         for (fault, (_, tally)) in FAULTS.iter().zip(rows.changes) {
             budget.lost += tally.lost;
             if fault.replaces {
@@ -69,12 +69,12 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
     }
 }
 
-/// Strikes, and waits until that is mended.
-fn strike(up: &Up, fault: &Fault, victim: &str) {
-    (fault.strike)(up, victim);
-    // The last status before the fault says Ready too.
-    up.wait("the fault to be noticed", SECONDS(30), |status| !status.is("Ready"));
-    up.wait("the fault to be mended", SECONDS(90), |status| {
+/// Injects a fault and waits until the cluster has recovered.
+fn inject(up: &Up, fault: &Fault, victim: &str) {
+    (fault.inject)(up, victim);
+    // The status from before the fault is also Ready, so wait for it to change first.
+    up.wait("the fault is detected", SECONDS(30), |status| !status.is("Ready"));
+    up.wait("the cluster recovers", SECONDS(90), |status| {
         status.is("Ready")
             && status.ready_members == 3
             && status.members.iter().all(|one| one.name != victim) == fault.replaces

@@ -1,14 +1,14 @@
-//! What the registrator costs and how fast it is, beside gliderlabs/registrator: a scripted engine on a unix socket and
-//! a real etcd without fsync, as the original was measured.
+//! Measures the registrator's speed and memory, compared with gliderlabs/registrator. It uses the setup that
+//! the original was measured with: a fake Docker engine on a Unix socket and a real etcd without fsync.
 //!
-//! `QUORATE_REGISTRATOR` names another program to measure than the one that was built for the benchmark.
+//! `QUORATE_REGISTRATOR` selects a different binary to measure.
 
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a panic is how a measurement says that there is nothing to measure"
+    reason = "a benchmark panics if it cannot take a measurement"
 )]
 
 #[path = "../../tests/common/mod.rs"]
@@ -33,7 +33,7 @@ use stage::{
 const PREFIX: &str = "/registrator/";
 
 struct Bench {
-    // First, so that it ends before the folder with its log goes.
+    // Declared first, so that the process is dropped before the directory that holds its log.
     program: Option<Program>,
     engine: Engine,
     registry: Registry,
@@ -41,13 +41,13 @@ struct Bench {
 }
 
 impl Bench {
-    async fn set() -> Self {
+    async fn new() -> Self {
         let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
         let registry = Registry::connect(&etcd.members[0].client_url).await;
         Self { program: None, engine: Engine::start(etcd.folder.path()), registry, etcd }
     }
 
-    /// Starts the program with so many containers running; how long until all keys are there.
+    /// Starts the registrator with this many running containers. Returns the time until all are registered.
     async fn start(&mut self, containers: usize) -> Duration {
         for number in 0..containers {
             self.engine.put(&Run::new(&format!("base{number}"), 8000));
@@ -64,9 +64,9 @@ impl Bench {
             let found = self.registry.client.kv_client().get(PREFIX, Some(options)).await.unwrap();
             found.count() == containers as i64
         };
-        eventually("all keys", there).await;
+        eventually("all keys are registered", there).await;
         let took = began.elapsed();
-        // The events have to be subscribed to; the second look after that is part of a start.
+        // Wait for the event subscription and the second sync that follows it, which are part of startup.
         tokio::time::sleep(Duration::from_secs(1)).await;
         took
     }
@@ -79,9 +79,9 @@ impl Bench {
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
     let mut report = Report::open();
-    report.say("### The registrator");
-    report.say(
-        "Scripted engine on a unix socket, etcd 3.6.16 without fsync, all on one machine. \"Original\" is \
+    report.paragraph("### The registrator");
+    report.paragraph(
+        "Fake Docker engine on a Unix socket, etcd 3.6.16 without fsync, all on one machine. \"Original\" is \
          gliderlabs/registrator 7.4.0 with etcd 3.5 and its v2 API, measured in the same way on the same machine.",
     );
     sizes(&mut report).await;
@@ -96,7 +96,7 @@ async fn sizes(report: &mut Report) {
         (100, "0.16 to 0.26 s", "15.4 MB"),
         (1000, "1.8 to 2.0 s", "30.5 to 31.7 MB"),
     ] {
-        let mut bench = Bench::set().await;
+        let mut bench = Bench::new().await;
         let took = bench.start(containers).await;
         let row = [
             containers.to_string(),
@@ -113,10 +113,10 @@ async fn sizes(report: &mut Report) {
 async fn latency(report: &mut Report) {
     let mut rows = Vec::new();
     for (rate, count, start, die) in [
-        (5, 150, "2.8 / 11.6 ms, lost 0", "1.9 / 26 ms, ghosts 0"),
-        (20, 500, "2.7 / 57 ms, lost 2", "1.9 / 18 ms, ghosts 1"),
+        (5, 150, "2.8 / 11.6 ms, lost 0", "1.9 / 26 ms, stale 0"),
+        (20, 500, "2.7 / 57 ms, lost 2", "1.9 / 18 ms, stale 1"),
     ] {
-        let mut bench = Bench::set().await;
+        let mut bench = Bench::new().await;
         bench.start(100).await;
         let watcher = bench.registry.watch(PREFIX).await;
         let pause = Duration::from_secs(1) / rate;
@@ -124,7 +124,7 @@ async fn latency(report: &mut Report) {
         let starts =
             timed(&watcher, count, pause, |number| bench.engine.run(&Run::new(&name(number), 9000))).await;
         let dies = timed(&watcher, count, pause, |number| bench.engine.die(&id_of(&name(number)), 0)).await;
-        for (what, (times, lost), original) in [("start → key", starts, start), ("die → key gone", dies, die)]
+        for (what, (times, lost), original) in [("start → put", starts, start), ("die → delete", dies, die)]
         {
             let figures = [0.5, 0.99].map(|part| ms(quantile(&times, part)));
             let most = ms(quantile(&times, 1.0));
@@ -138,10 +138,11 @@ async fn latency(report: &mut Report) {
             ]);
         }
     }
-    report.table(&["event to key", "p50", "p99", "most", "lost", "original: p50 / p99"], &rows);
+    report.table(&["event to key", "p50", "p99", "max", "lost", "original: p50 / p99"], &rows);
 }
 
-/// Does something again and again, and says how long each took to be seen, and how many never were.
+/// Calls `act` at a constant rate. Returns the latency of each resulting key change, and the number of
+/// changes that never arrived.
 async fn timed(
     watcher: &Watcher,
     count: usize,
@@ -173,48 +174,48 @@ async fn timed(
     (times, lost)
 }
 
-/// 20 starts and 20 stops a second for 30 s.
+/// Measures 20 container starts and 20 stops per second for 30 s.
 async fn bursts(report: &mut Report) {
     let mut rows = Vec::new();
-    for (staying, original) in [(100, "missing 22, ghosts 79"), (1000, "missing 203, ghosts 179")] {
-        let mut bench = Bench::set().await;
+    for (staying, original) in [(100, "missing 22, stale 79"), (1000, "missing 203, stale 179")] {
+        let mut bench = Bench::new().await;
         bench.start(staying).await;
         let mut next = tokio::time::Instant::now();
         let rounds: usize = 30 * 20;
         for number in 0..rounds {
             next += Duration::from_millis(50);
             tokio::time::sleep_until(next).await;
-            // Each stays for a second; what is told at once comes in one read.
+            // Each container runs for one second. Events that are sent together arrive in one read.
             bench.engine.run(&Run::new(&format!("c{number}"), 9000));
             if let Some(old) = number.checked_sub(20) {
                 bench.engine.die(&id_of(&format!("c{old}")), 0);
             }
         }
         let began = Instant::now();
-        let wanted: Vec<String> =
+        let expected: Vec<String> =
             (rounds - 20..rounds).map(|number| format!("/registrator/web/host1:c{number}:80")).collect();
         let mut figures;
         loop {
             let keys = bench.registry.keys(PREFIX).await;
             let of_burst: Vec<&String> = keys.iter().filter(|key| key.contains(":c")).collect();
-            let missing = wanted.iter().filter(|key| !keys.contains(key)).count() + staying
+            let missing = expected.iter().filter(|key| !keys.contains(key)).count() + staying
                 - (keys.len() - of_burst.len());
-            let ghosts = of_burst.iter().filter(|key| !wanted.contains(key)).count();
-            figures = (missing, ghosts);
+            let stale = of_burst.iter().filter(|key| !expected.contains(key)).count();
+            figures = (missing, stale);
             if figures == (0, 0) || began.elapsed() > Duration::from_secs(1) {
                 break;
             }
         }
-        let (missing, ghosts) = figures;
+        let (missing, stale) = figures;
         rows.push(vec![
-            format!("{staying} staying"),
+            format!("{staying} long-running containers"),
             missing.to_string(),
-            ghosts.to_string(),
+            stale.to_string(),
             s(began.elapsed()),
             bench.memory(),
             original.into(),
         ]);
     }
-    report.say("20 starts and 20 stops a second for 30 s, then looked at for at most a second:");
-    report.table(&["burst", "missing", "ghosts", "right after", "memory (VmHWM)", "original"], &rows);
+    report.paragraph("20 starts and 20 stops per second for 30 s, followed by up to one second to converge:");
+    report.table(&["burst", "missing", "stale", "in sync after", "memory (VmHWM)", "original"], &rows);
 }

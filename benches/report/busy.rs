@@ -1,11 +1,11 @@
-//! How busy the machine is with other things.
+//! Measures the machine's background load.
 
 use std::{fs, time::Duration};
 
-/// How long the machine is watched to see what else runs on it.
+/// The duration of the measurement.
 const WATCHED: Duration = Duration::from_secs(5);
 
-/// What other programs take of this machine now: nothing of ours runs while this looks.
+/// Describes the current background load. Call it only while the benchmark itself is running nothing.
 pub fn busy() -> String {
     let before = ticks();
     std::thread::sleep(WATCHED);
@@ -15,7 +15,7 @@ pub fn busy() -> String {
     };
     let load: Vec<_> = read("/proc/loadavg").split(' ').take(3).map(str::to_owned).collect();
     format!(
-        "other programs take {:.1} % of the CPU, the hypervisor {:.1} %, load average {}",
+        "other processes use {:.1} % of the CPU, steal time {:.1} %, load average {}",
         share(|one| one.busy),
         share(|one| one.stolen),
         load.join(" ")
@@ -28,7 +28,7 @@ struct Ticks {
     stolen: u64,
 }
 
-/// The first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal.
+/// Reads the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal.
 fn ticks() -> Ticks {
     let text = read("/proc/stat");
     let line = text.lines().next().unwrap_or_default();

@@ -1,62 +1,62 @@
-//! Where the figures go: Markdown to the standard output, and to the end of the file that `QUORATE_BENCH_REPORT` names.
+//! Writes results as Markdown to stdout, and appends them to the file named by `QUORATE_BENCH_REPORT`.
 //!
-//! What cargo says goes to the standard error, so that the output is a report as it stands. docs/performance.md has its sums.
+//! cargo's own output goes to stderr, so stdout is a complete report. docs/performance.md summarizes it.
 
-#![allow(dead_code, reason = "each bench program compiles this module and uses a part of it")]
+#![allow(dead_code, reason = "each benchmark uses only part of this module")]
 
 pub mod busy;
 pub mod process;
 
 use std::{fs::File, io::Write, time::Duration};
 
-/// The report of one program.
+/// The report of one benchmark.
 pub struct Report {
     file: Option<File>,
 }
 
 impl Report {
-    /// Opens the file, if one is named. A file that can't be written is better known before the hour than after it.
+    /// Opens the report file, if any, so that a bad path fails before a long run rather than after it.
     pub fn open() -> Self {
         let path = std::env::var_os("QUORATE_BENCH_REPORT").filter(|path| !path.is_empty());
         let file = path.map(|path| {
             File::options().create(true).append(true).open(&path).unwrap_or_else(|error| {
-                panic!("QUORATE_BENCH_REPORT: {} can't be written: {error}", path.display())
+                panic!("QUORATE_BENCH_REPORT: cannot write {}: {error}", path.display())
             })
         });
         Self { file }
     }
 
-    /// One paragraph.
-    pub fn say(&mut self, text: &str) {
+    /// Writes a paragraph.
+    pub fn paragraph(&mut self, text: &str) {
         println!("{text}\n");
         if let Some(file) = &mut self.file {
-            writeln!(file, "{text}\n").expect("the report can be written");
+            writeln!(file, "{text}\n").expect("cannot write the report");
         }
     }
 
-    /// One table. Every figure is aligned to the right, the first column to the left.
+    /// Writes a table. The first column is left-aligned, and the others are right-aligned.
     pub fn table(&mut self, head: &[&str], rows: &[Vec<String>]) {
         let line = |cells: &[String]| format!("| {} |", cells.join(" | "));
         let head: Vec<_> = head.iter().map(|cell| (*cell).to_owned()).collect();
         let rule: Vec<_> = (0..head.len()).map(|n| if n == 0 { "---" } else { "---:" }.to_owned()).collect();
         let mut lines = vec![line(&head), line(&rule)];
         lines.extend(rows.iter().map(|row| line(row)));
-        self.say(&lines.join("\n"));
+        self.paragraph(&lines.join("\n"));
     }
 }
 
-/// A short time, with a decimal while it is below ten.
+/// Formats a duration in milliseconds, with one decimal below 10 ms.
 pub fn ms(time: Duration) -> String {
     let value = time.as_secs_f64() * 1e3;
     if value < 10.0 { format!("{value:.1} ms") } else { format!("{value:.0} ms") }
 }
 
-/// A long time.
+/// Formats a duration in seconds.
 pub fn s(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
 }
 
-/// The value that this part of all values does not exceed.
+/// Returns the nearest-rank quantile, where `part` is between 0 and 1.
 pub fn quantile<T: Copy + Ord + Default>(values: &[T], part: f64) -> T {
     let mut sorted = values.to_vec();
     sorted.sort_unstable();
@@ -64,7 +64,7 @@ pub fn quantile<T: Copy + Ord + Default>(values: &[T], part: f64) -> T {
     sorted.get(at.saturating_sub(1)).copied().unwrap_or_default()
 }
 
-/// Several times: all of them while they are few, else the middle one and the range.
+/// Formats up to three durations as a list, and more as the median and the range.
 pub fn several(times: &[Duration]) -> String {
     match (times.iter().min(), times.iter().max()) {
         (Some(least), Some(most)) if times.len() > 3 => {
