@@ -1,6 +1,6 @@
 //! Writes results as Markdown to stdout, and appends them to the file named by `QUORATE_BENCH_REPORT`.
 //!
-//! cargo's own output goes to stderr, so stdout is a complete report. docs/performance.md summarizes it.
+//! cargo's own output goes to stderr, so stdout is a complete report. docs/reference/performance.md summarizes it.
 
 #![allow(dead_code, reason = "each benchmark uses only part of this module")]
 

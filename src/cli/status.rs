@@ -195,7 +195,7 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
         let rows: Vec<_> =
             sides.filter_map(|(name, side)| Some(certificates_row(name, side.as_ref()?))).collect();
         text.push('\n');
-        let header = ["CERTIFICATES", "SOURCE", "EXPIRE", "AUTHORITY", "AUTHORITY EXPIRES", "ROTATION"];
+        let header = ["CERTIFICATES", "SOURCE", "EXPIRES", "CA", "CA EXPIRES", "ROTATION"];
         text.push_str(&table::columns(&header, &rows));
     }
     text.push('\n');

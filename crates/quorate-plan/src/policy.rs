@@ -1,4 +1,4 @@
-//! Timeouts, intervals and thresholds. Every value was measured against real etcd; see docs/architecture.md.
+//! Timeouts, intervals and thresholds. Every value was measured against real etcd.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Converts a container into services: which ports are registered, and under which name and ID. Does no I/O.
 //!
-//! The rules follow gliderlabs/registrator (`bridge/bridge.go`) and are described in docs/registrator.md.
+//! The rules follow gliderlabs/registrator (`bridge/bridge.go`) and are described in
+//! docs/reference/registrator.md.
 //! They deviate only where that project writes a key that no client can use, and a comment gives the reason.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -161,7 +161,7 @@ pub async fn source(site: &Site) -> Result<(Incarnation, MemberClient), CommandE
     let (member, endpoint) = chosen.ok_or_else(|| {
         let message = format!(
             "cannot back up cluster {}: no member is serving; run `quorate status` to find out why. If quorum is \
-             permanently lost, see docs/backup.md",
+             permanently lost, see docs/troubleshooting/disaster-recovery.md",
             world.cluster
         );
         CommandError::new(ExitCode::NotFound, message)
@@ -212,6 +212,6 @@ pub async fn list(from: &str) -> Result<(), CommandError> {
             store.address(place),
         ]);
     }
-    let header = ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "PLACE"];
+    let header = ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "LOCATION"];
     exit::print(&table::columns(&header, &rows))
 }

@@ -27,7 +27,7 @@ use crate::{
 pub enum HostCommand {
     /// List the hosts and their members.
     ///
-    /// The ENGINE column shows which host runs the leading agent, which reconciles the cluster.
+    /// The LEADING column shows which host runs the leading agent, which reconciles the cluster.
     #[command(after_help = examples::HOST_LIST)]
     List(Dir),
     /// Add a spare host, or change the address of a host.
@@ -141,7 +141,7 @@ async fn list(admin: &Admin) -> Result<(), CommandError> {
         ]
     });
     exit::print(&table::columns(
-        &["NAME", "ADDRESS", "ZONE", "MEMBER", "ENGINE", "STATE"],
+        &["NAME", "ADDRESS", "ZONE", "MEMBER", "LEADING", "STATE"],
         &rows.collect::<Vec<_>>(),
     ))
 }

@@ -14,7 +14,7 @@ pub(super) fn of_call(server: &str, what: &str, error: &kube::Error) -> CommandE
         kube::Error::Api(status) if status.code == 403 => (
             ExitCode::Failed,
             format!(
-                "{}; ask an administrator for this permission (docs/operations.md lists what the commands need)",
+                "{}; ask an administrator for this permission (see docs/reference/permissions.md)",
                 status.message
             ),
         ),

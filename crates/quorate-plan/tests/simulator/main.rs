@@ -1,5 +1,5 @@
 //! A deterministic simulation of the planner over time. Each seed drives models of etcd and of a platform
-//! through faults and spec edits, and the invariants are checked after every step. `docs/simulator.md`
+//! through faults and spec edits, and the invariants are checked after every step. `docs/development/simulator.md`
 //! explains how to run it and how to read a failure.
 //!
 //! The models make these simplifications:
@@ -149,7 +149,7 @@ fn every_mutation_is_caught() {
         match all(MUTANT_SEEDS, broken) {
             Ok(_) => wrong.push(format!("{mutation:?} never breaks \"{invariant}\"")),
             Err(failure) => {
-                println!("{what} {}, and no more at {known}: write that down in mutations.rs", failure.seed)
+                println!("{what} {} instead of {known}: update mutations.rs", failure.seed)
             }
         }
     }

@@ -107,7 +107,7 @@ const INVARIANTS: &[(&str, &str)] = &[
          unusable",
     ),
     (
-        "comes to rest when faults stop",
+        "converges when faults stop",
         "within 15 minutes the cluster stays settled for 10 s, unless the data of a majority is lost, in \
          which case every intact voter runs and the decision reports the loss",
     ),

@@ -35,7 +35,7 @@ mutations! {
     /// The record looks empty.
     NotFormed: "wiped only after the removal was read back", 1;
     /// `Drain` is dropped.
-    DrainSwallowed: "comes to rest when faults stop", 0;
+    DrainSwallowed: "converges when faults stop", 0;
     /// The drain delay is zero.
     DrainNotWaitedFor: "clients are told first", 0;
     /// Learners are missing from the list.
@@ -51,7 +51,7 @@ mutations! {
     /// A voter that does not run looks removed.
     DeadTakenForRemoved: "wiped only after the removal was read back", 2;
     /// A replacement begins with the new member.
-    AddBeforeRemove: "comes to rest when faults stop", 0;
+    AddBeforeRemove: "converges when faults stop", 0;
     /// An unconfirmed member list is treated as confirmed.
     HearsayTrusted: "unconfirmed list", 20;
     /// Two members are stopped together.
@@ -63,17 +63,17 @@ mutations! {
     /// `spec.paused` is ignored.
     PausedIgnored: "paused", 10;
     /// `Remove` is dropped.
-    RemoveSwallowed: "comes to rest when faults stop", 0;
+    RemoveSwallowed: "converges when faults stop", 0;
     /// `Discard` is dropped.
-    DiscardSwallowed: "comes to rest when faults stop", 0;
+    DiscardSwallowed: "converges when faults stop", 0;
     /// `RecordFormed` is dropped.
-    RecordSwallowed: "comes to rest when faults stop", 0;
+    RecordSwallowed: "converges when faults stop", 0;
     /// Data looks present while the process runs.
     LossOfMajorityUnseen: "hands off when a majority's data is lost", 91;
     /// Learners look like voters while data is lost.
     ChangeWhileLearning: "one membership change", 17;
     /// `Recreate` is dropped.
-    RenewSwallowed: "comes to rest when faults stop", 1;
+    RenewSwallowed: "converges when faults stop", 1;
     /// A restarted member gets the current spec.
     StartedOnTheNewSpec: "a bad spec reaches one member", 9;
     /// A rolling update applies the desired election timeout and heartbeat interval directly.

@@ -59,7 +59,9 @@ pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Resu
             Ok(model.cover)
         }
         Err(violation) if !traced && mutation.is_none() => match self::seed(seed, None, true) {
-            Ok(_) => Err(Box::new(Failure { seed, violation, trace: "its replay went another way".into() })),
+            Ok(_) => {
+                Err(Box::new(Failure { seed, violation, trace: "the replay was not deterministic".into() }))
+            }
             failure => failure,
         },
         Err(violation) => Err(Box::new(Failure { seed, violation, trace: model.trace.unwrap_or_default() })),
@@ -124,5 +126,5 @@ fn rest(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> 
         }
         last = Some(decision);
     }
-    Err(Violation::new("comes to rest when faults stop", format!("{last:?}")))
+    Err(Violation::new("converges when faults stop", format!("{last:?}")))
 }
