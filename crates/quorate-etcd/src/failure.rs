@@ -11,7 +11,7 @@ use super::{
 
 /// A failed call to a member, with its cause and class.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot {call} at {member}: {}: {why}", self.detail())]
+#[error("cannot {call} via {member}: {}: {why}", self.detail())]
 pub struct Failure {
     /// The call that failed.
     pub call: Call,
@@ -123,7 +123,7 @@ mod tests {
         let text = Failure::new(Call::AddLearner, "http://a:1", answer, String::new()).to_string();
         assert!(
             text.starts_with(
-                "cannot add a learner at http://a:1: unhealthy cluster (Unavailable): etcd rejects membership"
+                "cannot add a learner via http://a:1: unhealthy cluster (Unavailable): etcd rejects membership"
             ),
             "{text}"
         );

@@ -33,7 +33,7 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
     if !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|side| side.name()).collect();
         let steps = missing.into_iter().map(|side| Step::AddAuthority { side }).collect();
-        let reason = format!("creating a CA for {} certificates", names.join(" and "));
+        let reason = format!("creating the {} CA", names.join(" CA and the "));
         return Some(Decision::act(operation, steps, reason));
     }
     let obstacle = Side::ALL.into_iter().find_map(|side| obstacle(world, side));
@@ -60,7 +60,7 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
     let World { certificates, desired, policy, .. } = view.world;
     let certificates = certificates.get(side);
     if makes_first(view.world, side) {
-        let reason = format!("creating a CA for {side} certificates");
+        let reason = format!("creating the {side} CA");
         return Some(step(Step::AddAuthority { side }, reason));
     }
     if *desired.tls.get(side) != Source::Managed || obstacle(view.world, side).is_some() {
