@@ -50,7 +50,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-        # The guard of every member comes from the operator's own image.
+        # Member Pods copy the guard binary from this image.
         - name: QUORATE_IMAGE
           value: quorate:0.1.0
         - name: QUORATE_LEASE_NAME

@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 spec:
   minAvailable: 1
-  # A replica that never gets ready must not hold up the drain of its node.
+  # A replica that never becomes ready must not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -65,7 +65,7 @@ rules:
 - apiGroups: [quorate.dev]
   resources: [etcdmembers/status]
   verbs: [patch]
-# Where OwnerReferencesPermissionEnforcement is on, as on OpenShift: `kubectl delete --cascade=foreground` waits for what these own.
+# Required for `kubectl delete --cascade=foreground` if OwnerReferencesPermissionEnforcement is enabled, as on OpenShift.
 - apiGroups: [quorate.dev]
   resources: [etcdclusters/finalizers, etcdmembers/finalizers]
   verbs: [update]
@@ -81,11 +81,11 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# By name: it lists and watches none.
+# The operator accesses Secrets by name, and cannot list or watch them.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
-# Of the mode CertManager.
+# For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]
@@ -107,7 +107,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
 rules:
-# What belongs to no namespace: is the node of a volume gone, can a storage class grow volumes.
+# Cluster-scoped reads, to detect volumes whose node is gone and StorageClasses that cannot expand volumes.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list]
@@ -168,7 +168,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
 rules:
-# By the Lease, replicas agree on who works.
+# For leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
@@ -205,7 +205,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
 spec:
-  # Each replica has series of its own.
+  # The Service is headless, because each replica must be scraped separately.
   clusterIP: None
   ports:
   - name: http
@@ -269,7 +269,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-        # The guard of every member comes from the operator's own image.
+        # Member Pods copy the guard binary from this image.
         - name: QUORATE_IMAGE
           value: quorate:0.1.0
         - name: QUORATE_LEASE_NAME
@@ -300,7 +300,7 @@ spec:
         terminationMessagePolicy: FallbackToLogsOnError
 ---
 # Source: quorate/templates/tests/status.yaml
-# The definitions are served, the objects are readable with the operator's rights, and the image runs.
+# Checks that the image runs, that the CRDs are installed, and that the operator's ServiceAccount can list EtcdClusters.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -43,13 +43,13 @@ spec:
           matchLabels:
             kubernetes.io/metadata.name: monitoring
   egress:
-  # The names of members.
+  # DNS, to resolve the members' names.
   - ports:
     - {port: 53, protocol: UDP}
     - {port: 53, protocol: TCP}
   - ports:
     - {port: 6443, protocol: TCP}
-  # Members: clients, peers, metrics and health, the guard, peers and clients under TLS.
+  # The members' ports: client, peer, metrics and health, guard, peer TLS and client TLS.
   - to:
     - namespaceSelector: {}
       podSelector:
@@ -79,7 +79,7 @@ metadata:
     example.com/contact: storage
 spec:
   minAvailable: 1
-  # A replica that never gets ready must not hold up the drain of its node.
+  # A replica that never becomes ready must not block a node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -140,7 +140,7 @@ rules:
 - apiGroups: [quorate.dev]
   resources: [etcdmembers/status]
   verbs: [patch]
-# Where OwnerReferencesPermissionEnforcement is on, as on OpenShift: `kubectl delete --cascade=foreground` waits for what these own.
+# Required for `kubectl delete --cascade=foreground` if OwnerReferencesPermissionEnforcement is enabled, as on OpenShift.
 - apiGroups: [quorate.dev]
   resources: [etcdclusters/finalizers, etcdmembers/finalizers]
   verbs: [update]
@@ -156,11 +156,11 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# By name: it lists and watches none.
+# The operator accesses Secrets by name, and cannot list or watch them.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
-# Of the mode CertManager.
+# For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]
@@ -185,7 +185,7 @@ metadata:
   annotations:
     example.com/contact: storage
 rules:
-# What belongs to no namespace: is the node of a volume gone, can a storage class grow volumes.
+# Cluster-scoped reads, to detect volumes whose node is gone and StorageClasses that cannot expand volumes.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list]
@@ -255,7 +255,7 @@ metadata:
   annotations:
     example.com/contact: storage
 rules:
-# By the Lease, replicas agree on who works.
+# For leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
@@ -299,7 +299,7 @@ metadata:
     example.com/contact: storage
     prometheus.io/scrape: "true"
 spec:
-  # Each replica has series of its own.
+  # The Service is headless, because each replica must be scraped separately.
   clusterIP: None
   ports:
   - name: http
@@ -394,7 +394,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-        # The guard of every member comes from the operator's own image.
+        # Member Pods copy the guard binary from this image.
         - name: QUORATE_IMAGE
           value: registry.example.com/etcd/quorate@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
         - name: QUORATE_LEASE_NAME
@@ -431,7 +431,7 @@ spec:
 
 ---
 # Source: quorate/templates/podmonitor.yaml
-# The members of clusters. The operator's own series come through the ServiceMonitor.
+# Scrapes the etcd members. The ServiceMonitor scrapes the operator.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -455,7 +455,7 @@ spec:
   - port: metrics
     interval: 30s
     relabelings:
-    # The labels that the alerts and the dashboard go by.
+    # The alerts and the dashboard need these labels.
     - {sourceLabels: [__meta_kubernetes_namespace], targetLabel: etcd_namespace}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_cluster], targetLabel: etcd_cluster}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_member], targetLabel: etcd_member}
@@ -494,7 +494,7 @@ spec:
         - __name__
 ---
 # Source: quorate/templates/tests/status.yaml
-# The definitions are served, the objects are readable with the operator's rights, and the image runs.
+# Checks that the image runs, that the CRDs are installed, and that the operator's ServiceAccount can list EtcdClusters.
 apiVersion: v1
 kind: Pod
 metadata:

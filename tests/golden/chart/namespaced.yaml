@@ -46,7 +46,7 @@ rules:
 - apiGroups: [quorate.dev]
   resources: [etcdmembers/status]
   verbs: [patch]
-# Where OwnerReferencesPermissionEnforcement is on, as on OpenShift: `kubectl delete --cascade=foreground` waits for what these own.
+# Required for `kubectl delete --cascade=foreground` if OwnerReferencesPermissionEnforcement is enabled, as on OpenShift.
 - apiGroups: [quorate.dev]
   resources: [etcdclusters/finalizers, etcdmembers/finalizers]
   verbs: [update]
@@ -62,11 +62,11 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# By name: it lists and watches none.
+# The operator accesses Secrets by name, and cannot list or watch them.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
-# Of the mode CertManager.
+# For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]
@@ -113,7 +113,7 @@ rules:
 - apiGroups: [quorate.dev]
   resources: [etcdmembers/status]
   verbs: [patch]
-# Where OwnerReferencesPermissionEnforcement is on, as on OpenShift: `kubectl delete --cascade=foreground` waits for what these own.
+# Required for `kubectl delete --cascade=foreground` if OwnerReferencesPermissionEnforcement is enabled, as on OpenShift.
 - apiGroups: [quorate.dev]
   resources: [etcdclusters/finalizers, etcdmembers/finalizers]
   verbs: [update]
@@ -129,11 +129,11 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# By name: it lists and watches none.
+# The operator accesses Secrets by name, and cannot list or watch them.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
-# Of the mode CertManager.
+# For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch]
@@ -156,11 +156,11 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
 rules:
-# By the Lease, replicas agree on who works.
+# For leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
-# The election is told as an Event beside its Lease.
+# The operator records leader election Events in the namespace of its Lease.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
@@ -237,7 +237,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
 spec:
-  # Each replica has series of its own.
+  # The Service is headless, because each replica must be scraped separately.
   clusterIP: None
   ports:
   - name: http
@@ -301,7 +301,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-        # The guard of every member comes from the operator's own image.
+        # Member Pods copy the guard binary from this image.
         - name: QUORATE_IMAGE
           value: quorate:0.1.0
         - name: QUORATE_LEASE_NAME
@@ -335,7 +335,7 @@ spec:
 
 ---
 # Source: quorate/templates/podmonitor.yaml
-# The members of clusters. The operator's own series come through the ServiceMonitor.
+# Scrapes the etcd members. The ServiceMonitor scrapes the operator.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -356,7 +356,7 @@ spec:
   podMetricsEndpoints:
   - port: metrics
     relabelings:
-    # The labels that the alerts and the dashboard go by.
+    # The alerts and the dashboard need these labels.
     - {sourceLabels: [__meta_kubernetes_namespace], targetLabel: etcd_namespace}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_cluster], targetLabel: etcd_cluster}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_member], targetLabel: etcd_member}
