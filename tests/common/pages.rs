@@ -1,36 +1,35 @@
-//! Markdown as far as the documentation uses it: blocks, headings and links.
+//! A minimal Markdown reader for the manual's code blocks and headings.
 
-#![allow(dead_code, reason = "every test program that has this module uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only a part of this module")]
 
 use std::path::{Path, PathBuf};
 
-/// The folder of the project.
+/// The root directory of the repository.
 pub const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// A fenced block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// What stands behind the fence, such as `sh run`.
+    /// The info string, such as `sh run`.
     pub info: String,
-    /// What is in it.
+    /// The contents, without the fence's indentation.
     pub text: String,
-    /// The line of the fence, from 1.
+    /// The line number of the opening fence.
     pub line: usize,
-    /// Why it is not run, from the comment above it.
+    /// The reason in the `not run` comment above the block.
     pub not_run: Option<String>,
 }
 
 /// A page of the documentation.
 #[derive(Debug, Clone)]
 pub struct Page {
-    /// Its path below the root.
+    /// The path, relative to the repository.
     pub path: PathBuf,
-    /// Its text.
     pub text: String,
 }
 
 impl Page {
-    /// A page by its path below the root.
+    /// Reads a page, given its path relative to the repository.
     pub fn read(path: impl AsRef<Path>) -> Self {
         let path = path.as_ref().to_owned();
         let text = std::fs::read_to_string(Path::new(ROOT).join(&path))
@@ -43,6 +42,7 @@ impl Page {
         let mut blocks: Vec<Block> = Vec::new();
         let mut open: Option<Block> = None;
         let mut above = "";
+        let mut indent = "";
         for (number, line) in self.text.lines().enumerate() {
             match &mut open {
                 Some(block) if line.trim() == "```" => {
@@ -50,11 +50,12 @@ impl Page {
                     open = None;
                 }
                 Some(block) => {
-                    block.text.push_str(line);
+                    block.text.push_str(line.strip_prefix(indent).unwrap_or(line));
                     block.text.push('\n');
                 }
                 None => {
                     if let Some(info) = line.trim_start().strip_prefix("```") {
+                        indent = &line[..line.len() - line.trim_start().len()];
                         let reason = above.trim().strip_prefix("<!-- not run: ");
                         open = Some(Block {
                             info: info.trim().to_owned(),
@@ -87,7 +88,7 @@ impl Page {
         lines
     }
 
-    /// The anchors of its headings, as GitHub makes them.
+    /// The anchors of its headings, as GitHub and mdBook generate them.
     pub fn anchors(&self) -> Vec<String> {
         let mut anchors: Vec<String> = Vec::new();
         for (_, line) in self.prose() {
@@ -105,7 +106,7 @@ impl Page {
     }
 }
 
-/// All pages below a folder of the root, by path.
+/// Returns all pages under a directory of the repository, sorted by path.
 pub fn below(folder: &str) -> Vec<Page> {
     let mut pages = Vec::new();
     let mut folders = vec![Path::new(ROOT).join(folder)];

@@ -1,8 +1,8 @@
-//! The Chinese pages have the same commands as the English ones.
+//! The Chinese pages have the same structure and commands as the English pages.
 
 use crate::common::pages::{self, Block, Page};
 
-/// A block's text without comments, which are translated.
+/// Returns a block's lines without comments, which are translated.
 fn commands(block: &Block) -> Vec<String> {
     let bare = block.text.lines().map(|line| {
         let comment = line.starts_with('#').then_some(0).or_else(|| line.find(" #"));
@@ -11,8 +11,22 @@ fn commands(block: &Block) -> Vec<String> {
     bare.filter(|line| !line.is_empty()).collect()
 }
 
+/// Returns the numbers of headings, list items, table rows and links, which a translation must keep.
+fn outline(page: &Page) -> [usize; 4] {
+    let lines: Vec<_> = page.prose().into_iter().map(|(_, line)| line.trim_start()).collect();
+    let count = |matches: fn(&str) -> bool| lines.iter().filter(|line| matches(line)).count();
+    [
+        count(|line| line.starts_with('#')),
+        count(|line| {
+            line.starts_with("* ") || line.split_once(". ").is_some_and(|(n, _)| n.parse::<u8>().is_ok())
+        }),
+        count(|line| line.starts_with('|')),
+        lines.iter().map(|line| line.matches("](").count()).sum(),
+    ]
+}
+
 #[test]
-fn the_same_commands_stand_in_both_languages() {
+fn translations_match_the_english_pages() {
     let pages = pages::below("docs/zh-CN");
     let pairs = pages.iter().map(|page| {
         let rest = page.path.strip_prefix("docs/zh-CN").unwrap();
@@ -23,6 +37,7 @@ fn the_same_commands_stand_in_both_languages() {
     for (chinese, english) in pairs.chain([front]) {
         let (ours, theirs) = (chinese.blocks(), english.blocks());
         let name = chinese.path.display();
+        assert_eq!(outline(&chinese), outline(&english), "{name}: headings, list items, table rows, links");
         assert_eq!(ours.len(), theirs.len(), "{name} and {} differ in blocks", english.path.display());
         for (one, other) in ours.iter().zip(&theirs) {
             count += 1;

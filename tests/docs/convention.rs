@@ -1,23 +1,24 @@
-//! Every block of commands is run by a test, or says why it is not.
+//! Every block of commands is run by a test, is a transcript, or states why it is not run.
 
 use crate::common::pages::{self, Page};
 
-/// The pages whose blocks are run, and where that happens.
+/// The pages whose blocks are run.
 const RUN: [&str; 6] = [
-    "docs/by-hand.md",
-    "docs/getting-started/one-machine.md",
-    // By tests/e2e/documentation.rs, on a real Kubernetes.
+    // Run by run.rs.
+    "docs/concepts/manual-operation.md",
+    "docs/getting-started/local.md",
+    // Run by tests/e2e/documentation.rs.
     "docs/getting-started/kubernetes.md",
-    // The same commands as theirs, by the test in chinese.rs.
-    "docs/zh-CN/by-hand.md",
-    "docs/zh-CN/getting-started/one-machine.md",
+    // chinese.rs checks that these have the same commands as the pages above.
+    "docs/zh-CN/concepts/manual-operation.md",
+    "docs/zh-CN/getting-started/local.md",
     "docs/zh-CN/getting-started/kubernetes.md",
 ];
 
-/// Languages of blocks that are no commands.
-const OTHERS: [&str; 5] = ["text", "text output", "yaml", "json", "promql"];
+/// The other languages that a block may have.
+const OTHERS: [&str; 6] = ["console", "text", "text output", "yaml", "json", "promql"];
 
-/// All pages there are.
+/// Returns every page of the manual.
 pub fn all_pages() -> Vec<Page> {
     let mut all = pages::below("docs");
     for entry in std::fs::read_dir(pages::ROOT).unwrap().flatten() {
@@ -40,11 +41,13 @@ fn every_block_of_commands_is_run_or_says_why_not() {
             match (block.info.as_str(), &block.not_run) {
                 ("sh run", None) if RUN.contains(&path.as_str()) => {}
                 ("sh run", None) => wrong.push(format!("{at}: no test runs the blocks of this page")),
-                ("sh run", Some(_)) => wrong.push(format!("{at}: it is run and says why it is not")),
+                ("sh run", Some(_)) => {
+                    wrong.push(format!("{at}: the block is run, but has a `not run` comment"))
+                }
                 ("sh", Some(why)) if !why.trim().is_empty() => {}
-                ("sh", _) => wrong.push(format!("{at}: say `sh run`, or `<!-- not run: why -->` above it")),
+                ("sh", _) => wrong.push(format!("{at}: use `sh run`, or add `<!-- not run: REASON -->`")),
                 (other, None) if OTHERS.contains(&other) => {}
-                (other, _) => wrong.push(format!("{at}: {other:?} is none of sh, sh run and {OTHERS:?}")),
+                (other, _) => wrong.push(format!("{at}: {other:?} is not sh, sh run or one of {OTHERS:?}")),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The dashboard is one that Grafana takes: shape, places of panels, and the data source as a variable.
+//! The dashboard has a valid layout, and takes its data source from a variable.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ fn dashboard() -> Value {
     serde_json::from_str(&file("charts/quorate/files/dashboard.json")).unwrap()
 }
 
-/// The expressions of all panels and variables, with where they stand.
+/// Returns the location and PromQL expression of every panel and variable.
 pub fn expressions() -> Vec<(String, String)> {
     let dashboard = dashboard();
     let mut all = Vec::new();
@@ -29,7 +29,7 @@ pub fn expressions() -> Vec<(String, String)> {
 }
 
 #[test]
-fn panels_have_places_and_ask_the_chosen_source() {
+fn panels_do_not_overlap_and_use_the_selected_data_source() {
     let dashboard = dashboard();
     let source = serde_json::json!({ "type": "prometheus", "uid": "${datasource}" });
     let variables = dashboard["templating"]["list"].as_array().unwrap();
@@ -42,7 +42,7 @@ fn panels_have_places_and_ask_the_chosen_source() {
         let side = |name: &str| panel["gridPos"][name].as_i64().unwrap();
         for x in side("x")..side("x") + side("w") {
             for y in side("y")..side("y") + side("h") {
-                assert!((0..24).contains(&x) && taken.insert((x, y)), "{title} lies over another panel");
+                assert!((0..24).contains(&x) && taken.insert((x, y)), "{title} overlaps another panel");
             }
         }
         if panel["type"] == "row" {
@@ -52,7 +52,7 @@ fn panels_have_places_and_ask_the_chosen_source() {
         assert_eq!(panel["datasource"], source, "{title}");
         assert!(
             panel["description"].as_str().is_some_and(|text| !text.is_empty()),
-            "{title} says nothing of itself"
+            "{title} has no description"
         );
         let targets = panel["targets"].as_array().unwrap();
         let letters: BTreeSet<_> = targets.iter().map(|one| one["refId"].as_str().unwrap()).collect();

@@ -1,29 +1,28 @@
-//! Which metrics and labels an expression of PromQL speaks of.
+//! Extracts the metrics and labels from a PromQL expression.
 
 use std::collections::BTreeSet;
 
 /// A metric in an expression, with the labels that its selector names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Selected {
-    /// The metric, `_bucket` and the like included.
+    /// The name, including a suffix such as `_bucket`.
     pub metric: String,
-    /// The labels.
     pub labels: BTreeSet<String>,
 }
 
-/// What the metrics of all programs here begin with.
+/// The prefixes of all metric names.
 const PREFIXES: [&str; 5] = ["quorate_", "registrator_", "etcd_", "grpc_server_", "process_"];
-/// The labels that begin like a metric.
+/// Labels that have one of those prefixes.
 const LABELS: [&str; 3] = ["etcd_namespace", "etcd_cluster", "etcd_member"];
 
-/// All metrics of an expression.
+/// Returns all metrics of an expression.
 pub fn selected(expression: &str) -> Vec<Selected> {
     let mut found = Vec::new();
     let mut rest = expression;
     while !rest.is_empty() {
         let word: String = rest.chars().take_while(|one| one.is_alphanumeric() || *one == '_').collect();
         if word.is_empty() {
-            // A text in quotes names no metric.
+            // A quoted string contains no metric.
             let skipped = match rest.strip_prefix('"') {
                 Some(text) => text.find('"').map_or(rest.len(), |end| end + 2),
                 None => rest.chars().next().map_or(0, char::len_utf8),
@@ -49,7 +48,7 @@ fn labels(selector: &str) -> BTreeSet<String> {
     names.filter(|one| !one.is_empty()).collect()
 }
 
-/// The labels that the answer has, if the expression says them: those of its last `by`.
+/// Returns the labels of the expression's `by` clauses.
 pub fn grouped(expression: &str) -> BTreeSet<String> {
     let groups = expression.split("by (").skip(1).filter_map(|one| one.split(')').next());
     groups.flat_map(|one| one.split(',').map(|label| label.trim().to_owned())).collect()

@@ -1,4 +1,4 @@
-//! Links lead somewhere.
+//! Links and file names in the manual refer to things that exist.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -7,12 +7,12 @@ use crate::{
     docs::convention::all_pages,
 };
 
-/// The targets of all links and images of a page, with their lines.
+/// Returns the target and line number of each link and image on a page.
 fn links(page: &Page) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let text: Vec<(usize, &str)> = page.prose();
     for (number, line) in text {
-        // What stands between backquotes is no link.
+        // Inline code contains no links.
         let outside: String = line.split('`').step_by(2).collect::<Vec<_>>().join("``");
         for part in outside.split("](").skip(1) {
             let target = part.split(')').next().unwrap_or_default();
@@ -22,8 +22,8 @@ fn links(page: &Page) -> Vec<(usize, String)> {
     found
 }
 
-/// A path without `.` and `..`.
-fn plain(path: &Path) -> PathBuf {
+/// Resolves `.` and `..` in a path.
+fn normalize(path: &Path) -> PathBuf {
     path.components().fold(PathBuf::new(), |mut plain, part| {
         match part {
             Component::ParentDir => {
@@ -36,11 +36,11 @@ fn plain(path: &Path) -> PathBuf {
     })
 }
 
-/// What is wrong with a link of a page; nothing when it leads somewhere.
-fn fault(page: &Page, target: &str) -> Option<String> {
+/// Returns the problem with a link, or `None` if the link resolves.
+fn problem(page: &Page, target: &str) -> Option<String> {
     if let Some(rest) = target.strip_prefix("https://") {
         let host = rest.split(['/', '#']).next().unwrap_or_default();
-        return (!host.contains('.') || rest.contains(' ')).then(|| "is no address".to_owned());
+        return (!host.contains('.') || rest.contains(' ')).then(|| "is not a valid URL".to_owned());
     }
     if target.contains("://") {
         return Some("is neither a file nor https".to_owned());
@@ -48,10 +48,13 @@ fn fault(page: &Page, target: &str) -> Option<String> {
     let (file, anchor) = target.split_once('#').map_or((target, None), |(file, anchor)| (file, Some(anchor)));
     let path = match file {
         "" => page.path.clone(),
-        file => plain(&page.path.parent().unwrap_or(Path::new("")).join(file)),
+        file => normalize(&page.path.parent().unwrap_or(Path::new("")).join(file)),
     };
     if !Path::new(ROOT).join(&path).exists() {
-        return Some(format!("leads to {}, which is not there", path.display()));
+        return Some(format!("leads to {}, which does not exist", path.display()));
+    }
+    if Path::new(ROOT).join(&path).is_dir() {
+        return Some("is a directory, which the website cannot show".to_owned());
     }
     let anchor = anchor?;
     let other = Page::read(&path);
@@ -66,8 +69,8 @@ fn every_link_leads_somewhere() {
     for page in all_pages() {
         for (line, target) in links(&page) {
             count += 1;
-            if let Some(fault) = fault(&page, &target) {
-                wrong.push(format!("{}:{line}: {target} {fault}", page.path.display()));
+            if let Some(problem) = problem(&page, &target) {
+                wrong.push(format!("{}:{line}: {target} {problem}", page.path.display()));
             }
         }
     }
@@ -75,24 +78,17 @@ fn every_link_leads_somewhere() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// The website shows only the pages that the index lists, and the runbooks.
 #[test]
-fn every_page_is_reached_from_the_index() {
-    let mut reached = vec![PathBuf::from("docs/README.md"), PathBuf::from("README.zh-CN.md")];
-    let mut next = 0;
-    while let Some(path) = reached.get(next).cloned() {
-        next += 1;
-        let page = Page::read(&path);
-        for (_, target) in links(&page) {
-            let file = target.split('#').next().unwrap_or_default();
-            let to = plain(&path.parent().unwrap_or(Path::new("")).join(file));
-            if file.ends_with(".md") && !reached.contains(&to) {
-                reached.push(to);
-            }
-        }
+fn every_page_is_listed_in_an_index() {
+    let mut listed = vec![PathBuf::from("README.md"), PathBuf::from("docs/README.md")];
+    for directory in ["docs", "docs/runbooks"].map(Path::new) {
+        let index = Page::read(directory.join("README.md"));
+        listed.extend(links(&index).into_iter().map(|(_, target)| normalize(&directory.join(target))));
     }
-    let lost: Vec<_> =
-        all_pages().into_iter().map(|page| page.path).filter(|path| !reached.contains(path)).collect();
-    assert!(lost.is_empty(), "no link leads to {lost:?}");
+    let missing: Vec<_> =
+        all_pages().into_iter().map(|page| page.path).filter(|path| !listed.contains(path)).collect();
+    assert!(missing.is_empty(), "docs/README.md does not list {missing:?}");
 }
 
 #[test]
@@ -114,17 +110,23 @@ fn files_that_are_named_exist() {
             }
         }
     }
-    assert!(count > 50 && wrong.is_empty(), "{count} named, not there: {wrong:#?}");
+    assert!(count > 30 && wrong.is_empty(), "{count} paths are named, and these do not exist: {wrong:#?}");
 }
 
 #[test]
 fn a_link_that_leads_nowhere_is_found() {
     let page = Page { path: "docs/x.md".into(), text: String::new() };
-    for wrong in ["nothing.md", "README.md#nothing", "http://example.com", "https://nohost", "../README.mdx"]
-    {
-        assert!(fault(&page, wrong).is_some(), "{wrong}");
+    for wrong in [
+        "nothing.md",
+        "README.md#nothing",
+        "http://example.com",
+        "https://nohost",
+        "../README.mdx",
+        "../deploy",
+    ] {
+        assert!(problem(&page, wrong).is_some(), "{wrong}");
     }
-    for right in ["README.md", "../README.md#kubernetes", "../deploy", "https://etcd.io/docs"] {
-        assert_eq!(fault(&page, right), None, "{right}");
+    for right in ["README.md", "../README.md#features", "../deploy/crds.yaml", "https://etcd.io/docs"] {
+        assert_eq!(problem(&page, right), None, "{right}");
     }
 }

@@ -1,4 +1,4 @@
-//! Manifests in the documentation and the examples fit the definition, offline.
+//! Manifests in the documentation and the examples are valid, according to the CRD and to `quorate validate`.
 
 use std::path::Path;
 
@@ -14,15 +14,15 @@ use crate::{
     docs::convention::all_pages,
 };
 
-/// What the definition and Quorate's own check say of a manifest of an EtcdCluster; nothing when both take it.
-fn complaints(text: &str) -> Vec<String> {
+/// Returns the errors that the CRD and Quorate's own validation report for an EtcdCluster manifest.
+fn errors(text: &str) -> Vec<String> {
     let object: Value = yaml::from_str(text).unwrap();
     let mut found = Definition::shared().judge(&object, None);
     match manifest::read(text) {
         Ok(read) => {
             let problems = validate::check(&read.name, &read.spec).err().unwrap_or_default();
             found.extend(problems.iter().map(ToString::to_string));
-            // What a template says and stays the operator's own would be told in the status.
+            // The status would report template fields that the operator ignores.
             found.extend(read.spec.pod_template.iter().flat_map(render::ignored));
         }
         Err(error) => found.push(error.to_string()),
@@ -30,7 +30,7 @@ fn complaints(text: &str) -> Vec<String> {
     found
 }
 
-/// The documents of a file or a block that are of kind EtcdCluster.
+/// Returns the EtcdCluster documents in a file or block.
 fn clusters(text: &str) -> Vec<String> {
     let all = yaml::documents(text).into_iter();
     let is_cluster =
@@ -43,7 +43,7 @@ fn every_manifest_of_the_documentation_fits() {
     let mut count = 0;
     for page in all_pages() {
         for block in page.blocks().iter().filter(|block| block.info == "yaml" || block.info == "sh run") {
-            // Commands have theirs between two lines MANIFEST.
+            // Shell blocks have their manifest in a here-document.
             let shell =
                 block.text.split("<<'MANIFEST'").nth(1).map(|rest| rest.split("\nMANIFEST").next().unwrap());
             let text =
@@ -53,7 +53,7 @@ fn every_manifest_of_the_documentation_fits() {
             }
             for text in clusters(text) {
                 count += 1;
-                let found = complaints(&text);
+                let found = errors(&text);
                 assert!(found.is_empty(), "{}:{}: {found:?}", page.path.display(), block.line);
             }
         }
@@ -78,7 +78,7 @@ fn every_example_fits() {
                 }
                 for text in clusters(&text) {
                     count += 1;
-                    let found = complaints(&text);
+                    let found = errors(&text);
                     assert!(found.is_empty(), "{}: {found:?}", path.display());
                 }
             }
@@ -91,5 +91,5 @@ fn every_example_fits() {
 fn a_manifest_that_does_not_fit_is_found() {
     let wrong =
         "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {name: demo}\nspec: {size: 4}\n";
-    assert!(!complaints(wrong).is_empty());
+    assert!(!errors(wrong).is_empty());
 }

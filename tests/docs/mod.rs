@@ -1,11 +1,15 @@
-//! What the documentation says is so: commands run, links lead somewhere, references are those of the source, manifests
-//! fit the definition, and alerts and dashboard speak of metrics that exist.
+//! Tests of the manual: tutorials run, commands parse, links resolve, manifests are valid, the reference matches the
+//! source, and alerts and the dashboard use metrics that exist.
 //!
-//! A block of commands is either ```` ```sh run ````, and then a test runs it, or ```` ```sh ```` below a comment
-//! `<!-- not run: why -->`. Behind a block that is run, a block ```` ```text output ```` has lines of what it printed, with
-//! `…` for what differs.
+//! The manual has three kinds of command blocks:
+//!
+//! * ```` ```sh run ```` is run by a test. A ```` ```text output ```` block after it lists lines that must be printed,
+//!   with `…` for text that varies.
+//! * ```` ```console ```` is a transcript of a real run, with `$ ` before each command. It is not run again.
+//! * ```` ```sh ```` is not run, and needs the comment `<!-- not run: REASON -->` above it.
 
 mod chinese;
+mod commands;
 mod convention;
 mod dashboard;
 mod expressions;

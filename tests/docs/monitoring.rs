@@ -1,4 +1,4 @@
-//! Alerts and dashboard speak of metrics and labels that exist, and every alert has its page and its tests.
+//! Alerts and the dashboard use metrics and labels that exist, and every alert has a runbook and tests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,8 +20,8 @@ use crate::{
     },
 };
 
-/// Labels that Prometheus or its configuration puts on.
-const PUT_ON: [&str; 5] = ["instance", "job", "etcd_namespace", "etcd_cluster", "etcd_member"];
+/// Labels that Prometheus or its configuration adds.
+const TARGET_LABELS: [&str; 5] = ["instance", "job", "etcd_namespace", "etcd_cluster", "etcd_member"];
 
 /// An alert of the rule file.
 pub struct Alert {
@@ -56,26 +56,27 @@ pub fn file(path: &str) -> String {
     std::fs::read_to_string(Path::new(ROOT).join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// What is wrong with a selector, when these are the metrics there are.
-fn fault(one: &Selected, known: &Families) -> Option<String> {
+/// Returns the problem with a selector, or `None` if `known` has its metric and labels.
+fn problem(one: &Selected, known: &Families) -> Option<String> {
     let endings = ["", "_bucket", "_sum", "_count"];
     let base = endings.iter().filter_map(|ending| one.metric.strip_suffix(ending));
     let Some(family) = base.into_iter().find_map(|base| known.get(base)) else {
         return Some(format!("{} does not exist", one.metric));
     };
-    let foreign = |label: &&String| !family.labels.contains(*label) && !PUT_ON.contains(&label.as_str());
+    let foreign =
+        |label: &&String| !family.labels.contains(*label) && !TARGET_LABELS.contains(&label.as_str());
     one.labels.iter().find(foreign).map(|label| format!("{} has no label {label}", one.metric))
 }
 
 #[test]
-fn alerts_and_dashboard_speak_of_metrics_that_exist() {
+fn alerts_and_dashboard_use_metrics_that_exist() {
     let mut known = series::of_the_operator();
     known.extend(series::of_the_registrator());
-    // In all versions that Quorate runs.
+    // Every supported etcd version must have the metrics.
     let members: Vec<Families> = binaries().iter().map(series::of_etcd).collect();
     assert!(
         members.len() >= 3,
-        "only {} versions of etcd are here to ask: `make test` fetches them",
+        "only {} versions of etcd are installed: `make test` fetches them",
         members.len()
     );
     let asked =
@@ -89,12 +90,12 @@ fn alerts_and_dashboard_speak_of_metrics_that_exist() {
         );
         for one in all {
             let own = one.metric.starts_with("quorate_") || one.metric.starts_with("registrator_");
-            let faults = if own {
-                vec![fault(&one, &known)]
+            let problems = if own {
+                vec![problem(&one, &known)]
             } else {
-                members.iter().map(|member| fault(&one, member)).collect()
+                members.iter().map(|member| problem(&one, member)).collect()
             };
-            wrong.extend(faults.into_iter().flatten().map(|fault| format!("{place}: {fault}")));
+            wrong.extend(problems.into_iter().flatten().map(|problem| format!("{place}: {problem}")));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -104,13 +105,13 @@ fn alerts_and_dashboard_speak_of_metrics_that_exist() {
 fn a_metric_that_does_not_exist_is_found() {
     let known = series::of_the_operator();
     for wrong in ["quorate_nothing", "quorate_members{nothing=\"x\"}"] {
-        assert!(fault(&selected(wrong)[0], &known).is_some(), "{wrong}");
+        assert!(problem(&selected(wrong)[0], &known).is_some(), "{wrong}");
     }
-    assert_eq!(fault(&selected("quorate_members{state=\"ready\"}")[0], &known), None);
+    assert_eq!(problem(&selected("quorate_members{state=\"ready\"}")[0], &known), None);
 }
 
 #[test]
-fn every_alert_says_what_is_the_matter_and_has_a_page() {
+fn every_alert_has_annotations_and_a_runbook() {
     let all = alerts();
     let names: BTreeSet<_> = all.iter().map(|alert| alert.name.clone()).collect();
     assert!(names.len() == all.len() && all.len() >= 20, "{names:?}");
@@ -130,8 +131,7 @@ fn every_alert_says_what_is_the_matter_and_has_a_page() {
         let path = format!("docs/runbooks/{name}.md");
         assert_eq!(alert.annotations["runbook_url"], path);
         let page = Page::read(&path);
-        let parts =
-            ["what-it-means", "how-to-look", "what-quorate-does", "what-you-can-do", "when-it-is-urgent"];
+        let parts = ["meaning", "impact", "diagnosis", "automatic-recovery", "mitigation"];
         let anchors = page.anchors();
         for part in parts {
             assert!(anchors.iter().any(|one| one == part), "{path} has no part {part}, only {anchors:?}");
@@ -153,7 +153,7 @@ fn every_alert_says_what_is_the_matter_and_has_a_page() {
 }
 
 #[test]
-fn an_alert_speaks_of_labels_that_its_answer_has() {
+fn annotations_use_only_labels_of_the_query_result() {
     for alert in alerts() {
         let grouped = grouped(&alert.expression);
         for text in alert.annotations.values() {
@@ -162,7 +162,7 @@ fn an_alert_speaks_of_labels_that_its_answer_has() {
                     label.chars().take_while(|one| one.is_alphanumeric() || *one == '_').collect();
                 // The registrator's alerts keep all labels of a target.
                 let target = alert.name.starts_with("Registrator") && label == "instance";
-                assert!(grouped.contains(&label) || target, "{}: {label} is not in the answer", alert.name);
+                assert!(grouped.contains(&label) || target, "{}: {label} is not in the result", alert.name);
             }
         }
     }

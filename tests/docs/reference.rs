@@ -1,4 +1,5 @@
-//! The reference pages are those of the source. `make docs` writes them: this test with `QUORATE_WRITE_DOCS` set.
+//! The reference pages match the source. `make docs` regenerates them, by running the tests named `the_page…` with
+//! `QUORATE_WRITE_DOCS` set.
 
 use std::{fmt::Write, path::Path, process::Command};
 
@@ -14,7 +15,7 @@ use crate::{
     },
 };
 
-/// Compares a page with what the source makes of it, or writes it.
+/// Compares a page with its generated text, or writes the page.
 fn check(path: &str, text: &str) {
     if std::env::var_os("QUORATE_WRITE_DOCS").is_some() {
         let whole = Path::new(ROOT).join(path);
@@ -24,7 +25,7 @@ fn check(path: &str, text: &str) {
     assert!(file(path) == text, "{path} is out of date: run make docs");
 }
 
-/// The same for what stands between the two comments of a page that is otherwise written by people.
+/// Like [`check`], for the generated part between two comments of a page.
 fn check_part(path: &str, name: &str, text: &str) {
     let page = file(path);
     let (begin, end) = (format!("<!-- {name}: written by `make docs`"), format!("<!-- end of {name} -->"));
@@ -34,7 +35,7 @@ fn check_part(path: &str, name: &str, text: &str) {
     check(path, &format!("{before}\n{text}\n{after}"));
 }
 
-/// A text as it may stand in a table.
+/// Escapes text for a table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace('<', "&lt;").replace('\n', " ")
 }
@@ -42,13 +43,13 @@ fn cell(text: &str) -> String {
 #[test]
 fn the_pages_of_the_resources_are_those_of_the_types() {
     let intro = [
-        "One backup, on Kubernetes: [Bring data back](../backup.md).",
-        "What a person writes: the resource of a cluster, on Kubernetes and in `cluster.yaml` on one machine (there some \
-         fields are checked and not applied: [one machine](../one-machine.md#the-manifest)). What the status means is in \
-         [operations](../operations.md#what-one-sees).",
-        "One life of a member on Kubernetes. The operator makes it; people read it, and ask for a restart or a replacement \
-         by its annotations ([operations](../operations.md#commands)).",
-        "A user and its keys, on every platform: [Users](../users.md).",
+        "An EtcdBackup requests one backup on Kubernetes. See [Back up a cluster](../guides/backup.md).",
+        "An EtcdCluster describes an etcd cluster, on every platform. Outside Kubernetes, fields that apply only to Kubernetes \
+         are validated and reported as not applied. For the status, see also [Conditions and Events](conditions.md).",
+        "An EtcdMember represents one member on Kubernetes. The operator manages these objects. You can annotate one to \
+         [restart or replace the member](../guides/replace.md#using-only-kubectl).",
+        "An EtcdUser describes an etcd user and its permissions, on every platform. See \
+         [Manage users and authentication](../guides/users.md).",
     ];
     assert_eq!(intro.len(), crds::PLURALS.len());
     for (definition, intro) in crds::definitions().unwrap().iter().zip(intro) {
@@ -58,7 +59,7 @@ fn the_pages_of_the_resources_are_those_of_the_types() {
             serde_json::to_value(version.schema.as_ref().unwrap().open_api_v3_schema.as_ref()).unwrap();
         let kind = &names.kind;
         let mut page = format!(
-            "# {kind}\n\n<!-- Written by `make docs` from crates/quorate-api and crates/quorate-plan/src/status; edit those. -->\n\n{intro}\n\n"
+            "# {kind}\n\n<!-- Written by `make docs` from crates/quorate-api and crates/quorate-plan/src/status. Edit those files. -->\n\n{intro}\n\n"
         );
         let short = names.short_names.clone().unwrap_or_default();
         let also: String = short.iter().map(|one| format!(" or `{one}`")).collect();
@@ -75,17 +76,11 @@ fn the_pages_of_the_resources_are_those_of_the_types() {
     }
 }
 
-/// The fields of an object, then those of the objects in it.
+/// Appends the fields of an object, followed by the sections of its nested objects.
 fn section(page: &mut String, path: &str, schema: &Value) {
     let Some(fields) = schema["properties"].as_object() else { return };
     write!(page, "\n## {path}\n\n").unwrap();
-    for rule in rules(schema) {
-        writeln!(page, "* {}", cell(&rule)).unwrap();
-    }
-    if !rules(schema).is_empty() {
-        page.push('\n');
-    }
-    page.push_str("| field | type | meaning |\n| --- | --- | --- |\n");
+    page.push_str("| Field | Type | Description |\n| --- | --- | --- |\n");
     let required: Vec<_> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     for (name, field) in fields {
@@ -93,20 +88,30 @@ fn section(page: &mut String, path: &str, schema: &Value) {
         if let Some(default) = field.get("default").filter(|default| **default != Value::Null) {
             write!(meaning, " Default: `{default}`.").unwrap();
         }
-        // Rules of objects stand in their own part.
+        // An object's rules appear in its own section.
         if field["properties"].is_null() {
             let rules: Vec<_> = rules(field).iter().map(|rule| cell(rule)).collect();
             if !rules.is_empty() {
-                write!(meaning, " *Otherwise: {}.*", rules.join("; ")).unwrap();
+                write!(meaning, " {}", validation_errors(&rules)).unwrap();
             }
         }
         let must = if required.contains(&name.as_str()) { ", required" } else { "" };
         writeln!(page, "| `{name}` | {}{must} | {} |", kind(field), meaning.trim()).unwrap();
     }
+    let errors: Vec<_> = rules(schema).iter().map(|rule| cell(rule)).collect();
+    if !errors.is_empty() {
+        write!(page, "\n{}\n", validation_errors(&errors)).unwrap();
+    }
     for (name, field) in fields {
         section(page, &format!("{path}.{name}"), field);
         section(page, &format!("{path}.{name}[]"), &field["items"]);
     }
+}
+
+/// Renders the messages of validation rules as a collapsed list.
+fn validation_errors(messages: &[String]) -> String {
+    let items: String = messages.iter().map(|message| format!("<li>{message}</li>")).collect();
+    format!("<details><summary>Validation errors</summary><ul>{items}</ul></details>")
 }
 
 fn rules(schema: &Value) -> Vec<String> {
@@ -120,8 +125,7 @@ fn kind(field: &Value) -> String {
     }
     match field["type"].as_str() {
         Some("array") => format!("list of {}", kind(&field["items"])),
-        Some("object") if field.get("additionalProperties").is_some() => "map of texts".to_owned(),
-        Some("string") => "text".to_owned(),
+        Some("object") if field.get("additionalProperties").is_some() => "map of strings".to_owned(),
         Some(other) => other.to_owned(),
         None => "any".to_owned(),
     }
@@ -130,15 +134,18 @@ fn kind(field: &Value) -> String {
 #[test]
 fn the_page_of_the_commands_is_that_of_the_command_lines() {
     let mut page =
-        "# Commands\n\n<!-- Written by `make docs` from src/cli and crates/quorate-registrator/src/cli; edit those. -->\n\n\
-                    The same as `quorate help COMMAND` and `quorate-registrator -h` say. Exit codes are in \
-                    [one machine](../one-machine.md#exit-codes); what the flags of the registrator mean, in \
-                    [the registrator](../registrator.md#flags).\n"
+        "# Commands\n\n<!-- Written by `make docs` from src/cli and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
+                    This page has the same content as `quorate help COMMAND` and `quorate-registrator -h`.\n\n\
+         A command acts on the cluster in the cluster directory, unless you pass `-n`, `--context` or `--kubeconfig`, which \
+         select a cluster on Kubernetes. The `kubectl quorate` plugin uses Kubernetes by default.\n"
             .to_owned();
     let mut root = Cli::command();
     root.build();
     let log: String = root.get_arguments().filter(|one| one.get_id() == "log_format").map(row).collect();
-    write!(page, "\nFor every command of `quorate`:\n\n{HEADER}{log}").unwrap();
+    write!(page, "\n## Global options\n\n{HEADER}{log}").unwrap();
+    let after = root.get_after_long_help().or(root.get_after_help()).unwrap().to_string();
+    let (_, codes) = after.split_once("Exit codes:\n").unwrap();
+    write!(page, "\n## Exit codes\n\n```text\n{}\n```\n", codes.split("\n\n").next().unwrap()).unwrap();
     for command in root.get_subcommands() {
         commands(&mut page, "quorate", command);
     }
@@ -148,7 +155,7 @@ fn the_page_of_the_commands_is_that_of_the_command_lines() {
     check("docs/reference/commands.md", &page);
 }
 
-const HEADER: &str = "| | |\n| --- | --- |\n";
+const HEADER: &str = "| Argument | Description |\n| --- | --- |\n";
 
 fn commands(page: &mut String, before: &str, command: &clap::Command) {
     if command.is_hide_set() || command.get_name() == "help" {
@@ -164,9 +171,9 @@ fn commands(page: &mut String, before: &str, command: &clap::Command) {
     }
 }
 
-/// What a command does by itself.
+/// Appends a command's description, options and examples.
 fn section_of(page: &mut String, name: &str, command: &clap::Command) {
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
     write!(page, "\n## {name}\n\n{}.\n\n", about.trim_end_matches('.')).unwrap();
     let usage = command.clone().render_usage().to_string();
     write!(page, "```text\n{}\n```\n", usage.trim_start_matches("Usage: ").trim()).unwrap();
@@ -176,6 +183,11 @@ fn section_of(page: &mut String, name: &str, command: &clap::Command) {
     let rows: String = command.get_arguments().filter(shown).map(row).collect();
     if !rows.is_empty() {
         write!(page, "\n{HEADER}{rows}").unwrap();
+    }
+    let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    if let Some((_, examples)) = after.split_once("Examples:\n") {
+        let lines: Vec<_> = examples.lines().map(|line| line.strip_prefix("  ").unwrap_or(line)).collect();
+        write!(page, "\nExamples:\n\n```text\n{}\n```\n", lines.join("\n")).unwrap();
     }
 }
 
@@ -194,8 +206,8 @@ fn row(arg: &Arg) -> String {
     } else if takes {
         write!(name, " {value}").unwrap();
     }
-    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    // clap leaves the last full stop out.
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    // clap removes the final period.
     let mut meaning = format!("{}.", cell(help.trim_end_matches('.')));
     let values: Vec<_> =
         arg.get_possible_values().iter().map(|one| format!("`{}`", one.get_name())).collect();
@@ -207,37 +219,43 @@ fn row(arg: &Arg) -> String {
         write!(meaning, " Default: `{}`.", defaults.join(" ")).unwrap();
     }
     if let Some(variable) = arg.get_env() {
-        write!(meaning, " Or `{}`.", variable.to_string_lossy()).unwrap();
+        write!(meaning, " Environment variable: `{}`.", variable.to_string_lossy()).unwrap();
     }
     format!("| `{name}` | {meaning} |\n")
 }
 
 #[test]
 fn the_page_of_the_architecture_has_the_rules() {
-    let mut table = "| | rule | asked | why |\n| --- | --- | --- | --- |\n".to_owned();
+    let mut table = "| | Rule | Applies | Reason |\n| --- | --- | --- | --- |\n".to_owned();
     for (at, rule) in RULES.iter().enumerate() {
         writeln!(table, "| {} | `{}` | {} | {} |", at + 1, rule.name, rule.when(), cell(rule.why)).unwrap();
     }
-    check_part("docs/architecture.md", "rules", &table);
+    check_part("docs/development/architecture.md", "rules", &table);
 }
 
 #[test]
 fn the_page_of_the_metrics_is_that_of_the_registries() {
-    let mut page = "# Metrics\n\n<!-- Written by `make docs` from crates/quorate-telemetry and crates/quorate-registrator/src/metrics.rs; edit those. -->\n\n\
-                    Members serve etcd's own metrics beside these: on port 2381 of their Pods, and on one machine on the third of \
-                    their ports. [Monitoring](../monitoring.md) says how to collect and use them.\n"
+    let mut page = "# Metrics\n\n<!-- Written by `make docs` from crates/quorate-telemetry and crates/quorate-registrator/src/metrics.rs. Edit those files. -->\n\n\
+                    This page lists Quorate's own metrics. Each member also serves etcd's metrics. See \
+                    [Set up monitoring](../guides/monitoring.md).\n"
         .to_owned();
-    table(&mut page, "quorate operator", "Port 9180 of the operator's Pods.", &series::of_the_operator());
-    let machine = "At `quorate up --http ADDRESS`; `etcd_namespace` is empty.";
-    table(&mut page, "quorate up", machine, &series::of_one_machine());
-    table(&mut page, "quorate-registrator", "At `-listen ADDRESS`.", &series::of_the_registrator());
+    table(
+        &mut page,
+        "quorate operator",
+        "Served on port 9180 of the operator's Pods.",
+        &series::of_the_operator(),
+    );
+    let local =
+        "Served with `--http ADDRESS`, also by the leading agent on hosts. `etcd_namespace` is empty.";
+    table(&mut page, "quorate up", local, &series::of_local_mode());
+    table(&mut page, "quorate-registrator", "Served with `-listen ADDRESS`.", &series::of_the_registrator());
     check("docs/reference/metrics.md", &page);
 }
 
 fn table(page: &mut String, title: &str, place: &str, families: &Families) {
     write!(
         page,
-        "\n## {title}\n\n{place}\n\n| metric | kind | labels | meaning |\n| --- | --- | --- | --- |\n"
+        "\n## {title}\n\n{place}\n\n| Metric | Type | Labels | Description |\n| --- | --- | --- | --- |\n"
     )
     .unwrap();
     for (name, family) in families {

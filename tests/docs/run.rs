@@ -1,4 +1,4 @@
-//! The pages about one machine run as they stand, with real etcd.
+//! Runs the tutorials that need only etcd.
 
 use std::{path::Path, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::common::{
     shell::{self, Shell},
 };
 
-/// A shell in a folder of its own, with quorate and etcd in `PATH` and ports that are free.
+/// Returns a shell with quorate and etcd in `PATH`, which replaces each of `ports` with a free port.
 fn shell(folder: &Path, ports: &[&str]) -> Shell {
     let etcd = binary(Minor::V3_6).path;
     let beside = |name: &str| etcd.with_file_name(name);
@@ -36,14 +36,14 @@ fn shell(folder: &Path, ports: &[&str]) -> Shell {
 }
 
 #[test]
-fn the_page_of_one_machine_runs() {
+fn the_local_mode_tutorial_runs() {
     let folder = tempfile::tempdir().unwrap();
-    shell(folder.path(), &[]).run(&Page::read("docs/getting-started/one-machine.md"));
+    shell(folder.path(), &[]).run(&Page::read("docs/getting-started/local.md"));
 }
 
 #[test]
-fn the_page_of_what_is_done_by_hand_runs() {
+fn the_manual_operation_tutorial_runs() {
     let folder = tempfile::tempdir().unwrap();
     let ports = ["12379", "12380", "22379", "22380", "32379", "32380", "42379", "42380"];
-    shell(folder.path(), &ports).run(&Page::read("docs/by-hand.md"));
+    shell(folder.path(), &ports).run(&Page::read("docs/concepts/manual-operation.md"));
 }

@@ -1,4 +1,4 @@
-//! What metrics there are: from the registries of the programs, each counted into once, and from real members.
+//! Lists the metrics that exist, from Quorate's registries and from real etcd members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,12 +20,11 @@ use quorate::{
 
 use crate::common::etcd::{Binary, Cluster};
 
-/// A metric as its page describes it.
+/// A metric family in the exposition format.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Family {
     /// `counter`, `gauge`, `histogram`, `info`.
     pub kind: String,
-    /// What the page says about it.
     pub help: String,
     /// The names of all labels of its samples.
     pub labels: BTreeSet<String>,
@@ -34,7 +33,7 @@ pub struct Family {
 /// All metrics by the names of their samples, without `_bucket`, `_sum` and `_count` of histograms.
 pub type Families = BTreeMap<String, Family>;
 
-/// Reads a page of metrics. `openmetrics` adds the endings that samples have there and families have not.
+/// Parses metrics in the Prometheus or OpenMetrics text format.
 pub fn read(page: &str) -> Families {
     let mut described: BTreeMap<&str, Family> = BTreeMap::new();
     for line in page.lines().filter(|line| line.starts_with("# ")) {
@@ -76,7 +75,7 @@ pub fn read(page: &str) -> Families {
     families
 }
 
-/// A status with one member and one condition of which all is known.
+/// Returns a status in which every field that has a metric is set.
 fn status(leader: &str) -> ClusterStatus {
     let condition = Condition {
         kind: "Ready".into(),
@@ -109,7 +108,7 @@ fn status(leader: &str) -> ClusterStatus {
     }
 }
 
-/// Makes one of everything appear that is told of one cluster.
+/// Records one sample of every per-cluster metric.
 fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
     let desired = Desired {
         size: ClusterSize::new(3).unwrap(),
@@ -141,7 +140,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
 }
 
 /// The metrics of `quorate up`.
-pub fn of_one_machine() -> Families {
+pub fn of_local_mode() -> Families {
     let metrics = telemetry::metrics::Metrics::default().of_cluster("", "demo");
     count_into(&metrics);
     read(&metrics.render().unwrap())
@@ -181,7 +180,7 @@ pub fn of_etcd(binary: &Binary) -> Families {
     let cluster = Cluster::start(binary, 3, &[]);
     let address = cluster.members[0].metrics_url.strip_prefix("http://").unwrap().to_owned();
     let mut page = String::new();
-    // Round trips to peers are measured once the links are there.
+    // Round trips to peers are measured only after the members have connected.
     crate::common::etcd::wait_until("round trips are measured", || {
         let mut stream = TcpStream::connect(&address).unwrap();
         write!(stream, "GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
