@@ -4,66 +4,44 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{name::MemberName, step::Step, world::Incarnation};
+use super::{name::MemberName, named::named_enum, step::Step, world::Incarnation};
 
 /// How soon to observe the cluster again while waiting for something that is expected to change.
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The kind of operation in progress, as shown in the status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OperationKind {
-    /// The initial members are forming the cluster.
-    Bootstrap,
-    /// A member is being added.
-    ScaleOut,
-    /// A surplus member is being removed.
-    ScaleIn,
-    /// A member is being removed so that a new member can replace it.
-    Replace,
-    /// A member is being restarted with an unchanged template.
-    Restart,
-    /// A rolling update is applying a spec change.
-    Roll,
-    /// A rolling update is installing a newer etcd version.
-    Upgrade,
-    /// A rolling update is installing an older etcd version.
-    Downgrade,
-    /// A member that exited is being restarted.
-    Recover,
-    /// The cluster is being replaced by a new cluster with restored data.
-    Restore,
-    /// A member is being defragmented.
-    Defragment,
-    /// Space is being reclaimed to clear the NOSPACE alarm.
-    MakeSpace,
-    /// Users or roles are being changed, or authentication is being enabled or disabled.
-    Auth,
-    /// All members are being stopped for hibernation.
-    Sleep,
-    /// A migration is waiting for source members or removing them.
-    Join,
-}
-
-impl OperationKind {
-    /// Returns the name that the status shows.
-    pub fn name(self) -> &'static str {
-        match self {
-            OperationKind::Bootstrap => "Bootstrap",
-            OperationKind::ScaleOut => "ScaleOut",
-            OperationKind::ScaleIn => "ScaleIn",
-            OperationKind::Replace => "Replace",
-            OperationKind::Restart => "Restart",
-            OperationKind::Roll => "Roll",
-            OperationKind::Upgrade => "Upgrade",
-            OperationKind::Downgrade => "Downgrade",
-            OperationKind::Recover => "Recover",
-            OperationKind::Restore => "Restore",
-            OperationKind::Defragment => "Defragment",
-            OperationKind::MakeSpace => "MakeSpace",
-            OperationKind::Auth => "Auth",
-            OperationKind::Sleep => "Sleep",
-            OperationKind::Join => "Join",
-        }
+named_enum! {
+    /// The kind of operation in progress, as shown in the status.
+    pub enum OperationKind {
+        /// The initial members are forming the cluster.
+        Bootstrap,
+        /// A member is being added.
+        ScaleOut,
+        /// A surplus member is being removed.
+        ScaleIn,
+        /// A member is being removed so that a new member can replace it.
+        Replace,
+        /// A member is being restarted with an unchanged template.
+        Restart,
+        /// A rolling update is applying a spec change.
+        Roll,
+        /// A rolling update is installing a newer etcd version.
+        Upgrade,
+        /// A rolling update is installing an older etcd version.
+        Downgrade,
+        /// A member that exited is being restarted.
+        Recover,
+        /// The cluster is being replaced by a new cluster with restored data.
+        Restore,
+        /// A member is being defragmented.
+        Defragment,
+        /// Space is being reclaimed to clear the NOSPACE alarm.
+        MakeSpace,
+        /// Users or roles are being changed, or authentication is being enabled or disabled.
+        Auth,
+        /// All members are being stopped for hibernation.
+        Sleep,
+        /// A migration is waiting for source members or removing them.
+        Join,
     }
 }
 

@@ -28,6 +28,7 @@ pub mod hosts;
 pub mod join;
 pub mod maintenance;
 mod name;
+mod named;
 pub mod options;
 mod policy;
 mod quorum;

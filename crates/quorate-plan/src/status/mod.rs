@@ -9,11 +9,13 @@ mod fact;
 mod join;
 mod maintenance;
 pub mod notable;
+mod typed;
 
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::typed::{ConditionType, Reason, Role};
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Process, Report, Side, World,
     backups::VerifiedBackup,

@@ -1,0 +1,154 @@
+//! Typed access to the condition types, reasons and roles in a status.
+//!
+//! The status stores them as strings, so that a status written by another release stays readable and keeps its
+//! values when it is written back. The accessors return `None` for a name that this release does not know.
+
+use super::{ClusterStatus, Condition, MemberStatus, OperationStatus};
+use crate::{OperationKind, named::named_enum};
+
+named_enum! {
+    /// The type of a cluster condition. Each variant describes the condition when it is `True`.
+    #[non_exhaustive]
+    pub enum ConditionType {
+        /// All desired members are ready, and the spec is applied.
+        Ready,
+        /// A quorum serves requests.
+        Available,
+        /// An operation is in progress.
+        Progressing,
+        /// Something is wrong with the cluster, even if it still serves requests.
+        Degraded,
+        /// Every member matches the spec.
+        SpecApplied,
+        /// All certificates are valid and trusted.
+        CertificatesReady,
+        /// A majority of the voters is down or has lost its data.
+        QuorumLost,
+        /// `spec.paused` is true.
+        Paused,
+        /// The last backup succeeded.
+        BackedUp,
+        /// The change log is being written to the backup store.
+        Recording,
+        /// The data was restored or recovered.
+        Restored,
+        /// Authentication and users match the spec.
+        AuthReady,
+        /// A problem is predicted.
+        AtRisk,
+        /// The cluster is hibernating.
+        Asleep,
+        /// The migration is finished.
+        Joined,
+    }
+}
+
+named_enum! {
+    /// The reason of a cluster condition.
+    #[non_exhaustive]
+    #[allow(missing_docs, reason = "the manual describes each reason with its condition")]
+    pub enum Reason {
+        // Several conditions
+        Abandoned, Asleep, AsExpected, ClocksDiffer, Disabled, NotObserved, RoleMissing, RolloutStopped,
+        Waiting,
+        // Ready and Progressing
+        AllMembersReady, MembersNotReady, Settled,
+        // Available and QuorumLost
+        Forming, MajorityDataLost, MajorityDown, NoLeader, QuorumServes,
+        // Degraded
+        AddedByHand, AlarmActive, DataDiverged, HostsUnhealthy, MembersUnhealthy, TooFewVoters,
+        // SpecApplied
+        Applied, CertificatesNotReady, NotApplied, Replacing, RollingOut, VolumesLeft,
+        // CertificatesReady
+        AuthorityLost, Expired, NotUsable, NotYetValid, Rotating, ServersOnly, Untrusted,
+        // Paused
+        NotPaused, SpecPaused,
+        // BackedUp, Recording and Restored
+        BackupFailed, NotRecorded, Recorded, Restored, Starting, Verified,
+        // AuthReady
+        Changing, Enabled, EndingWatches, NameTaken, NotRead,
+        // AtRisk
+        AuthorityEnds, DefragmentFailed, FillingUp, SlowDisk,
+        // Joined
+        Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
+        ;
+        /// The operation that is in progress.
+        Operation(OperationKind),
+    }
+}
+
+named_enum! {
+    /// The role of a member in etcd.
+    pub enum Role {
+        /// The voter that leads the cluster.
+        Leader = "leader",
+        /// A voter other than the leader.
+        Voter = "voter",
+        /// A member that receives the log but does not vote.
+        Learner = "learner",
+        /// A member that has never started.
+        Unstarted = "unstarted",
+    }
+}
+
+impl ClusterStatus {
+    /// Returns the condition of type `kind`.
+    pub fn get(&self, kind: ConditionType) -> Option<&Condition> {
+        self.condition(kind.name())
+    }
+
+    /// Returns whether the condition of type `kind` is `True`.
+    pub fn holds(&self, kind: ConditionType) -> bool {
+        self.is(kind.name())
+    }
+
+    /// Returns the reason of the condition of type `kind`.
+    pub fn reason(&self, kind: ConditionType) -> Option<Reason> {
+        self.get(kind)?.reason()
+    }
+}
+
+impl Condition {
+    /// Returns the type, if it is a known type of cluster condition.
+    pub fn kind(&self) -> Option<ConditionType> {
+        ConditionType::from_name(&self.kind)
+    }
+
+    /// Returns the reason, if it is a known reason of a cluster condition.
+    pub fn reason(&self) -> Option<Reason> {
+        Reason::from_name(&self.reason)
+    }
+
+    /// Returns the status, or `None` if it is `Unknown`.
+    pub fn status(&self) -> Option<bool> {
+        match self.status.as_str() {
+            "True" => Some(true),
+            "False" => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the status is `True`.
+    pub fn is_true(&self) -> bool {
+        self.status() == Some(true)
+    }
+
+    /// Returns whether the status is `False`.
+    pub fn is_false(&self) -> bool {
+        self.status() == Some(false)
+    }
+}
+
+impl MemberStatus {
+    /// Returns the role, if it is known.
+    pub fn role(&self) -> Option<Role> {
+        Role::from_name(&self.role)
+    }
+}
+
+impl OperationStatus {
+    /// Returns the kind of operation, if it is known.
+    pub fn kind(&self) -> Option<OperationKind> {
+        OperationKind::from_name(&self.kind)
+    }
+}
