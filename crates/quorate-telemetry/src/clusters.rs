@@ -20,7 +20,7 @@ use prometheus_client::{
 use quorate_plan::{
     Desired, Side,
     maintenance::quota,
-    status::{ASLEEP, CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
+    status::{CertificatesStatus, ClusterStatus, Condition, ConditionType, MemberStatus, SideStatus},
 };
 
 /// All managed clusters.
@@ -54,7 +54,7 @@ struct Facts {
 impl Facts {
     /// Returns the status unless the cluster is asleep, which alerts would mistake for an outage.
     fn awake(&self) -> Option<&ClusterStatus> {
-        Some(&self.status).filter(|status| !status.is(ASLEEP))
+        Some(&self.status).filter(|status| !status.holds(ConditionType::Asleep))
     }
 }
 
@@ -124,13 +124,15 @@ impl Collector for Clusters {
         page.leader_changes()?;
         page.gauge("cluster_condition", "1 if the cluster's condition is True, otherwise 0", |facts| {
             let of = |condition: &Condition| {
-                (Some(("condition", condition.kind.clone())), Some(i64::from(condition.status == "True")))
+                (Some(("condition", condition.kind.clone())), Some(i64::from(condition.is_true())))
             };
             facts
                 .status
                 .conditions
                 .iter()
-                .filter(|condition| facts.awake().is_some() || condition.kind == ASLEEP)
+                .filter(|condition| {
+                    facts.awake().is_some() || condition.kind() == Some(ConditionType::Asleep)
+                })
                 .map(of)
                 .collect()
         })?;

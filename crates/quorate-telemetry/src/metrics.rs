@@ -15,7 +15,10 @@ use prometheus_client::{
     registry::Registry,
 };
 use quorate_etcd::{Call, Observer};
-use quorate_plan::{Desired, status::ClusterStatus};
+use quorate_plan::{
+    Desired,
+    status::{ClusterStatus, Role},
+};
 
 use super::{
     clusters::{Cluster, Clusters},
@@ -149,14 +152,14 @@ impl Metrics {
     pub fn pass(&self, took: Duration, desired: &Desired, status: &ClusterStatus) {
         self.counted.passes.observe(took.as_secs_f64());
         let mut seen = self.seen.lock();
-        for state in ["leader", "voter", "learner", "unstarted"] {
-            let count = status.members.iter().filter(|member| member.role == state).count();
-            self.set_members(&mut seen, state, count);
+        for role in [Role::Leader, Role::Voter, Role::Learner, Role::Unstarted] {
+            let count = status.members.iter().filter(|member| member.role() == Some(role)).count();
+            self.set_members(&mut seen, role.name(), count);
         }
         let ready = status.members.iter().filter(|member| member.ready).count();
         self.set_members(&mut seen, "ready", ready);
         for condition in &status.conditions {
-            let now = i64::from(condition.status == "True");
+            let now = i64::from(condition.is_true());
             let before = seen.conditions.insert(condition.kind.clone(), now).unwrap_or_default();
             self.condition(&condition.kind).inc_by(now - before);
         }

@@ -11,29 +11,29 @@ use quorate_plan::{
     Decision, OperationKind, Step,
     auth::AuthChange,
     status::{
-        ASLEEP, AT_RISK, AUTH_READY, ClusterStatus, Condition,
-        backups::{BACKED_UP, RECORDING, RESTORED},
+        ClusterStatus, Condition,
+        ConditionType::{
+            self, Asleep, AtRisk, AuthReady, Available, BackedUp, CertificatesReady, Degraded, Paused,
+            QuorumLost, Ready, Recording, Restored, SpecApplied,
+        },
+        Reason,
     },
 };
 
-/// The reason of `Degraded` when members are down or have not started yet.
-const MEMBERS_UNHEALTHY: &str = "MembersUnhealthy";
-/// The reason of conditions when the cluster could not be observed.
-const NOT_OBSERVED: &str = "NotObserved";
 /// The conditions whose changes produce Events.
-const CONDITIONS: [&str; 12] = [
-    "QuorumLost",
-    "Available",
-    "Degraded",
-    "CertificatesReady",
-    "SpecApplied",
-    "Paused",
-    BACKED_UP,
-    RECORDING,
-    RESTORED,
-    ASLEEP,
-    AT_RISK,
-    AUTH_READY,
+const CONDITIONS: [ConditionType; 12] = [
+    QuorumLost,
+    Available,
+    Degraded,
+    CertificatesReady,
+    SpecApplied,
+    Paused,
+    BackedUp,
+    Recording,
+    Restored,
+    Asleep,
+    AtRisk,
+    AuthReady,
 ];
 
 /// The `type` of an Event.
@@ -100,12 +100,12 @@ impl Told {
         let mut events: Vec<_> = self.act(decision, outcomes).into_iter().collect();
         events.extend(self.failure(outcomes));
         for kind in CONDITIONS {
-            let before = previous.and_then(|status| status.condition(kind));
-            let reported = status.condition(kind).and_then(|now| self.condition(before, now, decision));
+            let before = previous.and_then(|status| status.get(kind));
+            let reported = status.get(kind).and_then(|now| self.condition(before, now, decision));
             // Quorum loss changes three conditions but is reported once.
             events.extend(reported.filter(|one| events.iter().all(|other| other.reason != one.reason)));
         }
-        if status.is("Ready") {
+        if status.holds(Ready) {
             self.settled = true;
             events.extend(self.crowded_node(status));
         }
@@ -116,10 +116,10 @@ impl Told {
     fn remember(&mut self, previous: Option<&ClusterStatus>) {
         let Some(status) = previous else { return };
         let forming =
-            status.operation.as_ref().is_some_and(|one| one.kind == OperationKind::Bootstrap.name());
+            status.operation.as_ref().is_some_and(|one| one.kind() == Some(OperationKind::Bootstrap));
         self.settled = status.cluster_id.is_some();
         self.begun = forming || self.settled;
-        self.degraded = self.settled && status.is("Degraded");
+        self.degraded = self.settled && status.holds(Degraded);
     }
 
     fn act(&mut self, decision: &Decision, outcomes: &[Outcome]) -> Option<EventDraft> {
@@ -206,31 +206,31 @@ impl Told {
         if before.is_some_and(|old| old.status == now.status && old.reason == now.reason) {
             return None;
         }
-        let was = |status| before.is_some_and(|old| old.status == status);
-        let was_unobserved = before.is_some_and(|old| old.reason == NOT_OBSERVED);
+        let was = |status| before.is_some_and(|old| old.status() == Some(status));
+        let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
         let restarting = decision.operation().is_some_and(|one| one.kind == OperationKind::Restart);
-        let kind = match (&*now.kind, &*now.status) {
-            (ASLEEP, _) => Kind::Normal,
-            _ if now.reason == ASLEEP => return None,
-            (AUTH_READY, "False") if now.reason == "NameTaken" => Kind::Warning,
-            ("QuorumLost" | AT_RISK, "True") => Kind::Warning,
-            ("QuorumLost", "False") if was("True") => Kind::Normal,
-            ("Available", "True") if !was_unobserved => Kind::Normal,
-            ("Available", "False") if self.settled => Kind::Warning,
-            ("Degraded", "True") => {
-                if now.reason == MEMBERS_UNHEALTHY && (restarting || !self.settled) {
+        let kind = match (now.kind()?, now.status()) {
+            (Asleep, _) => Kind::Normal,
+            _ if now.reason() == Some(Reason::Asleep) => return None,
+            (AuthReady, Some(false)) if now.reason() == Some(Reason::NameTaken) => Kind::Warning,
+            (QuorumLost | AtRisk, Some(true)) => Kind::Warning,
+            (QuorumLost, Some(false)) if was(true) => Kind::Normal,
+            (Available, Some(true)) if !was_unobserved => Kind::Normal,
+            (Available, Some(false)) if self.settled => Kind::Warning,
+            (Degraded, Some(true)) => {
+                if now.reason() == Some(Reason::MembersUnhealthy) && (restarting || !self.settled) {
                     return None;
                 }
                 self.degraded = true;
                 Kind::Warning
             }
-            ("Degraded", "False") if std::mem::take(&mut self.degraded) => Kind::Normal,
-            ("CertificatesReady" | "SpecApplied" | BACKED_UP | RECORDING, "False") => Kind::Warning,
-            ("CertificatesReady" | "SpecApplied" | BACKED_UP | RECORDING, "True") if was("False") => {
+            (Degraded, Some(false)) if std::mem::take(&mut self.degraded) => Kind::Normal,
+            (CertificatesReady | SpecApplied | BackedUp | Recording, Some(false)) => Kind::Warning,
+            (CertificatesReady | SpecApplied | BackedUp | Recording, Some(true)) if was(false) => {
                 Kind::Normal
             }
-            ("Paused" | RESTORED, "True") => Kind::Normal,
-            ("Paused", "False") if was("True") => Kind::Normal,
+            (Paused | Restored, Some(true)) => Kind::Normal,
+            (Paused, Some(false)) if was(true) => Kind::Normal,
             _ => return None,
         };
         let (reason, note, action) = (now.reason.clone(), now.message.clone(), now.kind.clone());

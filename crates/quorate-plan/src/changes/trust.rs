@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     certificates::Source,
+    status::Reason,
     transport::{AuthorityId, Listen, Side},
     world::{Incarnation, World},
 };
@@ -11,7 +12,7 @@ use crate::{
 /// A problem that prevents members from switching to the desired peer or client certificates.
 pub struct Obstacle {
     /// The condition reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// The problem and how to fix it.
     pub message: String,
     /// Whether the problem resolves without intervention.
@@ -30,18 +31,18 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
         return None;
     }
     if let Some(problem) = &certificates.problem {
-        return stands("NotUsable", format!("{side} certificates: {problem}"));
+        return stands(Reason::NotUsable, format!("{side} certificates: {problem}"));
     }
     if certificates.authorities.is_empty() {
         let known = trust(world, side);
         return match source {
             Source::Managed if known.is_empty() => Some(Obstacle {
-                reason: "Waiting",
+                reason: Reason::Waiting,
                 message: format!("waiting for the {side} CA to be created"),
                 passes: true,
             }),
             Source::Managed => stands(
-                "AuthorityLost",
+                Reason::AuthorityLost,
                 format!(
                     "the {side} CA is missing, and members still trust {}; restore the CA from a copy, or \
                      create a new CA: set spec.tls.{side}.mode to Disabled, wait until no member uses {side} \
@@ -49,10 +50,10 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
                     names(&known)
                 ),
             ),
-            _ => stands("NotUsable", format!("{side} certificates: no trusted CA is configured")),
+            _ => stands(Reason::NotUsable, format!("{side} certificates: no trusted CA is configured")),
         };
     }
-    untrusted(world, side).and_then(|message| stands("Untrusted", message))
+    untrusted(world, side).and_then(|message| stands(Reason::Untrusted, message))
 }
 
 /// Describes a certificate in use that is not trusted everywhere. Established peer connections keep working,

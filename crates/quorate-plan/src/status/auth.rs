@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 
-use super::{AUTH_READY, fact::Fact};
+use super::{ConditionType::AuthReady, Reason, fact::Fact};
 use crate::{World, auth::UserState, rules::auth};
 
 pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
@@ -12,13 +12,13 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     if desired.auth.is_none() && users().next().is_none() {
         return None;
     }
-    let fact = |holds, reason, message: &str| Some(Fact::new(AUTH_READY, holds, reason, message));
+    let fact = |holds, reason, message: &str| Some(Fact::new(AuthReady, holds, reason, message));
     let Some(store) = world.auth.as_deref().filter(|_| desired.users.is_some()) else {
         return match &world.missing_role {
-            Some(missing) => fact(false, "RoleMissing", &missing.to_string()),
+            Some(missing) => fact(false, Reason::RoleMissing, &missing.to_string()),
             None if desired.knows_clients() || desired.needs_password() => Some(Fact::unknown(
-                AUTH_READY,
-                "NotRead",
+                AuthReady,
+                Reason::NotRead,
                 "the etcd users or the EtcdUsers have not been read yet",
             )),
 
@@ -28,25 +28,25 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let taken = users().filter(|(user, wanted)| store.state(user, wanted) == UserState::Taken);
     let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
     if !auth::changes(world, now).is_empty() {
-        fact(false, "Changing", "updating etcd users and roles")
+        fact(false, Reason::Changing, "updating etcd users and roles")
     } else if store.revocations().next().is_some() {
         fact(
             false,
-            "EndingWatches",
+            Reason::EndingWatches,
             "a user lost access and may keep open watches until every member has restarted",
         )
     } else if !taken.is_empty() {
         fact(
             false,
-            "NameTaken",
+            Reason::NameTaken,
             &format!(
                 "these users already exist in etcd and are not managed by Quorate: {}",
                 taken.join(", ")
             ),
         )
     } else if store.enabled {
-        fact(true, "Enabled", "authentication is enabled, and all users exist")
+        fact(true, Reason::Enabled, "authentication is enabled, and all users exist")
     } else {
-        fact(true, "Disabled", "authentication is disabled, so every client has full access")
+        fact(true, Reason::Disabled, "authentication is disabled, so every client has full access")
     }
 }

@@ -2,18 +2,18 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, amount, fact::Fact};
+use super::{ClusterStatus, ConditionType, Reason, amount, fact::Fact};
 use crate::{
     World,
     backups::{Backups, Recording},
 };
 
 /// The condition for whether the last backup succeeded.
-pub const BACKED_UP: &str = "BackedUp";
+pub const BACKED_UP: &str = ConditionType::BackedUp.name();
 /// The condition for whether the change log is being written to the backup store.
-pub const RECORDING: &str = "Recording";
+pub const RECORDING: &str = ConditionType::Recording.name();
 /// The condition that describes the source and the contents of restored data.
-pub const RESTORED: &str = "Restored";
+pub const RESTORED: &str = ConditionType::Restored.name();
 
 /// Adds the backup conditions to `status`. Values that were not observed are copied from `previous`.
 pub(super) fn add(
@@ -24,7 +24,7 @@ pub(super) fn add(
 ) {
     let generation = status.observed_generation;
     let new = |fact: Fact| fact.into_condition(generation, previous, now);
-    let shown = |kind| previous?.condition(kind).cloned();
+    let shown = |kind| previous?.get(kind).cloned();
     match &world.backups {
         Some(backups) => {
             status.backup.clone_from(&backups.newest);
@@ -33,17 +33,22 @@ pub(super) fn add(
         }
         None => {
             status.backup = previous.and_then(|previous| previous.backup.clone());
-            status.conditions.extend([BACKED_UP, RECORDING].into_iter().filter_map(shown));
+            status
+                .conditions
+                .extend([ConditionType::BackedUp, ConditionType::Recording].into_iter().filter_map(shown));
         }
     }
     let same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
-    let restored = world.restored.as_ref().map(|what| new(Fact::new(RESTORED, true, RESTORED, what)));
-    status.conditions.extend(restored.or_else(|| shown(RESTORED).filter(|_| same_data)));
+    let restored = world
+        .restored
+        .as_ref()
+        .map(|what| new(Fact::new(ConditionType::Restored, true, Reason::Restored, what)));
+    status.conditions.extend(restored.or_else(|| shown(ConditionType::Restored).filter(|_| same_data)));
 }
 
 fn backed_up(backups: &Backups) -> Option<Fact> {
     if let Some(why) = &backups.failure {
-        return Some(Fact::new(BACKED_UP, false, "BackupFailed", why));
+        return Some(Fact::new(ConditionType::BackedUp, false, Reason::BackupFailed, why));
     }
     let newest = backups.newest.as_ref()?;
     let message = format!(
@@ -52,15 +57,20 @@ fn backed_up(backups: &Backups) -> Option<Fact> {
         newest.revision,
         amount(newest.bytes)
     );
-    Some(Fact::new(BACKED_UP, true, "Verified", message))
+    Some(Fact::new(ConditionType::BackedUp, true, Reason::Verified, message))
 }
 
 fn recording(recording: &Recording) -> Fact {
     match recording {
-        Recording::Starts => Fact::unknown(RECORDING, "Starting", "the change log recorder is starting"),
-        Recording::Works => {
-            Fact::new(RECORDING, true, "Recorded", "changes are being written to the backup store")
+        Recording::Starts => {
+            Fact::unknown(ConditionType::Recording, Reason::Starting, "the change log recorder is starting")
         }
-        Recording::Fails(why) => Fact::new(RECORDING, false, "NotRecorded", why),
+        Recording::Works => Fact::new(
+            ConditionType::Recording,
+            true,
+            Reason::Recorded,
+            "changes are being written to the backup store",
+        ),
+        Recording::Fails(why) => Fact::new(ConditionType::Recording, false, Reason::NotRecorded, why),
     }
 }

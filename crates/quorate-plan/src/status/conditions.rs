@@ -4,9 +4,17 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{ASLEEP, ClusterStatus, auth, fact::Fact, format_time, join, maintenance, trouble};
+use super::{
+    ClusterStatus,
+    ConditionType::{
+        Asleep, Available, CertificatesReady, Degraded, Paused, Progressing, QuorumLost, Ready, SpecApplied,
+    },
+    Reason, auth,
+    fact::Fact,
+    format_time, join, maintenance, trouble,
+};
 use crate::{
-    Decision, Incarnation, Membership, Process, Side, World,
+    Decision, Incarnation, Membership, OperationKind, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{
         recipe, roll, storage_replacement,
@@ -30,8 +38,6 @@ use crate::{
 const NEW: Duration = Duration::from_secs(10);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
-/// The condition reason for members that have different data.
-pub(super) const DIVERGED: &str = "DataDiverged";
 
 pub(super) fn all(
     view: &View<'_>,
@@ -44,12 +50,12 @@ pub(super) fn all(
         let fact = |kind| {
             Fact::new(
                 kind,
-                kind == ASLEEP,
-                ASLEEP,
+                kind == Asleep,
+                Reason::Asleep,
                 "spec.asleep is true: all members are stopped and keep their data",
             )
         };
-        let asleep = ["Ready", "Available", "Progressing", "Degraded", "QuorumLost", ASLEEP].map(fact);
+        let asleep = [Ready, Available, Progressing, Degraded, QuorumLost, Asleep].map(fact);
         return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
     }
     if view.world.is_abandoned() {
@@ -57,11 +63,11 @@ pub(super) fn all(
             Fact::new(
                 kind,
                 false,
-                "Abandoned",
+                Reason::Abandoned,
                 "the migration was abandoned, and the source members continue on their own",
             )
         };
-        return ["Ready", "Available", "Progressing", "Degraded", "QuorumLost"]
+        return [Ready, Available, Progressing, Degraded, QuorumLost]
             .map(fact)
             .into_iter()
             .chain(join::joined(view))
@@ -95,15 +101,15 @@ pub(super) fn blind(why: &str) -> Vec<Fact> {
     let fact = |kind, status| Fact {
         kind,
         status,
-        reason: "NotObserved",
+        reason: Reason::NotObserved,
         message: format!("cannot reconcile the cluster: {why}"),
     };
     vec![
-        fact("Ready", "False"),
-        fact("Available", "Unknown"),
-        fact("Progressing", "False"),
-        fact("Degraded", "True"),
-        fact("QuorumLost", "Unknown"),
+        fact(Ready, Some(false)),
+        fact(Available, None),
+        fact(Progressing, Some(false)),
+        fact(Degraded, Some(true)),
+        fact(QuorumLost, None),
     ]
 }
 
@@ -117,71 +123,76 @@ fn ready(
     let members = format!("{} of {wanted} members are ready", status.ready_members);
     let counted = status.members.len() - view.unmanaged().count() + view.old().count();
     let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
-    if available.status == "False" {
-        return Fact::new("Ready", false, available.reason, available.message.clone());
+    if available.status == Some(false) {
+        return Fact::new(Ready, false, available.reason, available.message.clone());
     }
-    if applied.status == "False" {
-        return Fact::new("Ready", false, applied.reason, applied.message.clone());
+    if applied.status == Some(false) {
+        return Fact::new(Ready, false, applied.reason, applied.message.clone());
     }
-    if degraded.reason == DIVERGED {
-        return Fact::new("Ready", false, DIVERGED, degraded.message.clone());
+    if degraded.reason == Reason::DataDiverged {
+        return Fact::new(Ready, false, Reason::DataDiverged, degraded.message.clone());
     }
     match decision.operation() {
-        Some(operation) => Fact::new("Ready", false, operation.kind.name(), decision.reason()),
+        Some(operation) => Fact::new(Ready, false, Reason::Operation(operation.kind), decision.reason()),
         None if complete
             && view.world.desired.auth == Some(true)
             && !view.world.auth.as_ref().is_some_and(|store| store.enabled) =>
         {
-            Fact::new("Ready", false, "Auth", "etcd authentication is not confirmed to be enabled")
+            Fact::new(
+                Ready,
+                false,
+                Reason::Operation(OperationKind::Auth),
+                "etcd authentication is not confirmed to be enabled",
+            )
         }
-        None if complete => Fact::new("Ready", true, "AllMembersReady", members),
-        None => Fact::new("Ready", false, "MembersNotReady", members),
+        None if complete => Fact::new(Ready, true, Reason::AllMembersReady, members),
+        None => Fact::new(Ready, false, Reason::MembersNotReady, members),
     }
 }
 
 fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
     if view.world.record.cluster_id.is_none() {
-        return Fact::new("Available", false, "Forming", "the cluster has not formed yet");
+        return Fact::new(Available, false, Reason::Forming, "the cluster has not formed yet");
     }
     let healthy = view.voters.iter().filter(|seat| seat.serving(view.world)).count();
     if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
         return Fact::new(
-            "Available",
+            Available,
             false,
-            "AlarmActive",
+            Reason::AlarmActive,
             "the CORRUPT alarm is raised, so etcd rejects all writes",
         );
     }
     if confirmed && healthy >= quorum(view.voters.len()) {
         let message = format!("{healthy} of {} voters are serving linearizable reads", view.voters.len());
-        return Fact::new("Available", true, "QuorumServes", message);
+        return Fact::new(Available, true, Reason::QuorumServes, message);
     }
     match lost.status {
-        "True" => Fact::new("Available", false, lost.reason, lost.message.clone()),
-        _ => Fact::new("Available", false, "NoLeader", lost.message.clone()),
+        Some(true) => Fact::new(Available, false, lost.reason, lost.message.clone()),
+        _ => Fact::new(Available, false, Reason::NoLeader, lost.message.clone()),
     }
 }
 
 fn progressing(view: &View<'_>, decision: &Decision) -> Fact {
     if let Some(why) = rollout::stopped(view) {
         let log = rollout::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
-        return Fact::new("Progressing", false, "RolloutStopped", why + &log);
+        return Fact::new(Progressing, false, Reason::RolloutStopped, why + &log);
     }
     match decision.operation() {
-        Some(operation) => Fact::new("Progressing", true, operation.kind.name(), decision.reason()),
+        Some(operation) => Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason()),
         None => match decision {
-            Decision::Settled => Fact::new("Progressing", false, "Settled", decision.reason()),
-            _ => Fact::new("Progressing", false, "Waiting", decision.reason()),
+            Decision::Settled => Fact::new(Progressing, false, Reason::Settled, decision.reason()),
+            _ => Fact::new(Progressing, false, Reason::Waiting, decision.reason()),
         },
     }
 }
 
 fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -> Fact {
     if let Some(Outcome::Differ(hashes)) = view.world.divergence.as_ref().map(|last| &last.outcome) {
-        return Fact::new("Degraded", true, DIVERGED, divergence::describe(hashes));
+        return Fact::new(Degraded, true, Reason::DataDiverged, divergence::describe(hashes));
     }
-    if lost.status == "True" {
-        return Fact::new("Degraded", true, lost.reason, lost.message.clone());
+    if lost.status == Some(true) {
+        return Fact::new(Degraded, true, lost.reason, lost.message.clone());
     }
     let raised: Vec<_> = alarms(view).map(|(alarm, member)| format!("{alarm} on {}", member.name)).collect();
     if !raised.is_empty() {
@@ -191,7 +202,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
                         `etcdctl alarm disarm`";
         }
         message.extend(maintenance::remedy(view.world, decision).map(|advice| format!("; {advice}")));
-        return Fact::new("Degraded", true, "AlarmActive", message);
+        return Fact::new(Degraded, true, Reason::AlarmActive, message);
     }
     let formed = view.world.record.cluster_id.is_some();
     // If a member list is available, unlisted members are being added or removed and do not count as
@@ -205,12 +216,12 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     let hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
-            Fact::new("Degraded", true, "HostsUnhealthy", [hosts, troubles].concat().join("; "))
+            Fact::new(Degraded, true, Reason::HostsUnhealthy, [hosts, troubles].concat().join("; "))
         }
-        _ if !troubles.is_empty() => Fact::new("Degraded", true, "MembersUnhealthy", troubles.join("; ")),
-        Some(missing) => Fact::new("Degraded", true, "RoleMissing", missing.to_string()),
-        None if !unmanaged.is_empty() => Fact::new("Degraded", true, "AddedByHand", unmanaged.join("; ")),
-        None => Fact::new("Degraded", false, "AsExpected", "no member is unhealthy"),
+        _ if !troubles.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, troubles.join("; ")),
+        Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
+        None if !unmanaged.is_empty() => Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; ")),
+        None => Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy"),
     }
 }
 
@@ -251,7 +262,7 @@ fn is_new(member: &Incarnation, now: Timestamp) -> bool {
 fn spec_applied(view: &View<'_>) -> Fact {
     let world = view.world;
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt && world.record.cluster_id.is_none() {
-        return Fact::new("SpecApplied", false, "VolumesLeft", adopt::refusal(world));
+        return Fact::new(SpecApplied, false, Reason::VolumesLeft, adopt::refusal(world));
     }
     let places = storage_replacement::pending(world);
     let left = places.clone().filter(|_| !world.desired.replaces_misplaced);
@@ -262,34 +273,34 @@ fn spec_applied(view: &View<'_>) -> Fact {
         .chain(world.desired.not_applied.iter().cloned())
         .collect();
     if !not_applied.is_empty() {
-        return Fact::new("SpecApplied", false, "NotApplied", not_applied.join("; "));
+        return Fact::new(SpecApplied, false, Reason::NotApplied, not_applied.join("; "));
     }
     let hindered = obstacles(world).find(|obstacle| !obstacle.passes);
     if let Some(obstacle) = hindered {
-        return Fact::new("SpecApplied", false, "CertificatesNotReady", obstacle.message);
+        return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
     }
     if let Some(why) = rollout::stopped(view) {
-        return Fact::new("SpecApplied", false, "RolloutStopped", why);
+        return Fact::new(SpecApplied, false, Reason::RolloutStopped, why);
     }
     let differing =
         |member: &Incarnation| Some(format!("{} ({})", member.name, recipe::difference(world, member)?));
     let differing: Vec<_> = world.incarnations.iter().filter_map(differing).collect();
     if !differing.is_empty() {
         let message = format!("{}; still to be updated: {}", roll::progress(view), differing.join(", "));
-        return Fact::new("SpecApplied", false, "RollingOut", message);
+        return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
     if let Some(message) = peer_urls::unfinished(world) {
-        return Fact::new("SpecApplied", false, "RollingOut", message);
+        return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
     if let Some(message) = places {
-        return Fact::new("SpecApplied", false, "Replacing", message);
+        return Fact::new(SpecApplied, false, Reason::Replacing, message);
     }
     // The CLI detects warnings by the semicolon, so the message must not contain one otherwise.
     let warnings = world.desired.warnings.iter().map(|warning| format!("; {warning}"));
     Fact::new(
-        "SpecApplied",
+        SpecApplied,
         true,
-        "Applied",
+        Reason::Applied,
         format!("the spec is fully applied{}", warnings.collect::<String>()),
     )
 }
@@ -315,14 +326,14 @@ fn obstacles(world: &World) -> impl Iterator<Item = Obstacle> {
 /// is not a failure, and shows only in the reason and the message.
 fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
-    let fact = |status, reason, message| Fact { kind: "CertificatesReady", status, reason, message };
+    let fact = |status, reason, message| Fact { kind: CertificatesReady, status, reason, message };
     let wanted = || Side::ALL.into_iter().filter(|side| *world.desired.tls.get(*side) != Source::None);
     if wanted().next().is_none() {
-        return fact("True", "Disabled", "peer TLS and client TLS are disabled".into());
+        return fact(Some(true), Reason::Disabled, "peer TLS and client TLS are disabled".into());
     }
     let (passing, standing): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
     // The first problem determines the reason, and the message covers both peer and client TLS.
-    for (status, obstacles) in [("False", standing), ("Unknown", passing)] {
+    for (status, obstacles) in [(Some(false), standing), (None, passing)] {
         if let Some(first) = obstacles.first() {
             let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
             return fact(status, first.reason, messages.join("; "));
@@ -333,7 +344,7 @@ fn certificates(view: &View<'_>) -> Fact {
     if let Some((side, leaf)) = leaves().find(|(_, leaf)| leaf.until <= view.now) {
         let message =
             format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
-        return fact("False", "Expired", message);
+        return fact(Some(false), Reason::Expired, message);
     }
     let authorities = || {
         wanted().flat_map(|side| world.certificates.get(side).authorities.iter().map(move |ca| (side, ca)))
@@ -347,7 +358,7 @@ fn certificates(view: &View<'_>) -> Fact {
     });
     if let Some((what, valid)) = early {
         let message = format!("{what} is not valid before {}; check the clocks", format_time(valid));
-        return fact("False", "NotYetValid", message);
+        return fact(Some(false), Reason::NotYetValid, message);
     }
     if let Some((member, ahead)) =
         view.world.incarnations.iter().find_map(|member| Some((member, wrong_clock(member)?)))
@@ -361,10 +372,10 @@ fn certificates(view: &View<'_>) -> Fact {
             if ahead.is_positive() { "ahead of" } else { "behind" },
             BACKDATED.as_secs() / 3600,
         );
-        return fact("False", "ClocksDiffer", message);
+        return fact(Some(false), Reason::ClocksDiffer, message);
     }
     if let Some(why) = wanted().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
-        return fact("False", "ServersOnly", why);
+        return fact(Some(false), Reason::ServersOnly, why);
     }
     let rotations: Vec<_> = wanted().filter_map(|side| authorities::rotation(view, side)).collect();
     if !rotations.is_empty() {
@@ -372,7 +383,7 @@ fn certificates(view: &View<'_>) -> Fact {
             .into_iter()
             .map(|rotation| format!("{}: {}", rotation.step, rotation.message))
             .collect();
-        return fact("True", "Rotating", parts.join("; "));
+        return fact(Some(true), Reason::Rotating, parts.join("; "));
     }
     let until = |side: Side| {
         Some(format!(
@@ -382,7 +393,7 @@ fn certificates(view: &View<'_>) -> Fact {
     };
     let parts: Vec<_> = wanted().filter_map(until).collect();
     let message = if parts.is_empty() { "no certificate is in use yet".into() } else { parts.join(", ") };
-    fact("True", "AsExpected", message)
+    fact(Some(true), Reason::AsExpected, message)
 }
 
 /// Returns how far a member's clock is ahead (negative if behind), if the skew exceeds [`CLOCKS_DIFFER`].
@@ -393,29 +404,29 @@ fn wrong_clock(member: &Incarnation) -> Option<SignedDuration> {
 fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
     let world = view.world;
     if world.record.cluster_id.is_none() {
-        return Fact::new("QuorumLost", false, "Forming", "the cluster has not formed yet");
+        return Fact::new(QuorumLost, false, Reason::Forming, "the cluster has not formed yet");
     }
     if confirmed {
         return match outage::majority_data_lost(view) {
-            Some(message) => Fact::new("QuorumLost", true, "MajorityDataLost", message),
-            None => Fact::new("QuorumLost", false, "QuorumServes", "a quorum confirms the member list"),
+            Some(message) => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
+            None => Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list"),
         };
     }
     let Membership::Unknown { why, hearsay } = &world.membership else {
-        return Fact::new("QuorumLost", false, "QuorumServes", "a quorum confirms the member list");
+        return Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list");
     };
     let message = outage::explain(world, why, hearsay);
     match outage::kind(&outage::voters(world, hearsay)) {
-        _ if world.record.open_join().is_some() => Fact::unknown("QuorumLost", "NoLeader", message),
-        Outage::DataLost => Fact::new("QuorumLost", true, "MajorityDataLost", message),
-        Outage::Down => Fact::new("QuorumLost", true, "MajorityDown", message),
-        Outage::NoLeader => Fact::unknown("QuorumLost", "NoLeader", message),
+        _ if world.record.open_join().is_some() => Fact::unknown(QuorumLost, Reason::NoLeader, message),
+        Outage::DataLost => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
+        Outage::Down => Fact::new(QuorumLost, true, Reason::MajorityDown, message),
+        Outage::NoLeader => Fact::unknown(QuorumLost, Reason::NoLeader, message),
     }
 }
 
 fn paused(view: &View<'_>) -> Fact {
     match view.world.desired.paused {
-        true => Fact::new("Paused", true, "SpecPaused", "no changes are made while spec.paused is true"),
-        false => Fact::new("Paused", false, "NotPaused", "the cluster is being reconciled"),
+        true => Fact::new(Paused, true, Reason::SpecPaused, "no changes are made while spec.paused is true"),
+        false => Fact::new(Paused, false, Reason::NotPaused, "the cluster is being reconciled"),
     }
 }

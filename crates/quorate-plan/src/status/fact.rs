@@ -2,29 +2,24 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, Condition, format_time};
+use super::{ClusterStatus, Condition, ConditionType, Reason, format_time};
 
 /// A condition without its transition time and generation.
 pub(super) struct Fact {
-    pub kind: &'static str,
-    pub status: &'static str,
-    pub reason: &'static str,
+    pub kind: ConditionType,
+    /// `None` stands for `Unknown`.
+    pub status: Option<bool>,
+    pub reason: Reason,
     pub message: String,
 }
 
 impl Fact {
-    pub(super) fn new(
-        kind: &'static str,
-        holds: bool,
-        reason: &'static str,
-        message: impl Into<String>,
-    ) -> Self {
-        let status = if holds { "True" } else { "False" };
-        Self { kind, status, reason, message: message.into() }
+    pub(super) fn new(kind: ConditionType, holds: bool, reason: Reason, message: impl Into<String>) -> Self {
+        Self { kind, status: Some(holds), reason, message: message.into() }
     }
 
-    pub(super) fn unknown(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { kind, status: "Unknown", reason, message: message.into() }
+    pub(super) fn unknown(kind: ConditionType, reason: Reason, message: impl Into<String>) -> Self {
+        Self { kind, status: None, reason, message: message.into() }
     }
 
     /// Converts this into a condition. The transition time is kept from `previous` unless the status changed.
@@ -35,11 +30,16 @@ impl Fact {
         now: Timestamp,
     ) -> Condition {
         let before =
-            previous.and_then(|status| status.condition(self.kind)).filter(|old| old.status == self.status);
+            previous.and_then(|status| status.get(self.kind)).filter(|old| old.status() == self.status);
+        let status = match self.status {
+            Some(true) => "True",
+            Some(false) => "False",
+            None => "Unknown",
+        };
         Condition {
-            kind: self.kind.to_owned(),
-            status: self.status.to_owned(),
-            reason: self.reason.to_owned(),
+            kind: self.kind.name().to_owned(),
+            status: status.to_owned(),
+            reason: self.reason.name().to_owned(),
             message: self.message,
             last_transition_time: before
                 .map_or_else(|| format_time(now), |old| old.last_transition_time.clone()),

@@ -1,6 +1,6 @@
 //! The `Joined` condition, which reports the progress of a migration.
 
-use super::{JOINED, fact::Fact};
+use super::{ConditionType::Joined, Reason, fact::Fact};
 use crate::{
     join::{JoinPhase, JoinRequest},
     view::View,
@@ -11,29 +11,31 @@ pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
     let serving = view.healthy().filter(|seat| !seat.unmanaged).count();
     let (reason, message) = match (world.record.join()?.phase, world.desired.join_request) {
         (JoinPhase::Joining, None) if serving >= world.wanted() => (
-            "BothServe",
+            Reason::BothServe,
             "source members and new members are serving; move the clients and run `quorate join finish`, or \
              roll back with `quorate join abandon`",
         ),
-        (JoinPhase::Joining, None) => ("Joining", "adding the new members one at a time"),
-        (JoinPhase::Joining, Some(JoinRequest::Finish)) => ("Finishing", "adding the remaining new members"),
+        (JoinPhase::Joining, None) => (Reason::Joining, "adding the new members one at a time"),
+        (JoinPhase::Joining, Some(JoinRequest::Finish)) => {
+            (Reason::Finishing, "adding the remaining new members")
+        }
         (JoinPhase::Joining, Some(JoinRequest::Abandon)) if world.wanted() > 0 => (
-            "NoWayBack",
+            Reason::NoWayBack,
             "cannot abandon the migration because no source member is left; run `quorate join finish`",
         ),
         (JoinPhase::Joining, Some(JoinRequest::Abandon)) => {
-            ("Abandoning", "removing the new members one at a time")
+            (Reason::Abandoning, "removing the new members one at a time")
         }
         (JoinPhase::Retiring, _) => (
-            "Retiring",
+            Reason::Retiring,
             "removing the source members one at a time; the migration can no longer be abandoned",
         ),
         (JoinPhase::Finished, _) => {
-            ("Finished", "the migration is finished, and all source members are removed")
+            (Reason::Finished, "the migration is finished, and all source members are removed")
         }
         (JoinPhase::Abandoned, _) => {
-            ("Abandoned", "the migration was abandoned, and the source members continue on their own")
+            (Reason::Abandoned, "the migration was abandoned, and the source members continue on their own")
         }
     };
-    Some(Fact::new(JOINED, reason == "Finished", reason, message))
+    Some(Fact::new(Joined, reason == Reason::Finished, reason, message))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{AT_RISK, amount, fact::Fact};
+use super::{ConditionType::AtRisk, Reason, amount, fact::Fact};
 use crate::{Decision, World, elapsed, maintenance::quota};
 
 /// How far in advance a predicted problem is reported.
@@ -25,7 +25,7 @@ pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
             amount(daily),
             amount(quota)
         );
-        risks.push(("FillingUp", message));
+        risks.push((Reason::FillingUp, message));
     }
     // Only an imported client CA needs a warning. Quorate rotates its other CAs automatically.
     let imported_ca =
@@ -35,28 +35,28 @@ pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
             "the client CA imported from the source cluster expires at {until:.0}: create EtcdUsers for its \
              clients, and then run `quorate rotate-certificates`"
         );
-        risks.push(("AuthorityEnds", message));
+        risks.push((Reason::AuthorityEnds, message));
     }
     for member in &world.incarnations {
         let name = &member.name;
         if let Some((_, Some(why))) = findings.defragmented.get(name) {
-            risks.push(("DefragmentFailed", format!("failed to defragment {name}: {why}")));
+            risks.push((Reason::DefragmentFailed, format!("failed to defragment {name}: {why}")));
         }
         if findings.slow_disks.contains(name) {
             risks.push((
-                "SlowDisk",
+                Reason::SlowDisk,
                 format!("the disk of {name} is slow: more than 1% of its fsync calls take over 500 ms"),
             ));
         }
         if member.ahead.is_some_and(|ahead| ahead.abs() > DRIFT) {
             risks.push((
-                "ClocksDiffer",
+                Reason::ClocksDiffer,
                 format!("the clock of {name} differs from the operator's clock by more than {DRIFT:#}"),
             ));
         }
     }
     let (reasons, messages): (Vec<_>, Vec<_>) = risks.into_iter().unzip();
-    Some(Fact::new(AT_RISK, true, reasons.first()?, messages.join("; ")))
+    Some(Fact::new(AtRisk, true, *reasons.first()?, messages.join("; ")))
 }
 
 /// Returns advice for clearing the NOSPACE alarm, once automatic recovery can do nothing more.

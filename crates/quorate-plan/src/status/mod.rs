@@ -27,13 +27,13 @@ use super::{
 };
 
 /// The condition of a hibernating cluster.
-pub const ASLEEP: &str = "Asleep";
+pub const ASLEEP: &str = ConditionType::Asleep.name();
 /// The condition that warns of upcoming problems.
-pub const AT_RISK: &str = "AtRisk";
+pub const AT_RISK: &str = ConditionType::AtRisk.name();
 /// The condition for whether a migration is finished.
-pub const JOINED: &str = "Joined";
+pub const JOINED: &str = ConditionType::Joined.name();
 /// The condition for whether authentication and users match the spec.
-pub const AUTH_READY: &str = "AuthReady";
+pub const AUTH_READY: &str = ConditionType::AuthReady.name();
 
 /// The status of an EtcdCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -217,17 +217,17 @@ impl ClusterStatus {
 
     /// Returns whether the condition of type `kind` is `True`.
     pub fn is(&self, kind: &str) -> bool {
-        self.condition(kind).is_some_and(|condition| condition.status == "True")
+        self.condition(kind).is_some_and(Condition::is_true)
     }
 
     /// Returns the `Joined` condition if the cluster has a migration that is in progress or abandoned.
     pub fn joining(&self) -> Option<&Condition> {
-        self.condition(JOINED).filter(|condition| condition.status != "True")
+        self.get(ConditionType::Joined).filter(|condition| !condition.is_true())
     }
 
     /// Returns whether the members were found to have different data.
     pub fn data_differ(&self) -> bool {
-        self.condition("Degraded").is_some_and(|condition| condition.reason == conditions::DIVERGED)
+        self.reason(ConditionType::Degraded) == Some(Reason::DataDiverged)
     }
 }
 
@@ -269,7 +269,10 @@ pub fn describe(
         ready: format!("{ready}/{}", world.wanted() + view.old().count()),
         ready_members: count(ready),
         updated_members: count(world.incarnations.iter().filter(|member| updated(world, member)).count()),
-        leader: members.iter().find(|member| member.role == "leader").map(|member| member.name.clone()),
+        leader: members
+            .iter()
+            .find(|member| member.role() == Some(Role::Leader))
+            .map(|member| member.name.clone()),
         term: newest.map(|report| report.term.cast_signed()).filter(|term| *term > 0),
         revision: reports()
             .map(|report| report.revision)
@@ -399,10 +402,10 @@ fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> Membe
     };
     let unstarted = seat.listed.name.is_empty();
     let role = match (leads, seat.listed.learner, unstarted) {
-        (true, ..) => "leader",
-        (_, _, true) => "unstarted",
-        (_, true, _) => "learner",
-        _ => "voter",
+        (true, ..) => Role::Leader,
+        (_, _, true) => Role::Unstarted,
+        (_, true, _) => Role::Learner,
+        _ => Role::Voter,
     };
     let retires = seat.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
     let draining = seat.is_drained() || retires;
@@ -415,14 +418,14 @@ fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> Membe
             .or_else(|| draining.then(|| "its clients are being drained".into()))
             .or(closed.map(|why| format!("clients are not routed to it: {why}")))
     };
-    MemberStatus { id: Some(seat.listed.id.to_string()), role: role.to_owned(), ready, message, ..base }
+    MemberStatus { id: Some(seat.listed.id.to_string()), role: role.to_string(), ready, message, ..base }
 }
 
 fn existing(member: &Incarnation) -> MemberStatus {
     let report = member.report.as_ref();
     MemberStatus {
         name: member.name.0.clone(),
-        role: "unstarted".into(),
+        role: Role::Unstarted.to_string(),
         ready: false,
         version: Some(report.map_or_else(|| member.version.to_string(), |report| report.version.clone())),
         peer_url: member.peer_url.clone(),

@@ -152,3 +152,38 @@ impl OperationStatus {
         OperationKind::from_name(&self.kind)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_status_from_another_release_is_readable_and_is_written_back_unchanged() {
+        let condition = |kind, status, reason| json!({"type": kind, "status": status, "reason": reason, "message": "", "lastTransitionTime": ""});
+        let conditions = json!([
+            condition("Degraded", "True", "Flooded"),
+            condition("Dry", "Unknown", "AsExpected"),
+            condition("Ready", "False", "ScaleOut"),
+        ]);
+        let status: ClusterStatus = serde_json::from_value(json!({
+            "conditions": conditions,
+            "members": [{"role": "witness"}, {"role": "leader"}],
+            "operation": {"kind": "Drain"},
+        }))
+        .unwrap();
+        assert!(status.holds(ConditionType::Degraded) && !status.holds(ConditionType::Ready));
+        assert_eq!(status.reason(ConditionType::Degraded), None);
+        assert_eq!(status.reason(ConditionType::Ready), Some(Reason::Operation(OperationKind::ScaleOut)));
+        let dry = &status.conditions[1];
+        assert_eq!((dry.kind(), dry.status(), dry.reason()), (None, None, Some(Reason::AsExpected)));
+        assert_eq!([status.members[0].role(), status.members[1].role()], [None, Some(Role::Leader)]);
+        assert_eq!(status.operation.as_ref().unwrap().kind(), None);
+        let written = serde_json::to_value(&status).unwrap();
+        assert_eq!(
+            (&written["conditions"], &written["members"][0]["role"]),
+            (&conditions, &json!("witness"))
+        );
+    }
+}
