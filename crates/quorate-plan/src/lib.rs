@@ -52,7 +52,7 @@ pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
 pub use quorum::{ClusterSize, SizeError, quorum};
-pub use rules::{RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
+pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
 pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;

@@ -51,7 +51,8 @@ pub fn scale_out(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() && !are_few(view) { None } else { grow(view) }
 }
 
-/// Returns whether a scale-out is waiting although the cluster already has the minimum size.
+/// Returns whether a scale-out is waiting although the cluster already has the minimum size. The new member
+/// may never get a node or host, so urgent work does not wait for it.
 pub fn waits_for_more(view: &View<'_>) -> bool {
     !are_few(view) && matches!(scale_out(view), Some(Decision::Wait { .. }))
 }

@@ -2,18 +2,23 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, ConditionType, Reason, amount, fact::Fact};
+use super::{
+    ClusterStatus,
+    ConditionType::{BackedUp, Recording, Restored},
+    Reason, amount,
+    fact::Fact,
+};
 use crate::{
     World,
-    backups::{Backups, Recording},
+    backups::{self, Backups},
 };
 
 /// The condition for whether the last backup succeeded.
-pub const BACKED_UP: &str = ConditionType::BackedUp.name();
+pub const BACKED_UP: &str = BackedUp.name();
 /// The condition for whether the change log is being written to the backup store.
-pub const RECORDING: &str = ConditionType::Recording.name();
+pub const RECORDING: &str = Recording.name();
 /// The condition that describes the source and the contents of restored data.
-pub const RESTORED: &str = ConditionType::Restored.name();
+pub const RESTORED: &str = Restored.name();
 
 /// Adds the backup conditions to `status`. Values that were not observed are copied from `previous`.
 pub(super) fn add(
@@ -33,22 +38,17 @@ pub(super) fn add(
         }
         None => {
             status.backup = previous.and_then(|previous| previous.backup.clone());
-            status
-                .conditions
-                .extend([ConditionType::BackedUp, ConditionType::Recording].into_iter().filter_map(shown));
+            status.conditions.extend([BackedUp, Recording].into_iter().filter_map(shown));
         }
     }
     let same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
-    let restored = world
-        .restored
-        .as_ref()
-        .map(|what| new(Fact::new(ConditionType::Restored, true, Reason::Restored, what)));
-    status.conditions.extend(restored.or_else(|| shown(ConditionType::Restored).filter(|_| same_data)));
+    let restored = world.restored.as_ref().map(|what| new(Fact::new(Restored, true, Reason::Restored, what)));
+    status.conditions.extend(restored.or_else(|| shown(Restored).filter(|_| same_data)));
 }
 
 fn backed_up(backups: &Backups) -> Option<Fact> {
     if let Some(why) = &backups.failure {
-        return Some(Fact::new(ConditionType::BackedUp, false, Reason::BackupFailed, why));
+        return Some(Fact::new(BackedUp, false, Reason::BackupFailed, why));
     }
     let newest = backups.newest.as_ref()?;
     let message = format!(
@@ -57,20 +57,17 @@ fn backed_up(backups: &Backups) -> Option<Fact> {
         newest.revision,
         amount(newest.bytes)
     );
-    Some(Fact::new(ConditionType::BackedUp, true, Reason::Verified, message))
+    Some(Fact::new(BackedUp, true, Reason::Verified, message))
 }
 
-fn recording(recording: &Recording) -> Fact {
+fn recording(recording: &backups::Recording) -> Fact {
     match recording {
-        Recording::Starts => {
-            Fact::unknown(ConditionType::Recording, Reason::Starting, "the change log recorder is starting")
+        backups::Recording::Starts => {
+            Fact::unknown(Recording, Reason::Starting, "the change log recorder is starting")
         }
-        Recording::Works => Fact::new(
-            ConditionType::Recording,
-            true,
-            Reason::Recorded,
-            "changes are being written to the backup store",
-        ),
-        Recording::Fails(why) => Fact::new(ConditionType::Recording, false, Reason::NotRecorded, why),
+        backups::Recording::Works => {
+            Fact::new(Recording, true, Reason::Recorded, "changes are being written to the backup store")
+        }
+        backups::Recording::Fails(why) => Fact::new(Recording, false, Reason::NotRecorded, why),
     }
 }

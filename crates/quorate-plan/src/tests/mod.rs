@@ -11,6 +11,7 @@ mod losing;
 mod maintenance;
 mod moving;
 mod old_members;
+mod order;
 mod platforms;
 mod properties;
 mod relocating;

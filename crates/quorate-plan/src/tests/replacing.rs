@@ -17,7 +17,7 @@ fn next(serves: bool) -> Option<Incarnation> {
     })
 }
 
-fn asked(world: World, member: Option<Incarnation>) -> World {
+pub fn asked(world: World, member: Option<Incarnation>) -> World {
     world.with(|world| {
         world.domain = Some(PeerDomain("demo-peers.ns.svc".into()));
         world.desired.restores = true;
