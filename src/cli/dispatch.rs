@@ -5,18 +5,25 @@ use std::path::Path;
 use clap::CommandFactory;
 
 use super::{
-    Build, Cli, Command, CommandError, Dir, MemberCommand, UpArgs,
+    AskArgs, Build, Cli, ClusterArgs, Command, CommandError, Dir, JoinCommand, MemberCommand, RestartArgs,
+    UpArgs, WaitArgs,
     backup::{
         pod, recover,
         restore::{self, RestoreArgs},
         take::{self, BackupCommand},
     },
-    cluster_dir, down, exit, explain, export, guard, hosts, inspect, join, kubernetes, manifest, manual,
-    operator, requests, scale, status,
-    target::Place::{Hosts, Kubernetes, Machine},
+    client::Request,
+    cluster_dir, down, exit, explain, export, guard, hosts, inspect, kubernetes, manifest, manual, operator,
+    requests, status,
+    target::Place::{Hosts, Kubernetes, Local},
     up, version,
 };
-use crate::{hosts::admin::Admin, process::folder::Folder, telemetry::logs::LogFormat};
+use crate::{
+    hosts::admin::Admin,
+    plan::{ClusterSize, MemberName, join::JoinRequest, status::ClusterStatus},
+    process::folder::Folder,
+    telemetry::logs::LogFormat,
+};
 
 /// Runs a parsed command. The binary passes in `build`, so that a new commit does not recompile the library.
 ///
@@ -26,73 +33,71 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     match cli.command {
         Command::Up(args) => Box::pin(up(args, cli.log_format)).await,
         Command::Host(command) => Box::pin(hosts::run(command, cli.log_format)).await,
-        Command::Status { which, all_namespaces, output } => match which.target.place()? {
-            Machine(dir) => status::status(dir, output),
-            Hosts(admin) => {
-                exit::print(&status::status_text(&hosts::requests::status(&admin).await?, output)?)
-            }
-            Kubernetes if all_namespaces => kubernetes::status_of_all(&which.target, output).await,
-            Kubernetes => kubernetes::status(&which.target, which.cluster.as_deref(), output).await,
-        },
-        Command::Member(MemberCommand::List { which, output }) => match which.target.place()? {
-            Machine(dir) => status::member_list(dir, output),
-            Hosts(admin) => exit::print(&status::list_text(&hosts::requests::status(&admin).await?, output)?),
-            Kubernetes => kubernetes::member_list(&which.target, which.cluster.as_deref(), output).await,
-        },
+        Command::Status { which, all_namespaces: true, output } => {
+            kubernetes::status_of_all(&which.target, output).await
+        }
+        Command::Status { which, output, .. } => {
+            exit::print(&status::status_text(&status_of(&which).await?, output)?)
+        }
+        Command::Member(MemberCommand::List { which, output }) => {
+            exit::print(&status::list_text(&status_of(&which).await?, output)?)
+        }
         Command::Member(MemberCommand::Run(args)) => guard::run(*args, cli.log_format).await,
         Command::Member(MemberCommand::Install(args)) => guard::install(&args),
-        Command::Scale { which, size, wait } => match which.target.place()? {
-            Machine(dir) => scale::run(dir, size, &wait).await,
-            Hosts(admin) => hosts::requests::scale(&admin, size, &wait).await,
-            Kubernetes => kubernetes::scale(&which.target, which.cluster.as_deref(), size, &wait).await,
-        },
-        Command::Replace(args) => match args.target.place()? {
-            Machine(dir) => requests::replace(dir, &args).await,
-            Hosts(admin) => hosts::requests::replace(&admin, &args).await,
-            Kubernetes => kubernetes::replace(&args).await,
-        },
-        Command::Restart(args) => match args.target.place()? {
-            Machine(dir) => requests::restart(dir, &args).await,
-            Hosts(admin) => hosts::requests::restart(&admin, &args).await,
-            Kubernetes => kubernetes::restart(&args).await,
-        },
-        Command::RotateCertificates(which) => match which.target.place()? {
-            Machine(dir) => requests::rotate_certificates(dir),
-            Hosts(admin) => hosts::requests::rotate_certificates(&admin).await,
-            Kubernetes => kubernetes::rotate_certificates(&which.target, which.cluster.as_deref()).await,
-        },
-        Command::Backup(args) => match (&args.command, args.which.target.folder()) {
+        Command::Scale { which, size, wait } => {
+            let size = ClusterSize::new(size)
+                .map_err(|error| CommandError::refused(&[format!("spec.size: {error}")]))?;
+            request(&which, Request::Scale(size), &wait).await
+        }
+        Command::Replace(AskArgs { target, name, wait }) => {
+            requests::run(&target, None, Request::Replace(MemberName(name)), &wait).await
+        }
+        Command::Restart(RestartArgs { target, name, all, wait }) => {
+            let (cluster, member) = if all { (name, None) } else { (None, name.map(MemberName)) };
+            requests::run(&target, cluster.as_deref(), Request::Restart(member), &wait).await
+        }
+        Command::RotateCertificates(which) => {
+            request(&which, Request::RotateCertificates, &WaitArgs::NEVER).await
+        }
+        Command::Join(JoinCommand::Finish(args)) => {
+            request(&args.which, Request::Join(JoinRequest::Finish), &args.wait).await
+        }
+        Command::Join(JoinCommand::Abandon(args)) => {
+            request(&args.which, Request::Join(JoinRequest::Abandon), &args.wait).await
+        }
+        Command::Backup(args) => match (&args.command, args.which.target.place()) {
             (Some(BackupCommand::List { from }), _) => take::list(from).await,
             (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
             (Some(BackupCommand::Record(args)), _) => pod::record(args, cli.log_format).await,
-            (None, Some(dir)) => take::run(dir, &args).await,
-            (None, None) => kubernetes::backup(&args).await,
+            (None, Local(_) | Hosts(_)) => take::run(&args.which.target.dir, &args).await,
+            (None, Kubernetes) => kubernetes::backup(&args).await,
         },
-        Command::Restore(args) => match args.which.target.folder() {
-            Some(dir) => Box::pin(restore(dir, &args)).await,
-            None => kubernetes::restore(&args).await,
+        Command::Restore(args) => match args.which.target.place() {
+            Local(_) | Hosts(_) => Box::pin(restore(&args.which.target.dir, &args)).await,
+            Kubernetes => kubernetes::restore(&args).await,
         },
-        Command::Recover(args) => match args.which.target.place()? {
-            Machine(dir) => recover::run(dir, &args).await,
-            Hosts(admin) => hosts::data::recover(&admin, &args).await,
+        Command::Recover(args) => match args.which.target.place() {
+            Local(_) => recover::run(&args.which.target.dir, &args).await,
+            Hosts(folder) => hosts::data::recover(&Admin::open(folder)?, &args).await,
             Kubernetes => kubernetes::recover(&args).await,
         },
-        Command::Explain { which, output } => match which.target.folder() {
-            Some(dir) => explain::run(dir, output).await,
-            None => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
+        Command::Explain { which, output } => match which.target.place() {
+            Local(_) | Hosts(_) => explain::run(&which.target.dir, output).await,
+            Kubernetes => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
         },
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
-        Command::Join(command) => Box::pin(join::run(command)).await,
-        Command::Export { which, to } => match which.target.folder() {
-            Some(dir) => Box::pin(export::from_dir(dir)).await?.write(&to),
-            None => Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to),
+        Command::Export { which, to } => match which.target.place() {
+            Local(_) | Hosts(_) => Box::pin(export::from_dir(&which.target.dir)).await?.write(&to),
+            Kubernetes => {
+                Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to)
+            }
         },
         Command::Validate { file } => manifest::validate(&file),
         Command::Crds { plural } => crds(plural.as_deref()),
         Command::Operator(args) => operator::run(args, cli.log_format).await,
-        Command::Down { dir, wipe, yes } => match dir.hosts() {
-            Some(folder) => hosts::requests::down(&Admin::open(folder)?, wipe, yes).await,
-            None => down::run(&dir, wipe, yes).await,
+        Command::Down { dir, wipe, yes } => match dir.place() {
+            Hosts(folder) => hosts::down(&Admin::open(folder)?, wipe, yes).await,
+            _ => down::run(&dir, wipe, yes).await,
         },
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -106,9 +111,17 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     }
 }
 
+async fn status_of(which: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
+    which.target.client(which.cluster.as_deref()).await?.status().await
+}
+
+async fn request(which: &ClusterArgs, request: Request, wait: &WaitArgs) -> Result<(), CommandError> {
+    requests::run(&which.target, which.cluster.as_deref(), request, wait).await
+}
+
 /// Runs `quorate up`. A new cluster has no directory yet, so its manifest selects local mode or hosts.
 async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
-    let (file, on_hosts) = (args.file.as_deref(), args.dir.hosts().is_some());
+    let (file, on_hosts) = (args.file.as_deref(), matches!(args.dir.place(), Hosts(_)));
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
@@ -121,12 +134,12 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
 
 /// Runs `quorate restore` in local mode or on hosts. For a new cluster, the manifest selects the platform.
 async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
-    if let (Some(folder), None) = (dir.hosts(), &args.file) {
+    if let (Hosts(folder), None) = (dir.place(), &args.file) {
         return hosts::data::restore(&Admin::open(folder)?, args).await;
     }
     let wanted = cluster_dir::read_manifest(&Folder::new(&dir.dir), args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
-    match dir.hosts().is_some() || manifest::hosts(&wanted.0, file)?.is_some() {
+    match matches!(dir.place(), Hosts(_)) || manifest::hosts(&wanted.0, file)?.is_some() {
         true => hosts::restore_new(dir, args, file, &wanted).await,
         false => restore::run(dir, args, &wanted).await,
     }

@@ -1,6 +1,7 @@
 //! The `quorate` command line: argument definitions, help texts and the implementation of each command.
 
 mod backup;
+mod client;
 mod cluster_dir;
 mod dispatch;
 mod down;
@@ -20,14 +21,12 @@ mod manual;
 mod operator;
 mod progress;
 mod requests;
-mod scale;
 mod site;
 mod status;
 mod table;
 mod target;
 mod up;
 mod version;
-mod wait;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -366,6 +365,11 @@ pub struct WaitArgs {
     /// How many seconds to wait with --wait. The operation continues after a timeout.
     #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
     timeout: Duration,
+}
+
+impl WaitArgs {
+    /// The flags of a command that never waits.
+    const NEVER: Self = Self { wait: false, timeout: Duration::ZERO };
 }
 
 fn whole(text: &str) -> Result<i64, &'static str> {

@@ -1,84 +1,57 @@
-//! `quorate replace`, `restart` and `rotate-certificates` in local mode.
-//!
-//! Each command writes a request file, which the running `quorate up` acts on.
-
-use jiff::Timestamp;
+//! The commands that request a change: `scale`, `replace`, `restart`, `rotate-certificates` and `join`.
 
 use super::{
-    AskArgs, Dir, RestartArgs, WaitArgs,
-    exit::{self, CommandError, ExitCode},
-    status, wait,
+    Target, WaitArgs,
+    client::{Receipt, Request, wait},
+    exit::{self, CommandError},
 };
-use crate::{
-    plan::MemberName,
-    process::{folder::Folder, requests},
-};
+use crate::plan::join::JoinRequest;
 
-/// The output of `quorate rotate-certificates`, which returns before the rotation is complete.
-pub(super) const ROTATION: &str = "requested a CA rotation: a rolling restart adds the new CAs, certificates are \
-                                   reissued, and a second rolling restart removes the old CAs\n\
-                                   follow the progress with `quorate status`\n";
-
-pub(super) async fn replace(dir: &Dir, args: &AskArgs) -> Result<(), CommandError> {
-    let (folder, names) = members(dir, Some(&args.name), &args.wait)?;
-    for name in &names {
-        requests::ask(&folder.member(name).replace_request(), Timestamp::now())?;
-    }
-    exit::print(&format!("member {} will be replaced by a new member\n", args.name))?;
-    wait::until(&folder, &args.wait, |status| {
-        status.is("Ready") && !status.members.iter().any(|member| member.name == args.name)
-    })
-    .await
-}
-
-pub(super) async fn restart(dir: &Dir, args: &RestartArgs) -> Result<(), CommandError> {
-    let (folder, names) = members(dir, args.name.as_deref().filter(|_| !args.all), &args.wait)?;
-    let asked = Timestamp::now();
-    for name in &names {
-        requests::ask(&folder.member(name).restart_request(), asked)?;
-    }
-    exit::print(&restart_text(&names, args.all))?;
-    wait::until(&folder, &args.wait, |status| {
-        let ready =
-            |name: &MemberName| status.members.iter().any(|member| member.name == name.0 && member.ready);
-        names.iter().all(|name| requests::restarted_since(&folder, name, asked) && ready(name))
-    })
-    .await
-}
-
-pub(super) fn restart_text(names: &[MemberName], all: bool) -> String {
-    let listed: Vec<_> = names.iter().map(|name| name.0.as_str()).collect();
-    let (noun, order) = if all { ("members", " one at a time") } else { ("member", "") };
-    format!("{noun} {} will be restarted{order}\n", listed.join(", "))
-}
-
-pub(super) fn rotate_certificates(dir: &Dir) -> Result<(), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    status::read(&folder)?;
-    requests::ask(&folder.rotation_request(), Timestamp::now())?;
-    exit::print(ROTATION)
-}
-
-/// Returns the member called `named`, which must exist, or else all members.
-fn members(
-    dir: &Dir,
-    named: Option<&str>,
+/// Submits a request to a cluster and, with `--wait`, waits until it is complete.
+pub(super) async fn run(
+    target: &Target,
+    cluster: Option<&str>,
+    request: Request,
     args: &WaitArgs,
-) -> Result<(Folder, Vec<MemberName>), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    let mut names: Vec<_> =
-        status::read(&folder)?.members.into_iter().map(|member| MemberName(member.name)).collect();
-    if let Some(name) = named {
-        let name = MemberName(name.to_owned());
-        // Check the directory, because a member whose state file is lost can still be replaced.
-        if !folder.member(&name).root().is_dir() {
-            let (root, listed): (_, Vec<_>) =
-                (folder.root().display(), names.iter().map(|member| &*member.0).collect());
-            let message = format!("member {name} not found in {root}; the members are {}", listed.join(", "));
-            return Err(CommandError::new(ExitCode::NotFound, message));
-        }
-        names = vec![name];
+) -> Result<(), CommandError> {
+    let mut client = target.client(cluster).await?;
+    if args.wait {
+        client.check_running()?;
     }
-    wait::check(&folder, args)?;
-    Ok((folder, names))
+    // A migration ends only once, so a request may be unnecessary or too late.
+    if let Request::Join(_) = request {
+        let unsent = Receipt::default();
+        if request.is_done(&unsent, &client.poll(&request, &unsent).await?)? {
+            return exit::print("nothing to do: the migration has already ended as requested\n");
+        }
+    }
+    let receipt = client.submit(&request, args).await?;
+    exit::print(&format!("{}\n", confirmation(&request, &receipt)))?;
+    if let Some(remark) = receipt.remark {
+        exit::print(&format!("{remark}\n"))?;
+    }
+    wait::until_done(client.as_mut(), &request, &receipt, args).await
+}
+
+fn confirmation(request: &Request, receipt: &Receipt) -> String {
+    match request {
+        Request::Scale(size) => {
+            let (cluster, before) = &receipt.resized;
+            format!("cluster {cluster}: size {before} → {size}")
+        }
+        Request::Replace(name) => format!("member {name} will be replaced by a new member"),
+        Request::Restart(Some(name)) => format!("member {name} will be restarted"),
+        Request::Restart(None) => {
+            let names: Vec<_> = receipt.members.iter().map(|name| name.0.as_str()).collect();
+            format!("members {} will be restarted one at a time", names.join(", "))
+        }
+        Request::RotateCertificates => "requested a CA rotation: a rolling restart adds the new CAs, \
+                                        certificates are reissued, and a second rolling restart removes the \
+                                        old CAs\nfollow the progress with `quorate status`"
+            .to_owned(),
+        Request::Join(JoinRequest::Finish) => {
+            "the source members will be removed once all new members are ready".to_owned()
+        }
+        Request::Join(JoinRequest::Abandon) => "the new members will be removed".to_owned(),
+    }
 }

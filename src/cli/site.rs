@@ -23,10 +23,10 @@ pub enum Site {
 impl Site {
     pub fn of(dir: &Dir) -> Result<Self, CommandError> {
         let folder = Folder::new(&dir.dir);
-        match dir.hosts() {
-            Some(folder) => Ok(Self::Hosts(Box::new(Admin::open(folder)?))),
-            None if folder.record().exists() => Ok(Self::Machine(folder)),
-            None => Err(CommandError::no_cluster(&folder)),
+        match dir.place() {
+            super::target::Place::Hosts(folder) => Ok(Self::Hosts(Box::new(Admin::open(folder)?))),
+            _ if folder.record().exists() => Ok(Self::Machine(folder)),
+            _ => Err(CommandError::no_cluster(&folder)),
         }
     }
 

@@ -1,4 +1,4 @@
-//! `quorate status` and `quorate member list`: the local mode commands, and the formats for all platforms.
+//! `quorate status` and `quorate member list`: the output formats, and the status file of local mode.
 
 use std::io::stdout;
 
@@ -6,8 +6,8 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 
 use super::{
-    Dir, ListOutput, Output,
-    exit::{self, CommandError, ExitCode},
+    ListOutput, Output,
+    exit::{CommandError, ExitCode},
     table,
 };
 use crate::{
@@ -20,14 +20,6 @@ use crate::{
 /// The role of a member that etcd lists but that has never started.
 const UNSTARTED: &str = "unstarted";
 
-/// Runs `quorate status` in local mode.
-pub(super) fn status(dir: &Dir, output: Output) -> Result<(), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    let status = read(&folder)?;
-    warn_if_not_running(&folder);
-    exit::print(&status_text(&status, output)?)
-}
-
 /// Formats a status for output.
 pub(super) fn status_text(status: &ClusterStatus, output: Output) -> Result<String, CommandError> {
     Ok(match output {
@@ -36,14 +28,6 @@ pub(super) fn status_text(status: &ClusterStatus, output: Output) -> Result<Stri
         Output::Table => status_table(status, false),
         Output::Wide => status_table(status, true),
     })
-}
-
-/// Runs `quorate member list` in local mode.
-pub(super) fn member_list(dir: &Dir, output: ListOutput) -> Result<(), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    let status = read(&folder)?;
-    warn_if_not_running(&folder);
-    exit::print(&list_text(&status, output)?)
 }
 
 /// Formats the member list with the columns of `etcdctl member list`.
@@ -83,15 +67,6 @@ pub(super) fn read(folder: &Folder) -> Result<ClusterStatus, CommandError> {
             ),
         )
     })
-}
-
-/// Warns that the status may be stale. The warning goes to standard error to keep the output
-/// machine-readable.
-fn warn_if_not_running(folder: &Folder) {
-    if !Lock::is_held(folder) {
-        let root = folder.root().display();
-        exit::note(&format!("`quorate up` is not running in {root}; showing the last status that it wrote"));
-    }
 }
 
 fn etcdctl_row(member: &MemberStatus) -> Vec<String> {

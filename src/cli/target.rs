@@ -10,11 +10,16 @@ use clap::{
     parser::ValueSource,
 };
 
-use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
-use crate::hosts::{
-    HostsError,
-    admin::Admin,
-    folder::{AGENT, HostFolder},
+use super::{
+    Cli, Command, CommandError, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, client::Client,
+    examples, kubernetes::KubernetesClient,
+};
+use crate::{
+    hosts::{
+        admin::Admin,
+        folder::{AGENT, HostFolder},
+    },
+    process::folder::Folder,
 };
 
 /// The heading of the Kubernetes flags in `--help`.
@@ -28,7 +33,7 @@ const PLUGIN: &str = "kubectl-quorate";
 #[derive(Debug, Clone, Args)]
 pub struct Target {
     #[command(flatten)]
-    dir: Dir,
+    pub(super) dir: Dir,
     /// The namespace of the cluster. Defaults to the namespace of the kubeconfig context.
     #[arg(short, long, help_heading = HEADING, value_parser = NonEmptyStringValueParser::new())]
     pub(super) namespace: Option<String>,
@@ -42,37 +47,38 @@ pub struct Target {
     on_kubernetes: bool,
 }
 
-/// The platform that a cluster runs on.
-pub(super) enum Place<'t> {
-    Machine(&'t Dir),
-    Hosts(Box<Admin>),
+/// Where a cluster is.
+pub(super) enum Place {
+    Local(Folder),
+    Hosts(HostFolder),
     Kubernetes,
 }
 
 impl Dir {
-    /// Returns the directory if it belongs to a cluster on hosts.
+    /// Returns whether the directory is for local mode or for hosts. It may not hold a cluster yet.
     ///
     /// If the default directory does not exist, the agent's directory is tried, so that commands work on a
     /// host.
-    pub(super) fn hosts(&self) -> Option<HostFolder> {
+    pub(super) fn place(&self) -> Place {
         let unnamed = self.dir == Path::new(DEFAULT_DIR) && !self.dir.is_dir();
         HostFolder::at(if unnamed { Path::new(AGENT) } else { &self.dir })
+            .map_or_else(|| Place::Local(Folder::new(&self.dir)), Place::Hosts)
     }
 }
 
 impl Target {
-    /// Returns the platform that the cluster runs on.
-    pub(super) fn place(&self) -> Result<Place<'_>, HostsError> {
-        Ok(match self.dir.hosts() {
-            _ if self.on_kubernetes => Place::Kubernetes,
-            Some(folder) => Place::Hosts(Box::new(Admin::open(folder)?)),
-            None => Place::Machine(&self.dir),
-        })
+    /// Returns where the cluster is.
+    pub(super) fn place(&self) -> Place {
+        if self.on_kubernetes { Place::Kubernetes } else { self.dir.place() }
     }
 
-    /// Returns the cluster directory, or `None` if the cluster is on Kubernetes.
-    pub(super) fn folder(&self) -> Option<&Dir> {
-        (!self.on_kubernetes).then_some(&self.dir)
+    /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
+    pub(super) async fn client(&self, name: Option<&str>) -> Result<Box<dyn Client>, CommandError> {
+        Ok(match self.place() {
+            Place::Local(folder) => Box::new(folder),
+            Place::Hosts(folder) => Box::new(Admin::open(folder)?),
+            Place::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
+        })
     }
 
     fn has_flags(&self) -> bool {
@@ -90,13 +96,29 @@ impl Cli {
         let words: Vec<_> = words.into_iter().collect();
         let program = words.first().and_then(|program| Path::new(program).file_stem());
         let plugin = program.is_some_and(|name| name == PLUGIN);
-        let mut command = if plugin { as_plugin(Self::command()) } else { Self::command() };
-        let matches = command.try_get_matches_from_mut(words)?;
+        let definition = || if plugin { as_plugin(Self::command()) } else { Self::command() };
+        let mut command = definition();
+        let matches =
+            command.try_get_matches_from_mut(&words).or_else(|error| match with_scale_name(definition())
+                .try_get_matches_from(&words)
+            {
+                Err(other) if other.kind() != ErrorKind::ValueValidation => Err(error),
+                named => named,
+            })?;
         let mut cli = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
         choose(&mut cli.command, plugin, &matches)
             .map_err(|why| command.error(ErrorKind::ArgumentConflict, why))?;
         Ok(cli)
     }
+}
+
+/// Makes the cluster name of `scale` required. While it is optional, clap takes a name that is followed by a
+/// flag for the size.
+fn with_scale_name(command: clap::Command) -> clap::Command {
+    command.mut_subcommand("scale", |scale| {
+        let require = |arg: clap::Arg| if arg.get_id() == "cluster" { arg.required(true) } else { arg };
+        scale.allow_missing_positional(false).mut_args(require)
+    })
 }
 
 /// Adapts the help to `kubectl quorate` by hiding everything that only applies to local mode and hosts.
@@ -214,7 +236,7 @@ mod tests {
             ("quorate scale 5", false),
             ("kubectl-quorate scale 5 --wait", true),
         ] {
-            assert_eq!(target(line).folder().is_none(), kubernetes, "{line}");
+            assert_eq!(matches!(target(line).place(), Place::Kubernetes), kubernetes, "{line}");
         }
     }
 
@@ -228,6 +250,8 @@ mod tests {
             ("quorate status --dir x -n a", "--dir cannot be used for a cluster on Kubernetes"),
             ("kubectl-quorate status --dir x", "--dir cannot be used for a cluster on Kubernetes"),
             ("quorate status -A -n a", "cannot be used with"),
+            ("quorate scale three", "invalid value 'three'"),
+            ("quorate scale demo -n prod five", "invalid value 'five'"),
             ("quorate status -n", "a value is required"),
         ] {
             let said = parse(line).map(|cli| cli.command).unwrap_err();
@@ -242,6 +266,8 @@ mod tests {
             ("quorate scale 5", None, 5),
             ("quorate scale -n a demo 7 --wait", Some("demo"), 7),
             ("quorate scale -n a 7 --wait", None, 7),
+            ("quorate scale demo -n prod 5", Some("demo"), 5),
+            ("kubectl-quorate scale demo --wait 5 -n prod", Some("demo"), 5),
             ("kubectl-quorate scale demo -3", Some("demo"), -3),
         ] {
             let Command::Scale { which, size, .. } = parse(line).unwrap().command else { panic!("{line}") };

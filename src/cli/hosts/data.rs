@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use futures::future::join_all;
 
-use super::requests::until;
 use crate::{
     api::validate,
     backup::{Fetched, Origin, Programs, Restored},
@@ -16,6 +15,7 @@ use crate::{
             recover::{self, RecoverArgs},
             restore::{self, RestoreArgs, confirm},
         },
+        client::hosts::until,
         exit::CommandError,
         progress::{Progress, stoppable},
     },

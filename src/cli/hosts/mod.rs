@@ -1,20 +1,25 @@
-//! The commands for a cluster on several hosts. Read-only commands share their code with local mode: see
-//! `site`.
+//! The commands that are specific to a cluster on several hosts.
 
 mod agent;
 pub(super) mod data;
-pub(super) mod requests;
+mod down;
 mod setup;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-pub(super) use self::setup::{restore_new, up};
+pub(super) use self::{
+    down::down,
+    setup::{restore_new, up},
+};
 use super::{
-    Dir, WaitArgs, examples,
+    Dir, WaitArgs,
+    client::hosts::until,
+    examples,
     exit::{self, CommandError, ExitCode},
     table,
+    target::Place,
 };
 use crate::{
     api::manifest::hosts::HostSpec,
@@ -108,14 +113,14 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
 }
 
 fn open(dir: &Dir) -> Result<Admin, CommandError> {
-    let folder = dir.hosts().ok_or_else(|| {
+    let Place::Hosts(folder) = dir.place() else {
         let message = format!(
             "{} is not the directory of a cluster on hosts; specify the directory with --dir, run this command as \
              root on a host, or create the directory with `quorate up -f FILE`",
             dir.dir.display()
         );
-        CommandError::new(ExitCode::NotFound, message)
-    })?;
+        return Err(CommandError::new(ExitCode::NotFound, message));
+    };
     Ok(Admin::open(folder)?)
 }
 
@@ -174,5 +179,5 @@ async fn remove_host(
         .member_on(host)
         .map(|member| format!("; member {} will be replaced on a spare host", member.name));
     exit::print(&format!("host {name} will be removed{}\n", member.unwrap_or_default()))?;
-    requests::until(admin, wait, |register, status| register.host(name).is_err() && status.is("Ready")).await
+    until(admin, wait, |register, status| register.host(name).is_err() && status.is("Ready")).await
 }

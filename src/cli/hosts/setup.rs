@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{AddArgs, data, requests::until};
+use super::{AddArgs, data};
 use crate::{
     api::{
         BackupSource, Kept,
@@ -20,9 +20,11 @@ use crate::{
     cli::{
         Dir, UpArgs, WaitArgs,
         backup::restore::{self, RestoreArgs},
+        client::hosts::until,
         exit::{self, CommandError, ExitCode},
         join::inspect_source,
         manifest,
+        target::Place,
         up::etcdctl,
     },
     hosts::{
@@ -150,7 +152,10 @@ async fn inspect(
     dir: &Dir,
     wanted: Option<(&str, &Path)>,
 ) -> Result<(Installation, Vec<HostSpec>), CommandError> {
-    let folder = dir.hosts().unwrap_or_else(|| HostFolder(Folder::new(&dir.dir)));
+    let folder = match dir.place() {
+        Place::Hosts(folder) => folder,
+        _ => HostFolder(Folder::new(&dir.dir)),
+    };
     if folder.record().exists() {
         return Err(refused(format!(
             "directory {} already holds a local mode cluster; choose another directory with --dir",

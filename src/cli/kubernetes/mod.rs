@@ -5,16 +5,16 @@
 
 mod api_error;
 mod backup;
+mod client;
 mod explain;
 mod export;
 mod replace_data;
-mod requests;
 mod server;
 mod status;
 
 pub(super) use backup::backup;
+pub(super) use client::KubernetesClient;
 pub(super) use explain::explain;
 pub(super) use export::export;
 pub(super) use replace_data::{recover, restore};
-pub(super) use requests::{end_join, replace, restart, rotate_certificates, scale, status_of};
-pub(super) use status::{member_list, status, status_of_all};
+pub(super) use status::status_of_all;

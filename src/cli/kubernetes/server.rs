@@ -194,14 +194,14 @@ impl Server {
         self.api().get(name).await.map_err(self.failed(&what))
     }
 
-    /// Sets `spec.size` and returns the updated cluster.
-    pub(super) async fn resize(&self, cluster: &Cluster, size: i64) -> Result<Cluster, CommandError> {
+    /// Sets `spec.size`.
+    pub(super) async fn resize(&self, cluster: &Cluster, size: i64) -> Result<(), CommandError> {
         let name = cluster.name_any();
         let what = format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
         // The UID is a precondition, so that a cluster that was recreated in the meantime is not changed.
         let change = json!({ "metadata": { "uid": cluster.uid() }, "spec": { "size": size } });
         let patched = self.clusters().patch(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
-        patched.map_err(self.failed(&what))
+        patched.map(drop).map_err(self.failed(&what))
     }
 
     /// Sets the annotation `request` on a cluster to the current time.

@@ -1,5 +1,4 @@
-//! `quorate status` and `quorate member list` on Kubernetes: prints the operator's status in the same format
-//! as local mode.
+//! `quorate status -A`, and the checks on the status that the operator published.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -8,35 +7,13 @@ use serde_json::{Value, json};
 use super::server::{Cluster, Server};
 use crate::{
     cli::{
-        ListOutput, Output, Target,
+        Output, Target,
         exit::{self, CommandError},
-        status, table,
+        table,
     },
     plan::status::ClusterStatus,
     yaml,
 };
-
-/// Runs `quorate status` for one cluster.
-pub(in crate::cli) async fn status(
-    target: &Target,
-    name: Option<&str>,
-    output: Output,
-) -> Result<(), CommandError> {
-    let cluster = Server::of(target).await?.cluster(name).await?;
-    let status = shown(&cluster)?;
-    exit::print(&status::status_text(status, output)?)
-}
-
-/// Runs `quorate member list`.
-pub(in crate::cli) async fn member_list(
-    target: &Target,
-    name: Option<&str>,
-    output: ListOutput,
-) -> Result<(), CommandError> {
-    let cluster = Server::of(target).await?.cluster(name).await?;
-    let status = shown(&cluster)?;
-    exit::print(&status::list_text(status, output)?)
-}
 
 /// Runs `quorate status -A`.
 pub(in crate::cli) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {

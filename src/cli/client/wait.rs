@@ -1,56 +1,46 @@
 //! `--wait`: polls the status until a request is complete.
 
-use std::{io::IsTerminal, time::Duration};
+use std::io::IsTerminal;
 
 use tokio::time::Instant;
 
-use super::{
-    WaitArgs,
-    exit::{self, CommandError, ExitCode},
-    live::LiveView,
-    status,
-};
+use super::{Actor, Client, Receipt, Request};
 use crate::{
+    cli::{
+        WaitArgs,
+        exit::{self, CommandError, ExitCode},
+        live::LiveView,
+    },
     plan::status::ClusterStatus,
-    process::{folder::Folder, lock::Lock},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The component that carries out a request, and how often to poll it.
-pub(super) struct Actor {
-    /// The name to use in messages.
-    pub name: &'static str,
-    pub poll_interval: Duration,
-}
-
-/// With `--wait`, polls the status of a local mode cluster until `done` returns true.
-pub(super) async fn until(
-    folder: &Folder,
+/// With `--wait`, waits until a submitted request is complete.
+pub(in crate::cli) async fn until_done(
+    client: &mut dyn Client,
+    request: &Request,
+    receipt: &Receipt,
     args: &WaitArgs,
-    done: impl Fn(&ClusterStatus) -> bool,
 ) -> Result<(), CommandError> {
-    if !args.wait {
-        return Ok(());
-    }
-    let actor = Actor { name: "`quorate up`", poll_interval: POLL_INTERVAL };
-    follow(&actor, args, async || {
-        check(folder, args)?;
-        let status = status::read(folder)?;
-        let done = done(&status);
-        Ok((status, done))
+    follow(&client.actor(), args, async || {
+        client.check_running()?;
+        let poll = client.poll(request, receipt).await?;
+        let done = request.is_done(receipt, &poll)?;
+        Ok((poll.status, done))
     })
     .await
 }
 
-/// Polls until the request is complete or the timeout expires.
+/// With `--wait`, polls until `poll` reports completion or the timeout expires.
 ///
 /// Shows the live view on a terminal, and otherwise prints a line whenever the reason changes.
 pub(super) async fn follow(
     actor: &Actor,
     args: &WaitArgs,
-    poll: impl AsyncFn() -> Result<(ClusterStatus, bool), CommandError>,
+    mut poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<(), CommandError> {
+    if !args.wait {
+        return Ok(());
+    }
     let mut view = std::io::stderr().is_terminal().then(LiveView::new);
     let deadline = Instant::now() + args.timeout;
     let mut last_reason = String::new();
@@ -94,14 +84,4 @@ fn reason(status: &ClusterStatus, actor: &Actor) -> String {
         (None, Some(condition)) => condition.message.clone(),
         (None, None) => "no status yet".to_owned(),
     }
-}
-
-/// Rejects `--wait` if `quorate up` is not running, since nothing would act on the request.
-pub(super) fn check(folder: &Folder, args: &WaitArgs) -> Result<(), CommandError> {
-    if !args.wait || Lock::is_held(folder) {
-        return Ok(());
-    }
-    let root = folder.root().display();
-    let message = format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
-    Err(CommandError::new(ExitCode::NotFound, message))
 }

@@ -1,0 +1,122 @@
+//! The client for local mode. A request is a file in the cluster directory, or an edit of its manifest, which
+//! the running `quorate up` acts on.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+
+use super::{Actor, Client, Poll, Receipt, Request, spec_size};
+use crate::{
+    api::manifest,
+    cli::{
+        WaitArgs,
+        exit::{self, CommandError, ExitCode},
+        manifest as manifest_file, status,
+    },
+    files,
+    plan::{MemberName, status::ClusterStatus},
+    process::{folder::Folder, lock::Lock, manifest::follow, requests, state::RecordFile},
+};
+
+#[async_trait(?Send)]
+impl Client for Folder {
+    fn actor(&self) -> Actor {
+        Actor { name: "`quorate up`", poll_interval: Duration::from_millis(200) }
+    }
+
+    fn check_running(&self) -> Result<(), CommandError> {
+        if Lock::is_held(self) {
+            return Ok(());
+        }
+        let root = self.root().display();
+        let message =
+            format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
+        Err(CommandError::new(ExitCode::NotFound, message))
+    }
+
+    async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
+        let status = status::read(self)?;
+        if !Lock::is_held(self) {
+            let root = self.root().display();
+            exit::note(&format!(
+                "`quorate up` is not running in {root}; showing the last status that it wrote"
+            ));
+        }
+        Ok(status)
+    }
+
+    async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
+        let mut receipt = Receipt { asked: Timestamp::now(), ..Receipt::default() };
+        match request {
+            Request::Scale(size) => {
+                receipt.resized = resize(self, spec_size(*size))?;
+                receipt.remark = (!Lock::is_held(self))
+                    .then_some("`quorate up` is not running; the new size takes effect when it starts");
+            }
+            Request::Replace(name) => {
+                members(self, Some(name))?;
+                requests::ask(&self.member(name).replace_request(), receipt.asked)?;
+            }
+            Request::Restart(name) => {
+                receipt.members = members(self, name.as_ref())?;
+                for name in &receipt.members {
+                    requests::ask(&self.member(name).restart_request(), receipt.asked)?;
+                }
+            }
+            Request::RotateCertificates => {
+                status::read(self)?;
+                requests::ask(&self.rotation_request(), receipt.asked)?;
+            }
+            Request::Join(request) => files::write_yaml(&self.join_request(), request)?,
+        }
+        Ok(receipt)
+    }
+
+    async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
+        let pending = receipt.members.iter().any(|name| {
+            self.member(name).root().is_dir() && !requests::restarted_since(self, name, receipt.asked)
+        });
+        let status = status::read(self)?;
+        // The status reports an unreadable cluster record.
+        let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
+        let current = record.is_some_and(|record| status.observed_generation >= Some(record.generation));
+        Ok(Poll { status, current, pending })
+    }
+}
+
+/// Sets `spec.size` in the manifest. Returns the name of the cluster and its previous size.
+fn resize(folder: &Folder, size: i64) -> Result<(String, i64), CommandError> {
+    let path = folder.manifest();
+    if !path.exists() {
+        return Err(CommandError::no_cluster(folder));
+    }
+    let text = manifest_file::text(&path)?;
+    let edited = manifest::with_size(&text, size)
+        .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", path.display())))?;
+    // The manifest may be unreadable precisely because of its old size.
+    let before = manifest::read(&text).map_or(size, |before| before.spec.size);
+    // Validate the whole file: if it contains another edit that is rejected, the new size would not apply
+    // either.
+    let asked = manifest_file::parse(&edited, &path)?;
+    if let Some(record) = files::read_yaml::<RecordFile>(&folder.record())? {
+        follow(&record, &asked).map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
+    }
+    files::write(&path, &edited)?;
+    Ok((asked.name, before))
+}
+
+/// Returns the member called `named`, which must exist, or else all members.
+fn members(folder: &Folder, named: Option<&MemberName>) -> Result<Vec<MemberName>, CommandError> {
+    let all: Vec<_> = status::read(folder)?.members.into_iter().map(|member| member.name).collect();
+    match named {
+        None => Ok(all.into_iter().map(MemberName).collect()),
+        // Check the directory, because a member whose state file is lost can still be replaced.
+        Some(name) if folder.member(name).root().is_dir() => Ok(vec![name.clone()]),
+        Some(name) => {
+            let root = folder.root().display();
+            let message = format!("member {name} not found in {root}; the members are {}", all.join(", "));
+            Err(CommandError::new(ExitCode::NotFound, message))
+        }
+    }
+}
