@@ -12,9 +12,12 @@ use super::{
         restore::{self, RestoreArgs},
         take::{self, BackupCommand},
     },
-    client::Request,
-    cluster_dir, down, exit, explain, export, guard, hosts, inspect, kubernetes, manifest, manual, operator,
-    requests, status,
+    client::{Request, local_restorer::LocalRestorer},
+    cluster_dir, down, exit, explain, export, guard,
+    hosts::{self, data::HostsRestorer},
+    inspect,
+    kubernetes::{self, KubernetesRestorer},
+    manifest, manual, operator, requests, status,
     target::Place::{Hosts, Kubernetes, Local},
     up, version,
 };
@@ -74,12 +77,19 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         },
         Command::Restore(args) => match args.which.target.place() {
             Local(_) | Hosts(_) => Box::pin(restore(&args.which.target.dir, &args)).await,
-            Kubernetes => kubernetes::restore(&args).await,
+            Kubernetes => restore::run(KubernetesRestorer::open(&args.which).await?, &args).await,
         },
         Command::Recover(args) => match args.which.target.place() {
-            Local(_) => recover::run(&args.which.target.dir, &args).await,
-            Hosts(folder) => hosts::data::recover(&Admin::open(folder)?, &args).await,
-            Kubernetes => kubernetes::recover(&args).await,
+            Local(folder) if !folder.record().exists() => Err(CommandError::no_cluster(&folder)),
+            Local(folder) => {
+                let wanted = cluster_dir::read_manifest(&folder, None)?;
+                Box::pin(recover::run(LocalRestorer::new(folder, wanted, None, &args.place), &args)).await
+            }
+            Hosts(folder) => {
+                let admin = Admin::open(folder)?;
+                Box::pin(recover::run(HostsRestorer::open(&admin, &args.place.etcd).await?, &args)).await
+            }
+            Kubernetes => recover::run(KubernetesRestorer::open(&args.which).await?, &args).await,
         },
         Command::Explain { which, output } => match which.target.place() {
             Local(_) | Hosts(_) => explain::run(&which.target.dir, output).await,
@@ -135,13 +145,20 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
 /// Runs `quorate restore` in local mode or on hosts. For a new cluster, the manifest selects the platform.
 async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
     if let (Hosts(folder), None) = (dir.place(), &args.file) {
-        return hosts::data::restore(&Admin::open(folder)?, args).await;
+        let admin = Admin::open(folder)?;
+        return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
     }
     let wanted = cluster_dir::read_manifest(&Folder::new(&dir.dir), args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
     match matches!(dir.place(), Hosts(_)) || manifest::hosts(&wanted.0, file)?.is_some() {
         true => hosts::restore_new(dir, args, file, &wanted).await,
-        false => restore::run(dir, args, &wanted).await,
+        false => {
+            restore::run(
+                LocalRestorer::new(Folder::new(&dir.dir), wanted, args.file.as_deref(), &args.place),
+                args,
+            )
+            .await
+        }
     }
 }
 

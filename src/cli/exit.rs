@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use crate::{hosts::HostsError, join::JoinError, process::folder::Folder};
+use crate::{hosts::HostsError, join::JoinError, plan::restore::Refusal, process::folder::Folder};
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
@@ -51,7 +51,7 @@ impl<E: std::error::Error + 'static> From<E> for CommandError {
         // Errors from an agent carry their own category.
         let cause: &dyn std::error::Error = &error;
         let code = match cause.downcast_ref() {
-            _ if cause.is::<JoinError>() => ExitCode::Refused,
+            _ if cause.is::<JoinError>() || cause.is::<Refusal>() => ExitCode::Refused,
             Some(HostsError::Refused(_)) => ExitCode::Refused,
             Some(HostsError::NotFound(_)) => ExitCode::NotFound,
             Some(HostsError::NotLeading | HostsError::Failed(_)) | None => ExitCode::Failed,

@@ -160,7 +160,7 @@ pub enum Command {
     /// for confirmation before it replaces data. The old data is kept until you delete it, unless it is in
     /// emptyDir volumes.
     ///
-    /// In local mode, stop the cluster with `quorate down` first and start it with `quorate up` afterwards.
+    /// A running cluster keeps serving its current data until the new data has been loaded and checked.
     ///
     /// If a majority of the members is lost but one still has its data, consider `quorate recover`: a
     /// surviving member usually has more recent data than a backup.
@@ -368,6 +368,8 @@ pub struct WaitArgs {
 }
 
 impl WaitArgs {
+    /// The wait for a restored cluster to become available.
+    const RESTORE: Self = Self { wait: true, timeout: Duration::from_secs(600) };
     /// The flags of a command that never waits.
     const NEVER: Self = Self { wait: false, timeout: Duration::ZERO };
 }

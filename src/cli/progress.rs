@@ -57,9 +57,23 @@ impl Drop for Progress {
 pub(super) async fn stoppable<T>(
     work: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
+    until_signal(work, "interrupted; the cluster's data was not changed").await
+}
+
+/// Runs `wait` until a stop signal arrives. After [`stoppable`], a signal no longer ends the process by itself.
+pub(super) async fn detachable(
+    wait: impl Future<Output = Result<(), CommandError>>,
+) -> Result<(), CommandError> {
+    until_signal(wait, "interrupted; the restored cluster continues to start").await
+}
+
+async fn until_signal<T>(
+    work: impl Future<Output = Result<T, CommandError>>,
+    message: &str,
+) -> Result<T, CommandError> {
     let mut signals = StopSignals::listen()?;
     tokio::select! {
         done = work => done,
-        () = signals.received() => Err(CommandError::failed("interrupted; the cluster's data was not changed")),
+        () = signals.received() => Err(CommandError::failed(message)),
     }
 }

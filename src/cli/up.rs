@@ -12,6 +12,7 @@ use super::{
         policy,
         restore::{self, PlaceArgs},
     },
+    client::local_restorer,
     cluster_dir::open,
     exit::CommandError,
     join::inspect_source,
@@ -66,7 +67,7 @@ pub(super) async fn run(
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
     if let Some(from) = from.filter(|_| record.record.cluster_id.is_none()) {
         let origin = restore::find(from, &record.name).await?;
-        restore::replace_data(
+        local_restorer::replace_data(
             &folder,
             &record,
             &origin,

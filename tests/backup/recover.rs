@@ -100,9 +100,6 @@ fn a_cluster_is_recovered_from_its_last_member() {
 
     let survivor = up.names().remove(0);
     let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
-    says(&said, &["another `quorate up` is already running in"]);
-    assert_eq!(new.interrupt(), Some(0));
-    let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
     says(&said, &["etcd is still running on", &survivor, "stop it first"]);
     assert!(Path::new(&new.dir()).join("members").exists());
 }

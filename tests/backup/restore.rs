@@ -9,11 +9,11 @@ use std::{
 
 use quorate::plan::version::Minor;
 
-use super::{ask, fill, manifests, restore, succeeds};
+use super::{ask, fill, manifests, put, restore, succeeds, with};
 use crate::{
     bad_input::{ends, says},
     common::{
-        etcd::binary,
+        etcd::{binary, wait_until},
         in_process::{folders, runtime},
         up::{Up, processes_below},
     },
@@ -48,8 +48,6 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     assert_eq!(manifests(store.path())[0].1.authentication, Some(true));
     etcdctl(&up, &["del", "", "--prefix"]);
 
-    let said = ends(&restore(&up, &url, &["--yes"]), 1);
-    says(&said, &["another `quorate up` is already running in", "quorate down"]);
     let (members, id) = (folders(&up.dir()), up.status().cluster_id);
     assert_eq!(up.interrupt(), Some(0));
     says(&ends(&restore(&up, &url, &[]), 3), &["all data of cluster demo", "moved aside", "--yes"]);
@@ -64,11 +62,10 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     assert_eq!(folders(&kept[0].as_ref().unwrap().path()), members, "the old data is kept");
     assert!(folders(&up.dir()).iter().all(|name| !members.contains(name)), "no member name is reused");
 
-    // A second restore also raises the revision above that of the first.
+    // A second restore, while the cluster is running, also raises the revision above that of the first.
     let first = revision(&up);
-    assert_eq!(up.interrupt(), Some(0));
-    succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
-    up.run();
+    let said = succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
+    says(&said, &["old data  moved to", "done: "]);
     up.wait_ready(3);
     assert!(revision(&up) > first + 900_000_000, "{first}");
 }
@@ -89,6 +86,31 @@ fn made(up: &Up, file: &str) -> Option<PathBuf> {
 /// Returns the member directories and the cluster record, which together identify the data.
 fn state(up: &Up) -> (Vec<String>, String) {
     (folders(&up.dir()), fs::read_to_string(up.dir().join("record.yaml")).unwrap())
+}
+
+#[test]
+fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    with(&up, &format!("backup: {{store: {{url: '{url}'}}, schedule: 0 0 29 2 *, continuous: true}}"));
+    up.run();
+    up.wait_ready(3);
+    for round in 0..2 {
+        let key = format!("written-{round}");
+        let revision = put(&up, &key);
+        let id = up.status().cluster_id.unwrap();
+        wait_until("the write can be restored", || {
+            let output = restore(&up, &format!("{url}/_/demo/{id}"), &["--at", &revision.to_string()]);
+            let prompt = String::from_utf8_lossy(&output.stderr).into_owned();
+            output.status.code() == Some(3) && !prompt.contains("no changes were recorded")
+        });
+        let before = ask(&up, keys::all);
+        put(&up, "mistake");
+        succeeds(&restore(&up, &url, &["--yes", "--at", &revision.to_string()]));
+        up.wait_ready(3);
+        assert_eq!(ask(&up, keys::all), before, "round {round}");
+    }
 }
 
 #[test]
@@ -130,7 +152,15 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     }
     up.run();
     up.wait_ready(3);
+    // A failed restore does not disturb a running cluster.
+    let processes = up.processes();
+    says(
+        &ends(&restore(&up, place("flipped.db").to_str().unwrap(), &["--yes"]), 1),
+        &["Nothing was changed"],
+    );
+    killed_at(&up, &good, "data/member/snap/db");
     assert_eq!(ask(&up, keys::all), before);
+    assert!(processes.iter().all(|process| up.processes().contains(process)), "no member was restarted");
     up.kill();
 
     // The members of the killed `up` keep running until the restored data is ready to replace them.

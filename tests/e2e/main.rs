@@ -33,6 +33,7 @@ mod maintenance;
 mod metrics;
 mod namespace;
 mod operator;
+mod restore;
 mod rolling_change;
 mod rules;
 mod scaling;

@@ -210,6 +210,10 @@ impl<P: Platform> Engine<P> {
         let (observation, now, decision) = self.observe_and_decide(&unapplied).await?;
         let Observation { world, generation, first_starts } = observation;
         self.record_starts(&first_starts).await;
+        if let Some(refusal) = plan::restore::refusal(&world) {
+            warn!(%refusal, "refused a recovery request");
+            self.platform.refuse_restore(&refusal).await?;
+        }
         let Acted { decision, outcomes, rest } = self.act(&world, decision).await;
         let status = plan::status::describe(&world, &decision, generation, self.published.as_ref(), now);
         self.serve(&world).await?;
@@ -271,6 +275,10 @@ impl<P: Platform> Engine<P> {
         }
         let generation = observed.generation;
         let first_starts = std::mem::take(&mut observed.first_starts);
+        if self.clients.is_other_cluster(observed.record.cluster_id) {
+            // A restore has replaced the data, so the findings about the previous data no longer apply.
+            (self.divergence, self.comparing, self.caretaker) = Default::default();
+        }
         self.collect_comparison().await;
         self.maintenance.collect().await;
         let mut world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;

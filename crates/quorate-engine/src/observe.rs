@@ -23,6 +23,8 @@ use super::{platform::Observed, source_members};
 pub struct Clients {
     http: Http,
     observer: Observer,
+    /// The cluster that the clients were created for.
+    cluster_id: Option<ClusterId>,
     by_name: BTreeMap<MemberName, (Endpoint, MemberClient)>,
     /// The clients of the source members of a migration, in the order of [`World::old`].
     old: Vec<MemberClient>,
@@ -34,27 +36,43 @@ impl Clients {
         Self {
             http: Http::new(),
             observer: metrics.call_observer(),
+            cluster_id: None,
             by_name: BTreeMap::new(),
             old: Vec::new(),
         }
     }
 
+    /// Returns whether the clients belong to a cluster that has been replaced by the cluster `cluster_id`.
+    pub(super) fn is_other_cluster(&self, cluster_id: Option<ClusterId>) -> bool {
+        self.cluster_id.is_some() && self.cluster_id != cluster_id
+    }
+
     /// Drops the clients of removed members and creates clients for new members. Recreates all clients if
-    /// the credentials have changed.
+    /// the credentials or the cluster have changed.
+    ///
+    /// An auth token must never reach another cluster, such as that of the member `successor`. The token contains
+    /// a raft index, and etcd blocks the request until it reaches that index instead of rejecting the token.
     pub(super) fn sync_endpoints(
         &mut self,
         endpoints: &BTreeMap<MemberName, Endpoint>,
         credentials: Credentials,
+        cluster_id: Option<ClusterId>,
+        successor: Option<&MemberName>,
     ) {
-        if *self.http.credentials() != credentials {
-            self.http = Http::with(credentials);
+        if *self.http.credentials() != credentials || self.is_other_cluster(cluster_id) {
+            self.http = Http::with(credentials.without_token());
             self.disconnect();
         }
+        self.cluster_id = cluster_id;
         self.by_name.retain(|name, (endpoint, _)| endpoints.get(name) == Some(endpoint));
         for (name, endpoint) in endpoints {
             if !self.by_name.contains_key(name) {
                 let observer = Some(Arc::clone(&self.observer));
-                let client = MemberClient::new(endpoint.clone(), self.http.clone(), observer);
+                let http = match Some(name) == successor {
+                    true => Http::with(self.http.credentials().clone().without_token()),
+                    false => self.http.clone(),
+                };
+                let client = MemberClient::new(endpoint.clone(), http, observer);
                 self.by_name.insert(name.clone(), (endpoint.clone(), client));
             }
         }
@@ -134,7 +152,8 @@ pub async fn look(
     policy: Policy,
     divergence: Option<Divergence>,
 ) -> World {
-    clients.sync_endpoints(&observed.endpoints, observed.credentials);
+    let next = observed.successor.as_ref().and_then(|successor| Some(&successor.member.as_ref()?.name));
+    clients.sync_endpoints(&observed.endpoints, observed.credentials, observed.record.cluster_id, next);
     let (mut incarnations, mut successor) = (observed.incarnations, observed.successor);
     let desired = observed.desired.version;
     let formed = observed.record.cluster_id.is_some();
@@ -345,7 +364,12 @@ mod tests {
         let endpoint = Endpoint { client_url: url.clone(), peer_url: url, metrics_url: None };
         let name = MemberName("a".to_owned());
         let mut clients = Clients::new(Arc::new(Metrics::of_operator()));
-        clients.sync_endpoints(&BTreeMap::from([(name.clone(), endpoint)]), Credentials::default());
+        clients.sync_endpoints(
+            &BTreeMap::from([(name.clone(), endpoint)]),
+            Credentials::default(),
+            None,
+            None,
+        );
         // The listener never responds, so the call times out and the connection stays open.
         let client = clients.get(&name).unwrap().clone();
         let (report, accepted) = tokio::join!(client.report(), listener.accept());

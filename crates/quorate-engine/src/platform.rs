@@ -11,8 +11,8 @@ use quorate_etcd::{Credentials, Endpoint};
 use quorate_plan::{
     Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
     Snapshot, Step, Successor, Transport, World, auth::AuthStore, backups::Backups,
-    certificates::Certificates, hosts::Host, join::Join, status::ClusterStatus, transport::AuthorityId,
-    version::Minor,
+    certificates::Certificates, hosts::Host, join::Join, restore::Refusal, status::ClusterStatus,
+    transport::AuthorityId, version::Minor,
 };
 
 /// A platform's observation of one cluster. The reconciler adds the members' own reports.
@@ -34,7 +34,7 @@ pub struct Observed {
     pub certificates: Sides<Certificates>,
     /// The snapshots taken before changes of the minor version.
     pub snapshots: Vec<Snapshot>,
-    /// The members of a former cluster with this name whose volumes still exist.
+    /// See [`World::orphaned_volumes`].
     pub orphaned_volumes: Vec<MemberName>,
     /// The cluster that will replace this cluster with different data.
     pub successor: Option<Successor>,
@@ -116,6 +116,11 @@ pub trait Platform {
     fn discard(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
     /// Records that the cluster has formed.
     fn record_formed(&self, cluster_id: ClusterId) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Withdraws the request behind [`Observed::successor`], and keeps the reason for the command that made it.
+    /// A platform that never reports a successor needs no implementation.
+    fn refuse_restore(&self, _refusal: &Refusal) -> impl Future<Output = Result<(), Self::Error>> {
+        async { Ok(()) }
+    }
     /// Records the progress of a migration.
     fn record_join(&self, join: &Join) -> impl Future<Output = Result<(), Self::Error>>;
     /// Verifies with an uncached, consistent read that the member to be removed or deleted still matches the

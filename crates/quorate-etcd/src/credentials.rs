@@ -49,6 +49,12 @@ impl Credentials {
         Self { login: password.map(Login::of_admin), ..self }
     }
 
+    /// Returns the same credentials with a login that does not share its auth token, for use with another cluster.
+    pub fn without_token(self) -> Self {
+        let login = self.login.as_ref().map(|login| Login::new(login.user(), login.password().clone()));
+        Self { login, ..self }
+    }
+
     /// Returns the common name of the client certificate, which etcd uses as the user name when
     /// authentication is enabled. Returns `None` without a client certificate.
     pub fn user(&self) -> Option<String> {

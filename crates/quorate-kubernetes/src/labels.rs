@@ -40,6 +40,8 @@ pub const JOIN_REQUEST: &str = "quorate.dev/join-request";
 /// Annotation on an EtcdCluster: a request to replace its data ([`DataRequest`](quorate_api::DataRequest) as
 /// JSON). The EtcdMember that receives the new data has the same annotation.
 pub const REPLACE_DATA: &str = "quorate.dev/replace-data";
+/// On an EtcdCluster: why the operator refused and removed the last [`REPLACE_DATA`] request.
+pub const REPLACE_DATA_REFUSED: &str = "quorate.dev/replace-data-refused";
 /// Label on a PVC whose data was replaced: the name of the EtcdCluster. The PVC's member labels are removed.
 pub const FORMER_DATA_OF: &str = "quorate.dev/former-data-of";
 /// Annotation on an EtcdMember: its replacement was requested.

@@ -32,6 +32,7 @@ mod named;
 pub mod options;
 mod policy;
 mod quorum;
+pub mod restore;
 mod rules;
 pub mod status;
 mod step;

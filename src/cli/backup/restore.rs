@@ -1,32 +1,26 @@
-//! `quorate restore` in local mode, and the arguments and prompts that all platforms share.
+//! `quorate restore`: replaces a cluster's data with a backup, a snapshot file or a data directory.
 
 use std::{
     io::{IsTerminal, stdin},
     path::PathBuf,
-    sync::Arc,
 };
 
 use clap::Args;
-use jiff::Timestamp;
 
 use super::store::{self, StoreArgs};
 use crate::{
-    api::{BackupPolicy, BackupSource, manifest::Manifest, validate},
-    backup::{
-        FindError, Origin, Programs, RestoreError, Restored, Seed, Source, layout::Until, store::environment,
-    },
+    api::{BackupPolicy, BackupSource, validate},
+    backup::{FindError, Origin, Programs, RestoreError, Source, layout::Until, store::environment},
     cli::{
-        ClusterArgs, Dir, cluster_dir,
+        ClusterArgs,
+        client::restorer::Restorer,
         exit::{self, CommandError, ExitCode},
-        progress::{Progress, stoppable},
-        status,
     },
-    engine::Engine,
-    files,
-    plan::{self, MemberName, Policy, Step},
-    process::{Members, ProcessPlatform, binaries::Binaries, folder::Folder, restore, state::RecordFile},
-    telemetry::metrics::Metrics,
+    process::{binaries::Binaries, state::RecordFile},
 };
+
+/// The last line of a prompt, on platforms that keep the previous data.
+pub(in crate::cli) const MOVED_ASIDE: &str = "the current data will be moved aside, not deleted";
 
 /// The arguments of `quorate restore`.
 #[derive(Debug, Args)]
@@ -109,39 +103,24 @@ fn moment(text: &str) -> Result<Moment, String> {
     }
 }
 
-pub async fn run(dir: &Dir, args: &RestoreArgs, wanted: &(String, Manifest)) -> Result<(), CommandError> {
-    let folder = Folder::new(&dir.dir);
-    let cluster = &wanted.1.name;
-    let origin = find(&args.source(cluster, wanted.1.spec.backup.as_ref())?, cluster).await?;
-    if !files::names(&folder.members())?.is_empty() {
-        let root = folder.root().display();
-        let what = prompt(&format!("cluster {cluster} in {root}"), &origin);
-        // A damaged cluster record is reported below, when the directory is opened.
-        let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
-        warn_about_migration(record.is_some_and(|file| file.record.open_join().is_some()));
-        confirm(&what, args.yes)?;
-    }
-    let (_lock, record) = cluster_dir::open(&folder, wanted, args.file.as_deref())?;
-    replace_data(&folder, &record, &origin, &args.place).await?;
-    print_next(&folder)
-}
-
-/// Returns the confirmation prompt for restoring `cluster` from `origin`, in local mode or on hosts.
-pub fn prompt(cluster: &str, origin: &Origin) -> String {
-    format!(
-        "all data of {cluster} will be REPLACED\n  restore from: {origin}\n\
-         the current data will be moved aside, not deleted"
-    )
-}
-
-/// Warns that a restore during a migration splits the cluster in two.
-pub fn warn_about_migration(open: bool) {
-    if open {
+pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RestoreArgs) -> Result<(), CommandError> {
+    let subject = cluster.describe().await?;
+    let (data, source) = cluster.find(args.source(&subject.owner, subject.policy.as_ref())?).await?;
+    if subject.migrating {
         exit::note(
             "warning: a migration is in progress and the source members keep their data, so a restore leaves two \
              clusters; run `quorate join finish` first to avoid that",
         );
     }
+    subject.warning.iter().for_each(|warning| exit::note(warning));
+    if let Some(current_data) = subject.current_data {
+        let label = subject.label;
+        confirm(
+            &format!("all data of {label} will be REPLACED\n  restore from: {source}\n{current_data}"),
+            args.yes,
+        )?;
+    }
+    cluster.replace(data).await
 }
 
 /// Finds the data to restore for the cluster `own`, using the store settings in this process's environment.
@@ -183,73 +162,7 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
     }
 }
 
-/// Replaces a cluster's data with `origin` and prints a summary. The caller must hold the directory lock.
-pub async fn replace_data(
-    folder: &Folder,
-    record: &RecordFile,
-    origin: &Origin,
-    place: &PlaceArgs,
-) -> Result<(), CommandError> {
-    let Restored { mut notes, .. } = stoppable(stage(folder, record, origin, place)).await?;
-    if let Some(former) = restore::commit(folder)? {
-        notes.push((
-            "old data".into(),
-            format!("moved to {}; delete it after you have checked the cluster", former.display()),
-        ));
-    }
-    print_notes(&notes)
-}
-
 /// Prints the summary of a restore, one labeled line for each note.
 pub fn print_notes(notes: &[(String, String)]) -> Result<(), CommandError> {
     notes.iter().try_for_each(|(label, text)| exit::print(&format!("{label:<10}{text}\n")))
-}
-
-/// Prints the command that starts the restored cluster.
-pub fn print_next(folder: &Folder) -> Result<(), CommandError> {
-    exit::print(&format!("next      quorate up --dir {}\n", folder.root().display()))
-}
-
-/// Restores the first member into a staging directory. The existing data is untouched until that succeeds.
-async fn stage(
-    folder: &Folder,
-    record: &RecordFile,
-    origin: &Origin,
-    place: &PlaceArgs,
-) -> Result<Restored, CommandError> {
-    let (programs, binaries) = place.programs(record).await?;
-    let (work, fresh) = restore::prepare(folder, record)?;
-    let platform = ProcessPlatform::new(fresh, binaries, place.port);
-    let mut engine = Engine::new(platform, Policy::default(), Arc::new(Metrics::default()), None);
-    let name = first_member(&mut engine).await?;
-    let (place, peer_url) = engine.platform().place(&name)?;
-    let token = format!("{}-{}", record.uid, name);
-    let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &place };
-    let shown = status::read(folder).ok().and_then(|status| status.revision);
-    let seen = shown.max(record.restored.as_ref().map(|restored| restored.revision));
-    let progress = Progress::new();
-    let restored =
-        origin.restore(&programs, &seed, seen, &|what, done, total| progress.show(what, done, total)).await?;
-    engine.platform().record_restored(&name, &token, &restored, record)?;
-    // Stop members that a killed `quorate up` left running, but only once their replacement is ready.
-    Members::new(folder.clone(), Binaries::default()).stop_all().await?;
-    work.keep();
-    Ok(restored)
-}
-
-/// Reserves the first member by running the planner as for a new cluster.
-async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName, CommandError> {
-    loop {
-        let (world, _) = engine.observe().await?;
-        let decision = plan::decide(&world, Timestamp::now());
-        if decision.steps().is_empty() {
-            return Err(CommandError::failed(decision.reason()));
-        }
-        for step in decision.steps() {
-            engine.carry_out(&world, step).await?;
-            if let Step::Reserve { name, .. } = step {
-                return Ok(name.clone());
-            }
-        }
-    }
 }

@@ -5,6 +5,8 @@
 
 pub(super) mod hosts;
 pub(super) mod local;
+pub(super) mod local_restorer;
+pub(super) mod restorer;
 pub(super) mod wait;
 
 use std::time::Duration;

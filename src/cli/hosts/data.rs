@@ -7,125 +7,152 @@ use std::path::PathBuf;
 use futures::future::join_all;
 
 use crate::{
-    api::validate,
+    api::{BackupSource, validate},
     backup::{Fetched, Origin, Programs, Restored},
     cli::{
         WaitArgs,
-        backup::{
-            recover::{self, RecoverArgs},
-            restore::{self, RestoreArgs, confirm},
+        backup::restore::{self, MOVED_ASIDE},
+        client::{
+            hosts::until,
+            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses},
         },
-        client::hosts::until,
-        exit::CommandError,
-        progress::{Progress, stoppable},
+        exit::{self, CommandError},
+        progress::{Progress, detachable, stoppable},
     },
     hosts::{
         admin::Admin,
         register::{HostEntry, Replica},
     },
-    plan::{EtcdVersion, World},
+    plan::{EtcdVersion, MemberName, status::ConditionType},
     process::{binaries::Binaries, state::RecordFile, work::Work},
 };
 
-pub async fn restore(admin: &Admin, args: &RestoreArgs) -> Result<(), CommandError> {
-    let mut replica = admin.survey().await?.replica;
-    let RecordFile { name, spec, .. } = &replica.register.cluster;
-    let origin = restore::find(&args.source(name, spec.backup.as_ref())?, name).await?;
-    let what = restore::prompt(&format!("cluster {name}"), &origin);
-    restore::warn_about_migration(replica.register.cluster.record.open_join().is_some());
-    confirm(&(what + &unreachable_hosts_warning(&admin.world(&replica).await?)), args.yes)?;
-    admin.renew_agents(&mut replica).await;
-    replace_data(admin, replica, &origin, &args.place.etcd).await
+/// The [`Restorer`] for a cluster on hosts.
+pub(in crate::cli) struct HostsRestorer<'a> {
+    pub(super) admin: &'a Admin,
+    pub(super) replica: Replica,
+    /// The etcd binaries from `--etcd`.
+    pub(super) etcd: &'a [PathBuf],
 }
 
-/// Restores a cluster from `origin`, replacing any data that it has.
-pub(super) async fn replace_data(
-    admin: &Admin,
-    replica: Replica,
-    origin: &Origin,
-    etcd: &[PathBuf],
-) -> Result<(), CommandError> {
-    let (version, binaries) = (version(&replica.register.cluster)?, binaries(admin, etcd).await?);
-    let programs = Programs::beside(
-        binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?,
-    )?;
-    let (host, seeded) = stoppable(async {
-        let (work, progress) = (Work::begin(admin.folder.scratch())?, Progress::new());
+/// The new data of a cluster on hosts.
+pub(in crate::cli) enum Data {
+    /// Data that this machine fetches and sends to a host.
+    Backup(Origin),
+    /// The snapshot that a host has taken of its member.
+    Survivor(MemberName, HostEntry),
+}
+
+impl<'a> HostsRestorer<'a> {
+    pub async fn open(admin: &'a Admin, etcd: &'a [PathBuf]) -> Result<Self, CommandError> {
+        Ok(Self { admin, replica: admin.survey().await?.replica, etcd })
+    }
+
+    /// Has one host create the new member next to its current member. Returns that host and the new cluster state.
+    async fn load(&self, data: &Data) -> Result<(HostEntry, Replica, Restored), CommandError> {
+        let admin = self.admin;
+        let mut replica = self.replica.clone();
+        admin.renew_agents(&mut replica).await;
+        let progress = Progress::new();
         let on_progress = |what, done, total| progress.show(what, done, total);
-        let Fetched { file, notes, newest } = origin.fetch(&programs, work.folder(), &on_progress).await?;
-        let host = admin.send(&replica, &file, &on_progress).await?;
+        let (host, seen, notes) = match data {
+            Data::Survivor(name, host) => {
+                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))])
+            }
+            Data::Backup(origin) => {
+                let (version, binaries) =
+                    (version(&replica.register.cluster)?, binaries(admin, self.etcd).await?);
+                let etcd =
+                    binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;
+                let work = Work::begin(admin.folder.scratch())?;
+                let Fetched { file, notes, newest } =
+                    origin.fetch(&Programs::beside(etcd)?, work.folder(), &on_progress).await?;
+                let host = admin.send(&replica, &file, &on_progress).await?;
+                let members = admin.world(&replica).await?.incarnations;
+                let seen = members.iter().filter_map(|member| Some(member.report.as_ref()?.revision)).max();
+                (host, seen.max(newest), notes)
+            }
+        };
         on_progress("restoring", 0, 0);
-        let seen = admin
-            .world(&replica)
-            .await?
-            .incarnations
-            .iter()
-            .filter_map(|member| Some(member.report.as_ref()?.revision))
-            .max();
-        let seeded = admin.seed(replica, &host, seen.max(newest), notes).await?;
-        Ok((host, seeded))
-    })
-    .await?;
-    commit(admin, &host, seeded).await
+        let (replica, restored) = admin.seed(replica, &host, seen, notes).await?;
+        Ok((host, replica, restored))
+    }
 }
 
-pub async fn recover(admin: &Admin, args: &RecoverArgs) -> Result<(), CommandError> {
-    let mut replica = admin.survey().await?.replica;
-    let world = admin.world(&replica).await?;
-    let (survivors, lost) = recover::voters(&world, args)?;
-    let placed = replica.register.placed().filter(|(member, _)| survivors.contains(&member.name));
-    let saved = join_all(placed.map(async |(member, host)| {
-        let revision = admin.salvage(host, &member.name).await;
-        (member.name.clone(), revision.map(|revision| (revision, host.clone())))
-    }));
-    let (name, host, what) = recover::choose(&world, (&lost, None), saved.await)?;
-    confirm(&(what + &unreachable_hosts_warning(&world)), args.yes)?;
-    let before = replica.clone();
-    admin.renew_agents(&mut replica).await;
-    let seeded = admin
-        .seed(replica, &host, None, vec![("restored".into(), format!("the data of member {name}"))])
-        .await?;
-    // Check again: lost hosts may have returned in the meantime and accepted writes that the snapshot lacks.
-    recover::voters(&admin.world(&before).await?, args)?;
-    commit(admin, &host, seeded).await
-}
+impl Restorer for HostsRestorer<'_> {
+    type Data = Data;
 
-/// Commits the restore: switches the cluster to the new data and waits until it is available.
-async fn commit(
-    admin: &Admin,
-    host: &HostEntry,
-    (replica, mut restored): (Replica, Restored),
-) -> Result<(), CommandError> {
-    admin.found(&replica, host).await?;
-    // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
-    let _ = admin.down(&replica.register, false).await;
-    restored.notes.push((
-        "old data".into(),
-        "moved to members/.removed on each host; delete it after you have checked the cluster".into(),
-    ));
-    restore::print_notes(&restored.notes)?;
-    let cluster_id = Some(restored.cluster_id.to_string());
-    let wait = WaitArgs { wait: true, timeout: std::time::Duration::from_secs(600) };
-    until(admin, &wait, |_, status| status.cluster_id == cluster_id && status.is("Available")).await
-}
+    async fn describe(&mut self) -> Result<Subject, CommandError> {
+        let RecordFile { name, spec, record, .. } = &self.replica.register.cluster;
+        // Hosts that do not learn about the new data could still form a quorum with the old data.
+        let members = self.admin.world(&self.replica).await?.incarnations;
+        let silent: Vec<_> =
+            members.iter().filter(|member| member.ahead.is_none()).map(|member| &*member.node).collect();
+        let warning = (!silent.is_empty()).then(|| {
+            format!(
+                "warning: make sure that these unreachable hosts are powered OFF, not just disconnected, or they may \
+                 keep serving the old data: {}",
+                silent.join(", ")
+            )
+        });
+        Ok(Subject {
+            owner: name.clone(),
+            label: format!("cluster {name}"),
+            policy: spec.backup.clone(),
+            migrating: record.open_join().is_some(),
+            current_data: Some(MOVED_ASIDE),
+            warning,
+        })
+    }
 
-/// Returns a prompt line that warns about unreachable hosts, or an empty string if there are none.
-///
-/// Hosts that do not learn about the new data could still form a quorum with the old data.
-fn unreachable_hosts_warning(world: &World) -> String {
-    let silent: Vec<_> = world
-        .incarnations
-        .iter()
-        .filter(|member| member.ahead.is_none())
-        .map(|member| &*member.node)
-        .collect();
-    match silent.is_empty() {
-        true => String::new(),
-        false => format!(
-            "\nmake sure that these unreachable hosts are powered OFF, not just disconnected, or they may keep \
-             serving the old data: {}",
-            silent.join(", ")
-        ),
+    async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
+        let origin = restore::find(&from, &self.replica.register.cluster.name).await?;
+        let description = origin.to_string();
+        Ok((Data::Backup(origin), description))
+    }
+
+    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
+        let world = self.admin.world(&self.replica).await?;
+        let losses = losses(&world, named)?;
+        let placed =
+            self.replica.register.placed().filter(|(member, _)| losses.survivors.contains(&member.name));
+        let salvaged = join_all(placed.map(async |(member, host)| {
+            let name = member.name.clone();
+            let revision = self.admin.salvage(host, &name).await;
+            let revision = revision
+                .inspect_err(|error| exit::note(&format!("cannot use the data of member {name}: {error}")));
+            Some(Candidate {
+                position: Some(("revision", revision.ok()?)),
+                data: Data::Survivor(name.clone(), host.clone()),
+                name,
+            })
+        }));
+        let candidates = salvaged.await.into_iter().flatten().collect();
+        let backup = world.backups.and_then(|backups| backups.newest);
+        Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
+    }
+
+    async fn replace(self, data: Data) -> Result<(), CommandError> {
+        let admin = self.admin;
+        let recovered = async || match data {
+            Data::Survivor(..) => Ok(Some(admin.world(&self.replica).await?)),
+            Data::Backup(_) => Ok(None),
+        };
+        let (host, replica, mut restored) =
+            stoppable(load_until_switch(recovered, async || self.load(&data).await)).await?;
+        admin.found(&replica, &host).await?;
+        // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
+        let _ = admin.down(&replica.register, false).await;
+        restored.notes.push((
+            "old data".into(),
+            "moved to members/.removed on each host; delete it after you have checked the cluster".into(),
+        ));
+        restore::print_notes(&restored.notes)?;
+        let cluster_id = Some(restored.cluster_id.to_string());
+        detachable(until(admin, &WaitArgs::RESTORE, |_, status| {
+            status.cluster_id == cluster_id && status.holds(ConditionType::Available)
+        }))
+        .await
     }
 }
 

@@ -21,6 +21,7 @@ use crate::{
         Dir, UpArgs, WaitArgs,
         backup::restore::{self, RestoreArgs},
         client::hosts::until,
+        client::restorer::Restorer,
         exit::{self, CommandError, ExitCode},
         join::inspect_source,
         manifest,
@@ -200,7 +201,11 @@ async fn form(
     admin.check_ports(&register, &register.hosts).await?;
     let first = register.hosts.first().cloned().ok_or_else(|| refused("the manifest lists no hosts"))?;
     match origin {
-        Some(origin) => data::replace_data(admin, register.into(), &origin, etcd).await,
+        Some(origin) => {
+            data::HostsRestorer { admin, replica: register.into(), etcd }
+                .replace(data::Data::Backup(origin))
+                .await
+        }
         None => Ok(admin.found(&register.into(), &first).await?),
     }
 }

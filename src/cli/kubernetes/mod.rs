@@ -16,5 +16,5 @@ pub(super) use backup::backup;
 pub(super) use client::KubernetesClient;
 pub(super) use explain::explain;
 pub(super) use export::export;
-pub(super) use replace_data::{recover, restore};
+pub(super) use replace_data::KubernetesRestorer;
 pub(super) use status::status_of_all;

@@ -1,7 +1,5 @@
-//! `quorate restore` and `quorate recover` on Kubernetes.
-//!
-//! Both commands annotate the EtcdCluster with the source of the new data. The operator then replaces the
-//! data.
+//! Restore and recovery on Kubernetes. The command annotates the EtcdCluster with the source of the new data, and
+//! the operator carries the request out or refuses it.
 
 use std::time::Duration;
 
@@ -13,176 +11,197 @@ use super::server::{Cluster, Server, backup_policy};
 use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
     cli::{
-        backup::{
-            recover::{DURING_MIGRATION, RecoverArgs, data_loss},
-            restore::{RestoreArgs, confirm, warn_about_migration},
-        },
+        ClusterArgs,
+        client::restorer::{Candidate, Restorer, Subject, Survivors, no_such_survivor},
         exit::{self, CommandError, ExitCode},
     },
-    plan::status::{MemberStatus, backups::RESTORED},
+    kubernetes::labels,
+    plan::{
+        MemberName,
+        restore::Refusal,
+        status::{ClusterStatus, ConditionType, MemberStatus, Reason},
+    },
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs `quorate restore`.
-pub(in crate::cli) async fn restore(args: &RestoreArgs) -> Result<(), CommandError> {
-    let server = Server::of(&args.which.target).await?;
-    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
-    let from = args
-        .source(&format!("{}/{}", server.namespace, cluster.name_any()), backup_policy(&cluster).as_ref())?;
-    let problems = validate::check_source(&from);
-    if !problems.is_empty() {
-        return Err(CommandError::refused(&problems));
-    }
-    warn_about_migration(cluster.status.as_ref().is_some_and(|status| status.joining().is_some()));
-    let mut place =
-        from.store.address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
-    place.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
-    place.extend(
-        from.at.as_ref().map(|at| format!("\n  restore to: {at}, or the closest earlier point in the store")),
-    );
-    let former = if in_empty_dirs(&cluster) {
-        "the current data is in emptyDir volumes and will then be DELETED"
-    } else {
-        "the current volumes will be kept, not deleted"
-    };
-    let what = format!(
-        "all data of EtcdCluster {} in namespace {} will be REPLACED\n  restore from: {place}\n\
-         the cluster keeps serving its current data until a new member serves the restored data\n{former}",
-        cluster.name_any(),
-        server.namespace
-    );
-    confirm(&what, args.yes)?;
-    replace(&server, &cluster, from).await
+/// The [`Restorer`] for an EtcdCluster.
+pub(in crate::cli) struct KubernetesRestorer {
+    server: Server,
+    cluster: Cluster,
+    status: ClusterStatus,
 }
 
-/// Runs `quorate recover`.
-pub(in crate::cli) async fn recover(args: &RecoverArgs) -> Result<(), CommandError> {
-    let server = Server::of(&args.which.target).await?;
-    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
-    let name = cluster.name_any();
-    let status = cluster.status.clone().unwrap_or_default();
-    if status.is("Available") {
-        let message = format!(
-            "cannot recover EtcdCluster {name}: it still has a quorum; take a backup now with `quorate backup`"
-        );
-        return Err(CommandError::new(ExitCode::Refused, message));
+impl KubernetesRestorer {
+    pub async fn open(which: &ClusterArgs) -> Result<Self, CommandError> {
+        let server = Server::of(&which.target).await?;
+        let cluster = server.cluster(which.cluster.as_deref()).await?;
+        let status = cluster.status.clone().unwrap_or_default();
+        Ok(Self { server, cluster, status })
     }
-    if status.joining().is_some() {
-        return Err(CommandError::new(ExitCode::Refused, DURING_MIGRATION));
-    }
-    if in_empty_dirs(&cluster) {
-        let message = format!(
-            "cannot recover EtcdCluster {name}: its data is in emptyDir volumes, which other Pods cannot read; run \
-             `etcdctl snapshot save` against a running member, or restore a backup"
-        );
-        return Err(CommandError::new(ExitCode::Refused, message));
-    }
-    let survivor = survivor(&status.members, args.member.as_deref())?;
-    let others = status.members.iter().filter(|member| member.name != survivor.name).map(described);
-    let quorum_lost = status.condition("QuorumLost").map(|lost| lost.message.trim_end_matches('.'));
-    let what = [
-        quorum_lost.unwrap_or("the cluster has no quorum").to_owned(),
-        format!(
-            "EtcdCluster {name} in namespace {} will be recovered from the data of member {}",
-            server.namespace,
-            described(survivor)
-        ),
-        format!("  other members: {}", others.collect::<Vec<_>>().join(", ")),
-        data_loss(&survivor.name, status.revision, status.backup.as_ref()),
-        "all existing volumes will be kept, not deleted".to_owned(),
-        "continue only if the other members are permanently lost".to_owned(),
-    ]
-    .join("\n");
-    confirm(&what, args.yes)?;
-    let store = BackupStore { claim_name: Some(survivor.name.clone()), ..BackupStore::default() };
-    replace(&server, &cluster, BackupSource { store, ..BackupSource::default() }).await
-}
 
-fn in_empty_dirs(cluster: &Cluster) -> bool {
-    cluster.spec.pointer("/storage/emptyDir").is_some_and(|dir| !dir.is_null())
-}
+    fn in_empty_dirs(&self) -> bool {
+        self.cluster.spec.pointer("/storage/emptyDir").is_some_and(|dir| !dir.is_null())
+    }
 
-/// Returns the member called `named`, or else the member that reported the highest raft index.
-fn survivor<'m>(members: &'m [MemberStatus], named: Option<&str>) -> Result<&'m MemberStatus, CommandError> {
-    let found = match named {
-        Some(name) => members.iter().find(|member| member.name == name),
-        None => {
-            members.iter().filter(|member| member.raft_index.is_some()).max_by_key(|member| member.raft_index)
+    /// Refuses a recovery that the status already shows to be wrong. The status can be out of date, so the operator
+    /// makes the final decision.
+    fn check_recovery(&self) -> Result<(), CommandError> {
+        let (name, status) = (self.cluster.name_any(), &self.status);
+        let why = if status.holds(ConditionType::Available) {
+            return Err(Refusal::Serving(name).into());
+        } else if status.joining().is_some() {
+            return Err(Refusal::Migrating.into());
+        } else if self.in_empty_dirs() {
+            "its data is in emptyDir volumes, which other Pods cannot read; run `etcdctl snapshot save` against a \
+             running member, or restore a backup"
+                .to_owned()
+        } else if status.reason(ConditionType::QuorumLost) != Some(Reason::MajorityDataLost) {
+            let shown = status.get(ConditionType::QuorumLost).map_or("no status yet", |lost| &lost.message);
+            format!(
+                "a quorum may still have its data ({shown}); if nodes or volumes are permanently lost, delete those \
+                 Nodes or PVCs first"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(CommandError::new(ExitCode::Refused, format!("cannot recover EtcdCluster {name}: {why}")))
+    }
+
+    /// Returns the text to print once the request has been carried out, and `None` until then.
+    fn outcome(&self, now: &Cluster) -> Result<Option<String>, CommandError> {
+        let name = now.name_any();
+        let annotation = |cluster: &Cluster, name: &str| cluster.annotations().get(name).cloned();
+        if let Some(why) = annotation(now, labels::REPLACE_DATA_REFUSED) {
+            let message =
+                format!("the operator refused to read a member's volume, and changed nothing: {why}");
+            return Err(CommandError::new(ExitCode::Refused, message));
         }
-    };
-    found.ok_or_else(|| {
-        let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-        let message = match named {
-            Some(name) => format!("member {name} not found; the members are {}", names.join(", ")),
-            None => format!(
+        if annotation(now, labels::REPLACE_DATA).is_some() {
+            return Ok(None);
+        }
+        // The operator removes the request in the same write that records the new cluster ID.
+        if annotation(now, labels::FORMED) == annotation(&self.cluster, labels::FORMED) {
+            return Err(CommandError::failed(format!(
+                "the request was canceled; check `quorate status {name}`"
+            )));
+        }
+        let status = now.status.clone().unwrap_or_default();
+        let settled = status.holds(ConditionType::Ready) || status.holds(ConditionType::Asleep);
+        let Some(id) =
+            status.cluster_id.as_ref().filter(|_| settled && status.cluster_id != self.status.cluster_id)
+        else {
+            return Ok(None);
+        };
+        let mut text = String::new();
+        text.extend(status.get(ConditionType::Restored).map(|restored| format!("{}\n", restored.message)));
+        let state = if status.holds(ConditionType::Ready) { "ready" } else { "asleep" };
+        text += &format!("cluster   {name} is {state} with the restored data and the new cluster ID {id}\n");
+        if !self.in_empty_dirs() {
+            text += &format!(
+                "old data  list the old volumes with `kubectl get pvc -n {} -l {}={name}`; delete them after you have \
+                 checked the cluster\n",
+                self.server.namespace,
+                labels::FORMER_DATA_OF
+            );
+        }
+        Ok(Some(text))
+    }
+}
+
+impl Restorer for KubernetesRestorer {
+    type Data = BackupSource;
+
+    async fn describe(&mut self) -> Result<Subject, CommandError> {
+        let (namespace, name) = (&self.server.namespace, self.cluster.name_any());
+        let current_data = match self.in_empty_dirs() {
+            true => "the current data is in emptyDir volumes and will be DELETED",
+            false => {
+                "the current volumes will be kept, so the namespace needs capacity for twice as many PVCs"
+            }
+        };
+        Ok(Subject {
+            owner: format!("{namespace}/{name}"),
+            label: format!("EtcdCluster {name} in namespace {namespace}"),
+            policy: backup_policy(&self.cluster),
+            migrating: self.status.joining().is_some(),
+            current_data: Some(current_data),
+            warning: None,
+        })
+    }
+
+    async fn find(&mut self, from: BackupSource) -> Result<(BackupSource, String), CommandError> {
+        let problems = validate::check_source(&from);
+        if !problems.is_empty() {
+            return Err(CommandError::refused(&problems));
+        }
+        let mut text =
+            from.store.address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
+        text.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
+        text.extend(
+            from.at
+                .as_ref()
+                .map(|at| format!("\n  restore to: {at}, or the closest earlier point in the store")),
+        );
+        text += "\nthe cluster keeps serving its current data until a new member serves the restored data\n\
+                 if there is no capacity for one more Pod, set spec.asleep first";
+        Ok((from, text))
+    }
+
+    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<BackupSource>, CommandError> {
+        self.check_recovery()?;
+        let members = &self.status.members;
+        // Only a member that responds reports a raft index, so any other member has to be named.
+        let is_candidate =
+            |member: &&MemberStatus| named.map_or(member.raft_index.is_some(), |name| member.name == name);
+        let (candidates, lost): (Vec<_>, Vec<_>) = members.iter().partition(is_candidate);
+        if candidates.is_empty() {
+            let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
+            let message = format!(
                 "cannot choose a member to recover from: no member reports a raft index; use --member with one of {}",
                 names.join(", ")
-            ),
-        };
-        CommandError::new(ExitCode::NotFound, message)
-    })
-}
-
-fn described(member: &MemberStatus) -> String {
-    let index = member.raft_index.map(|index| format!("raft index {index}"));
-    let detail = index.or_else(|| member.message.clone()).unwrap_or_else(|| member.role.clone());
-    format!("{} ({detail})", member.name)
-}
-
-async fn replace(server: &Server, cluster: &Cluster, from: BackupSource) -> Result<(), CommandError> {
-    let name = cluster.name_any();
-    let before = cluster.status.as_ref().and_then(|status| status.cluster_id.clone());
-    let request = DataRequest { asked: Timestamp::now().to_string(), from };
-    server.request_data(cluster, &request).await?;
-    exit::note("sent the request to the operator, which continues if you interrupt this command");
-    let mut last_reason = String::new();
-    loop {
-        let now = server.cluster(Some(&name)).await?;
-        let paused = now.spec.get("paused").and_then(Value::as_bool) == Some(true);
-        let status = now.status.unwrap_or_default();
-        if status.cluster_id != before && status.is("Ready") {
-            if let Some(restored) = status.condition(RESTORED) {
-                exit::print(&format!("{}\n", restored.message))?;
+            );
+            return Err(
+                named.map_or_else(|| CommandError::new(ExitCode::NotFound, message), no_such_survivor)
+            );
+        }
+        let candidate = |member: &MemberStatus| {
+            let store = BackupStore { claim_name: Some(member.name.clone()), ..BackupStore::default() };
+            Candidate {
+                name: MemberName(member.name.clone()),
+                position: member.raft_index.map(|index| ("raft index", index)),
+                data: BackupSource { store, ..BackupSource::default() },
             }
-            return exit::print(&format!(
-                "cluster   {name} is ready with the restored data and the new cluster ID {}\n\
-                 old data  list the old volumes with `kubectl get pvc -n {} -l quorate.dev/former-data-of={name}`; \
-                 delete them after you have checked the cluster\n",
-                status.cluster_id.unwrap_or_default(),
-                server.namespace
-            ));
-        }
-        let reason = match (&status.operation, paused) {
-            (_, true) => "the EtcdCluster is paused: the request waits until spec.paused is unset",
-            (Some(operation), _) => operation.reason.as_str(),
-            (None, _) => "",
         };
-        if !reason.is_empty() && reason != last_reason {
-            exit::note(reason);
-            reason.clone_into(&mut last_reason);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let describe = |member: &MemberStatus| member.message.clone().unwrap_or_else(|| member.name.clone());
+        Ok(Survivors {
+            candidates: candidates.into_iter().map(candidate).collect(),
+            lost: lost.into_iter().map(describe).collect(),
+            revision: self.status.revision,
+            backup: self.status.backup.clone(),
+        })
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_member_with_the_highest_raft_index_survives() {
-        let member = |name: &str, raft_index| MemberStatus {
-            name: name.to_owned(),
-            raft_index,
-            ..MemberStatus::default()
-        };
-        let members = [member("a", Some(7)), member("b", Some(9)), member("c", None)];
-        assert_eq!(survivor(&members, None).unwrap().name, "b");
-        assert_eq!(survivor(&members, Some("c")).unwrap().name, "c");
-        let said = survivor(&members, Some("d")).unwrap_err().to_string();
-        assert!(said.contains("the members are a, b, c"), "{said}");
-        let said = survivor(&members[2..], None).unwrap_err().to_string();
-        assert!(said.contains("--member with one of c"), "{said}");
+    async fn replace(self, from: BackupSource) -> Result<(), CommandError> {
+        let request = DataRequest { asked: Timestamp::now().to_string(), from };
+        self.server.request_data(&self.cluster, &request).await?;
+        exit::note("sent the request to the operator, which continues if you interrupt this command");
+        let mut last_reason = String::new();
+        loop {
+            let now = self.server.cluster(Some(&self.cluster.name_any())).await?;
+            if let Some(text) = self.outcome(&now)? {
+                return exit::print(&text);
+            }
+            let operation = now.status.as_ref().and_then(|status| status.operation.as_ref());
+            let reason = match now.spec.get("paused").and_then(Value::as_bool) {
+                Some(true) => "the EtcdCluster is paused: the request waits until spec.paused is unset",
+                _ => operation.map_or("", |operation| &operation.reason),
+            };
+            if !reason.is_empty() && reason != last_reason {
+                exit::note(reason);
+                reason.clone_into(&mut last_reason);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }

@@ -230,8 +230,8 @@ impl Server {
         cluster: &Cluster,
         request: &DataRequest,
     ) -> Result<(), CommandError> {
-        let text = serde_json::to_string(request)?;
-        self.annotate(self.clusters(), "EtcdCluster", cluster, labels::REPLACE_DATA, &text).await
+        let annotations = json!({ labels::REPLACE_DATA: serde_json::to_string(request)?, labels::REPLACE_DATA_REFUSED: null });
+        self.patch_annotations(self.clusters(), "EtcdCluster", cluster, annotations).await
     }
 
     /// Annotates a cluster with a request to finish or abandon its migration.
@@ -269,9 +269,21 @@ impl Server {
     where
         K: ResourceExt + Clone + DeserializeOwned + Debug,
     {
+        self.patch_annotations(api, kind, object, json!({ annotation: text })).await
+    }
+
+    async fn patch_annotations<K>(
+        &self,
+        api: Api<K>,
+        kind: &str,
+        object: &K,
+        annotations: Value,
+    ) -> Result<(), CommandError>
+    where
+        K: ResourceExt + Clone + DeserializeOwned + Debug,
+    {
         let name = object.name_any();
         let what = format!("cannot annotate {kind} {name} in namespace {}", self.namespace);
-        let annotations = json!({ annotation: text });
         let change = json!({ "metadata": { "uid": object.uid(), "annotations": annotations } });
         let patched = api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
         patched.map(drop).map_err(self.failed(&what))

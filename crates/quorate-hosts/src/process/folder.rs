@@ -78,6 +78,11 @@ impl Folder {
         self.root.join(".restore")
     }
 
+    /// Returns the directory with restored data that the running `up` is asked to switch to.
+    pub fn restore_request(&self) -> PathBuf {
+        self.root.join("restore.request")
+    }
+
     /// Returns the path that the [`Self::restoring`] directory is renamed to when the restore is committed.
     pub fn restored(&self) -> PathBuf {
         self.root.join("restored")

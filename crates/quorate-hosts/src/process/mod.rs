@@ -143,6 +143,11 @@ impl Platform for ProcessPlatform {
     type Error = ProcessError;
 
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
+        // Complete a switch that failed after its commit.
+        restore::finish(&self.folder)?;
+        if self.folder.restore_request().exists() {
+            restore::switch(&self.members, &self.folder.restore_request()).await?;
+        }
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;

@@ -100,6 +100,7 @@ impl Members {
             modified(&self.folder.down_request()),
             modified(&self.folder.rotation_request()),
             modified(&self.folder.join_request()),
+            modified(&self.folder.restore_request()),
         ];
         let lives = self.lives.lock();
         let members = lives

@@ -2,20 +2,30 @@
 //!
 //! ```text
 //! .restore/         the restore in progress; the next restore deletes what a crash left here
-//! restored/         the complete restore. Renaming .restore/ to restored/ commits it, and the next
+//! restore.request/  the complete restore, handed to the `up` that holds the lock on the cluster directory
+//! restored/         the committed restore. It is renamed from one of the above once no member runs, and the next
 //!                   process that opens the cluster directory moves the new data into place
 //! replaced/TIME/    the previous data, kept in case it is needed again
 //! ```
 
-use std::{fs, os::unix::fs::symlink, path::PathBuf};
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use jiff::Timestamp;
-use quorate_backup::Restored;
-use quorate_plan::{Admission, ClusterState, MemberName, Peer, Record, Side, transport::Listen};
+use quorate_backup::{OnProgress, Origin, Programs, RestoreError, Restored, Seed};
+use quorate_engine::{Engine, StepError};
+use quorate_plan::{
+    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, transport::Listen,
+};
 use quorate_util::files::{self, FileError};
 
 use super::{
-    ProcessError, ProcessPlatform,
+    Members, ProcessError, ProcessPlatform,
+    binaries::Binaries,
     folder::Folder,
     observe::readable_members,
     state::{RecordFile, Restore},
@@ -25,6 +35,79 @@ use super::{
 /// The entries that a restore replaces. The cluster record comes last, because it identifies the cluster that
 /// the members belong to.
 const REPLACED: [&str; 2] = ["members", "record.yaml"];
+
+/// What to restore, and with which binaries.
+#[derive(Debug)]
+pub struct Request<'a> {
+    /// The source of the data.
+    pub origin: &'a Origin,
+    /// etcd and etcdutl of the cluster's version.
+    pub programs: Programs,
+    /// All known etcd binaries.
+    pub binaries: Binaries,
+    /// The first port to try for the new member.
+    pub first_port: u16,
+    /// The highest revision that the cluster was observed at.
+    pub seen: Option<i64>,
+}
+
+/// An error that prevents a restore from loading its data.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    /// The work directory cannot be prepared.
+    #[error(transparent)]
+    Process(#[from] ProcessError),
+    /// The new member or its CAs cannot be created.
+    #[error(transparent)]
+    Step(#[from] StepError),
+    /// The planner does not create a member, for example because the cluster is paused.
+    #[error("cannot restore: {0}")]
+    Blocked(String),
+    /// The data cannot be fetched, or etcd rejects it.
+    #[error(transparent)]
+    Data(#[from] RestoreError),
+}
+
+/// Restores the first member of a new cluster into a work directory, for [`switch`]. This does not affect the
+/// existing members, and needs no lock on the cluster directory.
+///
+/// # Errors
+/// Returns an error if the member cannot be created or its data is unusable.
+pub async fn load(
+    folder: &Folder,
+    record: &RecordFile,
+    Request { origin, programs, binaries, first_port, seen }: Request<'_>,
+    on_progress: OnProgress<'_>,
+) -> Result<(Work, Restored), LoadError> {
+    let (work, fresh) = prepare(folder, record)?;
+    let platform = ProcessPlatform::new(fresh, binaries, first_port);
+    let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
+    let name = first_member(&mut engine).await?;
+    let (place, peer_url) = engine.platform().place(&name)?;
+    let token = format!("{}-{name}", record.uid);
+    let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &place };
+    let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
+    let restored = origin.restore(&programs, &seed, seen, on_progress).await?;
+    engine.platform().record_restored(&name, &token, &restored, record)?;
+    Ok((work, restored))
+}
+
+/// Reserves the first member by running the planner as for a new cluster.
+async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName, LoadError> {
+    loop {
+        let (world, _) = engine.observe().await?;
+        let decision = quorate_plan::decide(&world, Timestamp::now());
+        if decision.steps().is_empty() {
+            return Err(LoadError::Blocked(decision.reason().to_owned()));
+        }
+        for step in decision.steps() {
+            engine.carry_out(&world, step).await?;
+            if let Step::Reserve { name, .. } = step {
+                return Ok(name.clone());
+            }
+        }
+    }
+}
 
 /// Prepares a work directory in which the seed member is created as if for a new cluster. Member serials
 /// continue from the existing cluster, and the CAs are shared with it.
@@ -101,6 +184,19 @@ impl ProcessPlatform {
         };
         Ok(files::write_yaml(&self.folder.record(), &record)?)
     }
+}
+
+/// Stops all members, and replaces them with the complete restore in the directory `prepared`. The caller must
+/// hold the lock on the cluster directory. Returns the new location of the previous data, if there was any.
+///
+/// # Errors
+/// Returns an error if a member cannot be stopped or a file operation fails. Either the data is unchanged, or
+/// the next [`finish`] completes the restore.
+pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
+    members.stop_all().await?;
+    files::rename(prepared, &members.folder.restored())?;
+    members.lives.lock().clear();
+    Ok(finish(&members.folder)?)
 }
 
 /// Commits the prepared restore and moves it into place. Call this only while no member is running and no

@@ -10,7 +10,7 @@ use quorate_member::guard::protocol::{Phase, TakeSnapshot};
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
     Admission, ClusterId, MemberName, Recipe, Scheme, Side, Step, Transport, World, auth::AuthStore,
-    join::Join, status::ClusterStatus, transport::AuthorityId, version::Minor,
+    join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
 
@@ -225,6 +225,14 @@ impl Platform for KubernetesPlatform {
         if render::data_request(&cluster).is_some() {
             annotations.insert(labels::REPLACE_DATA, None);
         }
+        let change = json!({ "metadata": { "annotations": annotations } });
+        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+    }
+
+    async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let annotations =
+            json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: refusal.to_string() });
         let change = json!({ "metadata": { "annotations": annotations } });
         Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
     }

@@ -78,6 +78,13 @@ impl KubernetesPlatform {
         let mut orphaned = BTreeSet::new();
         if formed(&cluster).is_some() {
             incarnations.extend(without_member.map(|claim| self.orphan(claim, &domain, &desired)));
+            // A restore removes the cluster's UID from the PVCs that it sets aside.
+            let set_aside = former.iter().filter(|claim| {
+                claim.cluster_uid.is_none()
+                    && !claim.identity.deleting
+                    && members.iter().all(|member| member.identity.name != claim.identity.name)
+            });
+            orphaned.extend(set_aside.map(|claim| MemberName(claim.identity.name.clone())));
         } else {
             let former = former.iter().filter(|claim| !claim.identity.deleting).chain(without_member);
             orphaned.extend(former.map(|claim| MemberName(claim.identity.name.clone())));
@@ -136,7 +143,9 @@ fn successor(
     let at = next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
     let member = at.map(|at| incarnations.remove(at));
     let volume = request.from.store.claim_name;
-    let waits_for_volume = incarnations.iter().any(|member| Some(&member.name.0) == volume.as_ref());
+    // A volume without data is not worth removing any member for.
+    let waits_for_volume =
+        incarnations.iter().any(|member| Some(&member.name.0) == volume.as_ref() && member.data.present);
     Some(Successor { member, waits_for_volume })
 }
 

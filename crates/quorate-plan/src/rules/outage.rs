@@ -6,6 +6,7 @@ use crate::{
     changes::{recipe, recreate, start},
     decision::Decision,
     quorum::quorum,
+    restore,
     view::{Seat, View},
     world::{Incarnation, Listed, Membership, Process, World},
 };
@@ -41,7 +42,8 @@ pub struct Voters<'a> {
     pub lost: Vec<(&'a Incarnation, String)>,
     /// The number of voters that are running with intact data.
     pub running: usize,
-    intact: Vec<&'a Incarnation>,
+    /// The voters without evidence of data loss.
+    pub intact: Vec<&'a Incarnation>,
 }
 
 pub fn voters<'a>(world: &'a World, hearsay: &[Listed]) -> Voters<'a> {
@@ -90,7 +92,16 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
     }
     let voters = voters(world, hearsay);
     let needed = quorum(voters.count);
-    match kind(&voters) {
+    // A restore that was canceled after it removed members may have left only its own new member.
+    let is_new = |member: &Incarnation| {
+        member
+            .report
+            .as_ref()
+            .map_or(!member.data.present, |report| Some(report.cluster_id) != world.record.cluster_id)
+    };
+    let needs_data = kind(&voters) == Outage::DataLost || world.incarnations.iter().any(is_new);
+    let way_back = if needs_data { restore::way_back(world) } else { String::new() };
+    let outage = match kind(&voters) {
         Outage::DataLost => data_lost(&voters),
         Outage::Down => {
             let down: Vec<_> = voters
@@ -125,7 +136,8 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             "{} of {} voters are running, but none can confirm the member list yet: {why}",
             voters.running, voters.count
         ),
-    }
+    };
+    outage + &way_back
 }
 
 /// Returns the message for the loss of a majority's data, which Quorate never recovers from automatically.

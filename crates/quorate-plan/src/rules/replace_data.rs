@@ -1,4 +1,4 @@
-//! Replaces a cluster's data, either with a backup or with the data that survived the loss of a majority.
+//! Carries out a restore or recovery in the stages of [`crate::restore`].
 //!
 //! A new member receives the data and forms a separate cluster. The existing cluster keeps serving until the
 //! new cluster does, so an unavailable backup causes no downtime. The previous members are then discarded,
@@ -9,15 +9,18 @@ use jiff::Timestamp;
 use crate::{
     changes::{founding::found, start},
     decision::{Decision, Operation, OperationKind},
+    restore::{self, Next},
     step::Step,
     view::View,
     world::{Incarnation, Membership, Successor, World},
 };
 
-/// Returns the next step of the restore. While there is no step and the existing cluster has quorum, returns
-/// `None` so that the other rules keep managing its members.
+/// Returns the next step of the restore. While there is no step and the existing cluster has quorum, or if the
+/// request is refused, returns `None` so that the other rules keep managing the existing members.
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let Successor { member, waits_for_volume } = world.successor.as_ref()?;
+    let report = member.as_ref().and_then(|member| member.report.as_ref()).filter(|report| report.ready);
+    let next = restore::next(waits_for_volume.then_some(world), report.is_some()).ok()?;
     let Some(member) = member else {
         let steps = found(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
@@ -27,19 +30,21 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         return Some(act(steps, format!("recreating {}: {why}", member.name)));
     }
     let former = &world.incarnations;
-    let cluster_id = member.report.as_ref().filter(|report| report.ready).map(|report| report.cluster_id);
-    match cluster_id {
-        Some(cluster_id) if former.is_empty() => {
+    match next {
+        Next::Switch if former.is_empty() => {
+            let cluster_id = report?.cluster_id;
             let steps = vec![Step::RecordFormed { cluster_id }];
             Some(act(steps, format!("{} has taken over as the cluster, with ID {cluster_id}", member.name)))
         }
-        Some(_) => Some(discard_previous(former, format!("{} is serving the restored data", member.name))),
-        None if *waits_for_volume && !former.is_empty() => {
+        Next::Switch => {
+            Some(discard_previous(former, format!("{} is serving the restored data", member.name)))
+        }
+        // A recovery was not refused, so these members serve no clients and never will again.
+        Next::Load if *waits_for_volume => {
             Some(discard_previous(former, format!("{} needs the volume of a previous member", member.name)))
         }
-        None => start::decide(world, &[member], now).or_else(|| {
-            let alone = former.is_empty() || matches!(world.membership, Membership::Unknown { .. });
-            alone.then(|| waiting(member))
+        Next::Load => start::decide(world, &[member], now).or_else(|| {
+            matches!(world.membership, Membership::Unknown { .. }).then(|| waiting(world, member))
         }),
     }
 }
@@ -47,17 +52,24 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
 /// Reports the progress of the restore if no other rule applies.
 pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let member = view.world.successor.as_ref()?.member.as_ref()?;
-    matches!(decision, Decision::Settled).then(|| waiting(member))
+    matches!(decision, Decision::Settled).then(|| waiting(view.world, member))
 }
 
-fn waiting(member: &Incarnation) -> Decision {
+fn waiting(world: &World, member: &Incarnation) -> Decision {
     let detail = start::cause(member).map(|why| format!(": {why}")).unwrap_or_default();
-    Decision::wait(operation(), format!("waiting for {} to load the restored data{detail}", member.name))
+    let way_back = if world.incarnations.is_empty() { restore::way_back(world) } else { String::new() };
+    Decision::wait(
+        operation(),
+        format!("waiting for {} to load the restored data{detail}{way_back}", member.name),
+    )
 }
 
-/// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-engine`).
+/// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-engine`). Members with
+/// data go first: after a crash, the survivors alone could look like a complete cluster.
 fn discard_previous(former: &[Incarnation], why: String) -> Decision {
-    let steps = former.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
+    let mut members: Vec<_> = former.iter().collect();
+    members.sort_by_key(|member| member.data_fault().is_some());
+    let steps = members.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
     act(steps, format!("{why}; removing the {} previous members and moving their data aside", former.len()))
 }
 

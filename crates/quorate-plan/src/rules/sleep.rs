@@ -22,6 +22,10 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
             return None;
         }
     }
+    // A restore can run while the cluster is asleep, which frees the capacity that its new member needs.
+    if world.sleeps() && world.successor.as_ref().is_some_and(|next| !next.waits_for_volume) {
+        return None;
+    }
     if world.sleeps() {
         let reason = "the cluster is asleep: all members stay stopped while spec.asleep is true".into();
         return Some(Decision::Wait { operation: None, reason, again: world.policy.longest_rest });

@@ -2,7 +2,8 @@
 
 use super::builder::*;
 use crate::{
-    Admission, ClusterId, ClusterState, Data, Incarnation, PeerDomain, Process, Report, Successor, World,
+    Admission, ClusterId, ClusterState, Data, Incarnation, MemberName, PeerDomain, Process, Report, Step,
+    Successor, World, restore,
 };
 
 /// Returns the member that receives the restored data.
@@ -29,11 +30,75 @@ fn gone(world: &mut World) {
     world.incarnations.clear();
 }
 
+fn volume(world: &mut World) {
+    world.successor.as_mut().unwrap().waits_for_volume = true;
+}
+
+fn wiped(member: &mut Incarnation) {
+    member.data.present = false;
+    member.process = Process::NotStarted;
+    member.report = None;
+}
+
+/// Returns a cluster of three in which only member 3 has data.
+fn majority_lost() -> World {
+    cluster(3, 3).no_quorum().change(1, wiped).change(2, wiped)
+}
+
+#[test]
+fn a_recovery_is_refused_while_a_quorum_has_its_data() {
+    for (case, world, expected) in [
+        ("a healthy cluster", cluster(3, 3), "it still has a quorum"),
+        ("an election", cluster(3, 3).no_quorum(), "3 of 3 members still have their data"),
+        ("a majority is down", cluster(3, 3).no_quorum().dead(1).dead(2), "3 of 3 members"),
+        ("one member lost its data", cluster(3, 3).no_quorum().change(1, wiped), "2 of 3 members"),
+        ("a pending scale-out", cluster(3, 5).no_quorum().change(1, wiped), "2 of 3 members"),
+        ("no data is left", majority_lost().change(3, wiped), "no member has data"),
+    ] {
+        for member in [None, next(false), next(true)] {
+            let world = asked(world.clone(), member).with(volume);
+            let refusal = restore::refusal(&world).unwrap_or_else(|| panic!("{case}"));
+            assert!(refusal.to_string().contains(expected), "{case}: {refusal}");
+            let decision = crate::decide(&world, ago(0));
+            let replaces = |step: &Step| matches!(step, Step::Discard { .. } | Step::RecordFormed { .. });
+            assert!(!decision.steps().iter().any(replaces), "{case}: {decision:?}");
+        }
+    }
+    assert_eq!(restore::refusal(&asked(majority_lost(), None).with(volume)), None);
+    assert_eq!(restore::refusal(&asked(cluster(3, 3), None)), None, "a restore needs no outage");
+}
+
+#[test]
+fn a_restore_runs_while_the_cluster_is_asleep() {
+    let asleep = |member| {
+        asked(cluster(3, 3).no_quorum().dead(1).dead(2).dead(3), member)
+            .with(|world| world.desired.asleep = true)
+    };
+    check([
+        ("the new member is created", asleep(None), "Reserve 4"),
+        ("the others stay stopped", asleep(next(false)), "wait"),
+        ("the new member takes over", asleep(next(true)), "Discard 1, Discard 2, Discard 3"),
+    ]);
+}
+
+#[test]
+fn the_status_names_the_way_back_once_the_previous_members_are_gone() {
+    let failing = asked(cluster(3, 3), next(false)).no_quorum().with(gone).with(|world| {
+        world.orphaned_volumes = vec![MemberName("demo-old".into())];
+    });
+    let canceled = |serves| {
+        failing.clone().with(|world| {
+            world.successor = None;
+            world.incarnations.extend(next(serves));
+        })
+    };
+    for world in [canceled(false), canceled(true), failing.clone()] {
+        world.waits_for("`quorate restore --claim PVC` with one of demo-old");
+    }
+}
+
 #[test]
 fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
-    let volume = |world: &mut World| {
-        world.successor.as_mut().unwrap().waits_for_volume = true;
-    };
     let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
     let emptied = next(true).map(|one| Incarnation { data: Data { started: true, present: false }, ..one });
     check([
@@ -48,14 +113,10 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
         ("without a quorum, too", asked(cluster(3, 3).no_quorum(), None), "Reserve 4"),
         (
             "one of them has the data",
-            asked(cluster(3, 3).no_quorum(), next(false)).with(volume),
-            "Discard 1, Discard 2, Discard 3",
+            asked(majority_lost(), next(false)).with(volume),
+            "Discard 3, Discard 1, Discard 2",
         ),
-        (
-            "their volumes are free",
-            asked(cluster(3, 3), next(false)).no_quorum().with(gone).with(volume),
-            "wait",
-        ),
+        ("their volumes are free", asked(cluster(3, 3), next(false)).no_quorum().with(gone), "wait"),
     ]);
     asked(cluster(3, 3), next(false)).waits_for("to load the restored data");
 }

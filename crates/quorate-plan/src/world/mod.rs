@@ -56,7 +56,8 @@ pub struct World {
     pub silent: BTreeMap<MemberName, Silence>,
     /// Set if etcd authentication is enabled and the operator lacks the `root` role.
     pub missing_role: Option<MissingRole>,
-    /// The members of a previous cluster with this name whose volumes still exist.
+    /// The members of a previous cluster with this name whose volumes still exist. After the cluster has formed,
+    /// these are the members that a restore replaced.
     pub orphaned_volumes: Vec<MemberName>,
     /// The cluster that will replace this cluster. `None` unless a restore or recovery was requested.
     pub successor: Option<Successor>,
@@ -118,7 +119,8 @@ impl World {
 pub struct Successor {
     /// The member, once it has been created. It is not part of [`World::incarnations`].
     pub member: Option<Incarnation>,
-    /// Whether the data is on an existing member's volume, and cannot be read until that member is gone.
+    /// Whether the data is on an existing member's volume, which makes the request a recovery. The data cannot
+    /// be read until that member is gone.
     pub waits_for_volume: bool,
 }
 

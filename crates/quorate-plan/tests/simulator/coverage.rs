@@ -116,6 +116,10 @@ impl Coverage {
         *self.counts.entry(what).or_default() += 1;
     }
 
+    pub fn count(&self, what: &str) -> u64 {
+        self.counts.get(what).copied().unwrap_or_default()
+    }
+
     pub fn merge(&mut self, other: &Self) {
         for (what, count) in &other.counts {
             *self.counts.entry(what).or_default() += count;

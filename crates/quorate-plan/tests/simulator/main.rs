@@ -9,7 +9,8 @@
 //! * Effects are atomic, except for lost responses. `tests/crash.rs` covers the real effects.
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
-//! * Restored data directories, disk space, alarms, external certificates, authentication and leadership
+//! * `restore.rs` adds restores and recoveries, without modeling the data itself.
+//! * Rolled-back data directories, disk space, alarms, external certificates, authentication and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
 //!   crashes on one member, and an administrator reverts the spec.
@@ -40,6 +41,7 @@ mod mutations;
 mod operator;
 mod pods;
 mod refusals;
+mod restore;
 mod rng;
 mod run;
 mod snapshots;

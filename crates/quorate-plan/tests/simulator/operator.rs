@@ -100,7 +100,7 @@ impl Model {
     }
 
     /// Returns the observed state, and the time of its oldest part.
-    fn observe(&mut self) -> Result<(World, i64), Violation> {
+    pub fn observe(&mut self) -> Result<(World, i64), Violation> {
         let mut from = self.now;
         self.refresh_health();
         let membership = self.member_list();

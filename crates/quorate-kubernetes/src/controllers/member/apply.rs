@@ -118,7 +118,10 @@ impl MemberController {
         // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
         // hibernation.
         let asleep = *started
-            && cluster.object.as_ref().is_ok_and(|one| one.spec.asleep && formed::formed(one).is_some());
+            && cluster
+                .object
+                .as_ref()
+                .is_ok_and(|one| one.spec.asleep && formed::formed_with(one, &member.object).is_some());
         let Identity { namespace, name, .. } = &member.identity;
         let key = member.identity.key();
         if pod.as_ref().is_some_and(|pod| pod.ready.is) {

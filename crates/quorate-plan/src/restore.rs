@@ -1,0 +1,142 @@
+//! The policy for replacing a cluster's data, which is the same on every platform.
+//!
+//! A *restore* takes the new data from a backup, and a *recovery* takes it from a member that survived the loss
+//! of a majority. Both first load the data into a new member, next to the existing members. The cluster is
+//! switched to that member only when its data is usable.
+//!
+//! On Kubernetes, the `replace-data` rule applies [`next`] in every reconcile pass. In local mode and on hosts
+//! the command applies it, because no reconciler may be running: agents cannot elect one without a quorum.
+
+use crate::{
+    name::MemberName,
+    quorum::quorum,
+    rules::outage,
+    world::{Incarnation, Membership, World},
+};
+
+/// The next stage of a restore or recovery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Next {
+    /// Load the data into a new member. This must not affect a cluster that is serving.
+    Load,
+    /// Make the new member the cluster, and move the data of all other members aside.
+    Switch,
+}
+
+/// The reason why a cluster must not be recovered.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
+pub enum Refusal {
+    /// The cluster is available.
+    #[error("cannot recover cluster {0}: it still has a quorum; take a backup now with `quorate backup`")]
+    Serving(String),
+    /// A migration is in progress.
+    #[error(
+        "cannot recover during a migration: the source members may still be serving, which would leave two \
+         clusters; bring the source members back, or restore a snapshot of the source cluster"
+    )]
+    Migrating,
+    /// The cluster can regain its quorum without losing a write.
+    #[error(
+        "cluster {cluster} does not need recovery: {intact} of {voters} members still have their data; {advice}"
+    )]
+    QuorumHasData { cluster: String, intact: usize, voters: usize, advice: &'static str },
+    /// There is nothing to recover from.
+    #[error(
+        "cannot recover cluster {0}: no member has data; restore a backup with `quorate restore --from URL`"
+    )]
+    NoData(String),
+}
+
+/// The state of a cluster that has lost the data of a majority of its voters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Losses {
+    /// The voters that still have their data. Never empty.
+    pub survivors: Vec<MemberName>,
+    /// A description of each of the other voters.
+    pub lost: Vec<String>,
+}
+
+/// Returns the next stage. `recovered` is the observed cluster for a recovery, and `None` for a restore, which
+/// must also work on a cluster that is too damaged to observe. `usable` is whether etcd has accepted the new
+/// member's data.
+///
+/// # Errors
+/// Refuses a recovery at every stage, because lost members can return while the data is loading.
+pub fn next(recovered: Option<&World>, usable: bool) -> Result<Next, Refusal> {
+    recovered.map(losses).transpose()?;
+    Ok(if usable { Next::Switch } else { Next::Load })
+}
+
+/// Returns why the request in [`World::successor`] is refused. The platform must then withdraw the request, so
+/// that it does not take effect during a later outage.
+pub fn refusal(world: &World) -> Option<Refusal> {
+    let successor = world.successor.as_ref().filter(|_| !world.desired.paused)?;
+    next(successor.waits_for_volume.then_some(world), false).err()
+}
+
+/// Returns the survivors and the lost voters of a cluster that can be recovered.
+///
+/// # Errors
+/// Returns an error if a recovery is unnecessary, impossible or unsafe.
+pub fn losses(world: &World) -> Result<Losses, Refusal> {
+    let cluster = world.cluster.clone();
+    let Membership::Unknown { hearsay, .. } = &world.membership else {
+        return Err(Refusal::Serving(cluster));
+    };
+    // A single failed read of the member list does not prove an outage.
+    let mut reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+    if reports.any(|report| report.ready && Some(report.cluster_id) == world.record.cluster_id) {
+        return Err(Refusal::Serving(cluster));
+    }
+    if world.record.open_join().is_some() {
+        return Err(Refusal::Migrating);
+    }
+    let outage::Voters { count, lost, intact, .. } = outage::voters(world, hearsay);
+    let mut lost: Vec<_> = lost.iter().map(|(member, fault)| format!("{} ({fault})", member.name)).collect();
+    let mut survivors = Vec::new();
+    for member in intact {
+        match unreachable_host(world, member).or_else(|| (!member.data.present).then(|| "no data".into())) {
+            Some(why) => lost.push(format!("{} ({why})", member.name)),
+            None => survivors.push(member.name.clone()),
+        }
+    }
+    // In local mode, a member whose whole directory was deleted leaves no trace unless a running member lists it.
+    let local = world.domain.is_none() && world.hosts.is_empty();
+    let created = usize::try_from(world.record.serial).unwrap_or(usize::MAX);
+    let voters =
+        if local && hearsay.is_empty() { count.max(world.desired.size.get().min(created)) } else { count };
+    if survivors.is_empty() {
+        return Err(Refusal::NoData(cluster));
+    }
+    if survivors.len() >= quorum(voters) {
+        let advice = match world.domain {
+            Some(_) => "fix what keeps them from running, which loses no writes",
+            None => "start them with `quorate up`, which loses no writes",
+        };
+        return Err(Refusal::QuorumHasData { cluster, intact: survivors.len(), voters, advice });
+    }
+    let unknown = voters.saturating_sub(survivors.len() + lost.len());
+    lost.extend((unknown > 0).then(|| format!("{unknown} unknown (member directory missing)")));
+    Ok(Losses { survivors, lost })
+}
+
+/// Returns the problem with a member's host if that host is unreachable. No rule treats this as data loss, but
+/// by requesting a recovery an administrator declares such hosts lost. A reachable host reports its clock.
+fn unreachable_host(world: &World, member: &Incarnation) -> Option<String> {
+    world.hosts.iter().find(|host| host.name == member.node && member.ahead.is_none())?.trouble.clone()
+}
+
+/// Returns a sentence that tells how to return to the data that a restore has moved aside. It is empty if there
+/// is no such data.
+pub(crate) fn way_back(world: &World) -> String {
+    let names: Vec<_> = world.orphaned_volumes.iter().map(|name| name.0.as_str()).collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!(
+            ". A restore has moved earlier data aside; to return to it, run `quorate restore --claim PVC` with \
+             one of {}",
+            names.join(", ")
+        ),
+    }
+}

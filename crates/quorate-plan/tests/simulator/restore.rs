@@ -1,0 +1,332 @@
+//! Simulates restores and recoveries of a cluster that keeps suffering faults.
+//!
+//! A request is carried out either by the reconciler, as on Kubernetes, or by a command, as in local mode and on
+//! hosts. A run ends when the new member has taken over, since the cluster then grows by an ordinary scale-out.
+
+use quorate_plan::{
+    self as plan, Admission, ClusterId, Data, Incarnation, MemberId, MemberName, Membership, PeerDomain,
+    Process, Recipe, Report, Step, Successor, World,
+    restore::{self, Next},
+};
+
+use crate::{
+    coverage::Coverage,
+    invariants::{Violation, hold, majority_lost},
+    model::{Model, at},
+    number,
+};
+
+const USABLE_FIRST: &str = "nothing that serves is stopped before the new data is usable";
+const NO_NEEDLESS_RECOVERY: &str = "no recovery while a quorum has its data";
+const WAY_BACK: &str = "a canceled or failed request changes nothing, or the status names the way back";
+const COMPLETES: &str = "a request with usable data completes when faults stop";
+
+/// The passes with faults, and the further passes within which a request must end.
+const FAULTY_PASSES: u32 = 40;
+const PATIENCE: u32 = 200;
+
+/// A deliberate flaw in what the planner is shown, which an invariant must detect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Flaw {
+    /// The new member is reported as serving before it has loaded the data.
+    ReadyEarly,
+    /// A member that does not respond is reported as having lost its data.
+    SilenceIsLoss,
+    /// The volumes that were set aside are not reported.
+    ForgetsVolumes,
+}
+
+/// The true state of a request.
+struct Request {
+    /// The member to recover from, or `None` for a restore from a backup.
+    survivor: Option<MemberName>,
+    /// Whether the source holds usable data.
+    usable: bool,
+    new: Option<NewMember>,
+    /// The members that the request has removed.
+    set_aside: Vec<MemberName>,
+}
+
+struct NewMember {
+    name: MemberName,
+    recipe: Recipe,
+    admission: Option<Admission>,
+    started: bool,
+    loaded: bool,
+}
+
+struct Run {
+    model: Model,
+    request: Request,
+    flaw: Option<Flaw>,
+}
+
+impl Run {
+    /// Runs a cluster through some faults, and makes a request. Returns `None` if the cluster has not formed.
+    fn begin(seed: u64, flaw: Option<Flaw>) -> Result<Option<Self>, Violation> {
+        let mut model = Model::new(seed, false);
+        for _ in 0..model.rng.between(15, 50) {
+            Self::disturb(&mut model)?;
+            model.pass(None)?;
+        }
+        if model.formed.is_none() || model.places.is_empty() {
+            return Ok(None);
+        }
+        // Any number of members goes down, and some of them lose their data.
+        let (down, wiped) = (model.rng.below(1000), model.rng.below(1200));
+        for index in 0..model.places.len() {
+            if model.rng.per_mille(down) {
+                model.places[index].has_data &= !model.rng.per_mille(wiped);
+                model.places[index].exit(model.now, "killed");
+            }
+        }
+        let member = model.places[model.rng.below(model.places.len())].name.clone();
+        let (survivor, usable) = (model.rng.per_mille(600).then_some(member), model.rng.per_mille(700));
+        let request = Request { survivor, usable, new: None, set_aside: Vec::new() };
+        Ok(Some(Self { model, request, flaw }))
+    }
+
+    fn disturb(model: &mut Model) -> Result<(), Violation> {
+        let pause = model.rng.between(50, 1500);
+        model.pass_time(pause)?;
+        model.heal();
+        if model.faulty && model.rng.per_mille(100) {
+            model.fault();
+        }
+        model.renew_leaves();
+        Ok(())
+    }
+
+    fn is_serving(&self) -> bool {
+        self.model.etcd.as_ref().is_some_and(|etcd| etcd.serving(&self.model.places).is_some())
+    }
+
+    /// Returns the observed state, without the request.
+    fn observe(&mut self) -> Result<World, Violation> {
+        let (mut world, _) = self.model.observe()?;
+        if self.flaw == Some(Flaw::SilenceIsLoss) {
+            let silent = world.incarnations.iter_mut().filter(|member| member.report.is_none());
+            silent.for_each(|member| member.data.present = false);
+        }
+        if self.flaw != Some(Flaw::ForgetsVolumes) {
+            world.orphaned_volumes.clone_from(&self.request.set_aside);
+        }
+        Ok(world)
+    }
+
+    fn new_member(&self) -> Option<Incarnation> {
+        let new = self.request.new.as_ref()?;
+        let ready = new.loaded || (new.started && self.flaw == Some(Flaw::ReadyEarly));
+        let now = at(self.model.now);
+        let process = if new.started { Process::Running { since: now } } else { Process::NotStarted };
+        let data = Data { started: ready, present: ready };
+        Some(Incarnation {
+            admission: new.admission.clone(),
+            supervised: true,
+            report: ready.then(leader_of_new_cluster),
+            ..Incarnation::new(new.name.clone(), new.recipe.clone(), now, process, data)
+        })
+    }
+
+    /// Checks that the request may remove the existing members at this moment.
+    fn check_removal(&self, loaded: bool, serving: bool) -> Result<(), Violation> {
+        let request = || format!("recovery from {:?}", self.request.survivor);
+        hold(loaded || !serving, USABLE_FIRST, request)?;
+        hold(self.request.survivor.is_none() || majority_lost(&self.model), NO_NEEDLESS_RECOVERY, request)
+    }
+
+    /// Carries the request out in a command, which may be killed at any stage.
+    fn by_command(&mut self) -> Result<&'static str, Violation> {
+        let mut loaded = false;
+        loop {
+            let world = self.observe()?;
+            let shown = loaded || self.flaw == Some(Flaw::ReadyEarly);
+            match restore::next(self.request.survivor.is_some().then_some(&world), shown) {
+                Err(_) => return Ok("command: refused"),
+                Ok(Next::Switch) => {
+                    return self.check_removal(loaded, self.is_serving()).map(|()| "command: done");
+                }
+                Ok(Next::Load) if !self.request.usable || self.model.rng.per_mille(100) => {
+                    return Ok("command: failed");
+                }
+                Ok(Next::Load) => loaded = true,
+            }
+            for _ in 0..self.model.rng.below(10) {
+                Self::disturb(&mut self.model)?;
+            }
+        }
+    }
+
+    /// Carries the request out in reconcile passes, until it is done, refused or canceled.
+    fn by_reconciler(&mut self) -> Result<&'static str, Violation> {
+        let cancel_at = self.model.rng.per_mille(300).then(|| self.model.rng.between(1, 8));
+        for pass in 0..FAULTY_PASSES + PATIENCE {
+            if pass == FAULTY_PASSES {
+                self.model.calm();
+            }
+            Self::disturb(&mut self.model)?;
+            self.load();
+            if cancel_at == Some(pass.into()) {
+                return self.check_way_back(true).map(|()| "reconciler: canceled");
+            }
+            let world = self.observe_request()?;
+            if restore::refusal(&world).is_some() {
+                return self.check_way_back(true).map(|()| "reconciler: refused");
+            }
+            if self.reconcile(&world)? {
+                return Ok("reconciler: done");
+            }
+        }
+        hold(!self.can_load(), COMPLETES, || format!("recovery from {:?}", self.request.survivor))?;
+        self.check_way_back(false).map(|()| "reconciler: failed")
+    }
+
+    fn observe_request(&mut self) -> Result<World, Violation> {
+        let mut world = self.observe()?;
+        let is_source = |member: &Incarnation| Some(&member.name) == self.request.survivor.as_ref();
+        let waits_for_volume =
+            world.incarnations.iter().any(|member| is_source(member) && member.data.present);
+        world.successor = Some(Successor { member: self.new_member(), waits_for_volume });
+        // The model assigns addresses when it creates a member, so only the new member gets them in advance.
+        if self.request.new.is_none() {
+            world.domain = Some(PeerDomain("demo-peers.test".into()));
+            world.desired.restores = true;
+        }
+        Ok(world)
+    }
+
+    /// A member's volume can be read only after the request has set it aside.
+    fn can_load(&self) -> bool {
+        let Request { survivor, usable, set_aside, .. } = &self.request;
+        *usable && survivor.as_ref().is_none_or(|name| set_aside.contains(name))
+    }
+
+    fn load(&mut self) {
+        let finishes = self.can_load() && self.model.rng.per_mille(400);
+        if let Some(new) = &mut self.request.new {
+            new.loaded |= new.started && finishes;
+        }
+    }
+
+    /// Runs one pass, which may crash before any step. Returns whether the new member has taken over.
+    fn reconcile(&mut self, world: &World) -> Result<bool, Violation> {
+        let (ruling, serving) = (plan::apply_rules(world, at(self.model.now)), self.is_serving());
+        let own = ruling.rule.is_some_and(|rule| rule.name == "replace-data");
+        let loaded = self.request.new.as_ref().is_some_and(|new| new.loaded);
+        for step in ruling.decision.steps() {
+            if self.model.faulty && self.model.rng.per_mille(150) {
+                break;
+            }
+            match step {
+                _ if !own => {
+                    if self.model.carry_out(step)?.is_err() {
+                        break;
+                    }
+                }
+                Step::Reserve { name, serial, recipe, admission } => {
+                    self.model.record.serial = *serial;
+                    let (name, recipe, admission) = (name.clone(), (**recipe).clone(), admission.clone());
+                    self.request.new =
+                        Some(NewMember { name, recipe, admission, started: false, loaded: false });
+                }
+                Step::Start { .. } => self.request.new.as_mut().unwrap().started = true,
+                Step::Discard { name } => {
+                    if self.request.set_aside.is_empty() {
+                        self.check_removal(loaded, serving)?;
+                    }
+                    self.model.places.retain(|place| place.name != *name);
+                    self.request.set_aside.push(name.clone());
+                }
+                Step::RecordFormed { .. } => {
+                    let alone = loaded && self.model.places.is_empty();
+                    return hold(alone, USABLE_FIRST, || "the switch is incomplete".into()).map(|()| true);
+                }
+                other => panic!("a restore does not need {other:?}"),
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks the status after a request has stopped making progress. Once it is `withdrawn`, its new member is
+    /// observed like any other member.
+    fn check_way_back(&mut self, withdrawn: bool) -> Result<(), Violation> {
+        self.model.calm();
+        let mut world = if withdrawn { self.observe()? } else { self.observe_request()? };
+        world.incarnations.extend(self.new_member().filter(|_| withdrawn));
+        if self.request.set_aside.is_empty() || !majority_lost(&self.model) {
+            return Ok(());
+        }
+        let Membership::Unknown { .. } = world.membership else { return Ok(()) };
+        self.model.cover.hit("the way back was needed");
+        let now = at(self.model.now);
+        let status = plan::status::describe(&world, &plan::decide(&world, now), None, None, now);
+        let named =
+            status.conditions.iter().any(|condition| condition.message.contains("quorate restore --claim"));
+        hold(named, WAY_BACK, || format!("{:#?}", status.conditions))
+    }
+}
+
+fn leader_of_new_cluster() -> Report {
+    Report {
+        id: MemberId(2),
+        cluster_id: ClusterId(2),
+        leader: Some(MemberId(2)),
+        term: 1,
+        learner: false,
+        raft_index: 1,
+        applied_index: 1,
+        db_size: 1,
+        db_size_in_use: 1,
+        version: String::new(),
+        storage: None,
+        downgrade: None,
+        cluster_version: None,
+        raft_snapshots: None,
+        revision: 1,
+        alarms: Vec::new(),
+        ready: true,
+    }
+}
+
+fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
+    let Some(mut run) = Run::begin(seed, flaw)? else { return Ok(Coverage::default()) };
+    let end = if run.model.rng.per_mille(700) { run.by_reconciler()? } else { run.by_command()? };
+    run.model.cover.hit(end);
+    if run.request.survivor.is_some() && end.ends_with("done") {
+        run.model.cover.hit("recovered");
+    }
+    Ok(run.model.cover)
+}
+
+#[test]
+fn restores_and_recoveries_are_safe_for_every_seed() {
+    let seeds = number("QUORATE_SIM_SEED")
+        .map_or(0..number("QUORATE_SIM_SEEDS").unwrap_or(400), |seed| seed..seed + 1);
+    let (mut cover, all) = (Coverage::default(), seeds.end - seeds.start >= 400);
+    for seed in seeds {
+        let one = run(seed, None).unwrap_or_else(|Violation { invariant, detail }| {
+            panic!("seed {seed} breaks \"{invariant}\": {detail}\nreplay it with QUORATE_SIM_SEED={seed}")
+        });
+        cover.merge(&one);
+    }
+    let ends = ["done", "refused", "failed"]
+        .into_iter()
+        .flat_map(|end| ["command", "reconciler"].map(|by| format!("{by}: {end}")));
+    for situation in
+        ends.chain(["reconciler: canceled", "recovered", "the way back was needed"].map(String::from))
+    {
+        assert!(!all || cover.count(&situation) > 0, "never happened: {situation}");
+    }
+}
+
+#[test]
+fn every_flaw_of_a_restore_is_caught() {
+    for (flaw, invariant) in [
+        (Flaw::ReadyEarly, USABLE_FIRST),
+        (Flaw::SilenceIsLoss, NO_NEEDLESS_RECOVERY),
+        (Flaw::ForgetsVolumes, WAY_BACK),
+    ] {
+        let caught = |seed| run(seed, Some(flaw)).is_err_and(|violation| violation.invariant == invariant);
+        assert!((0..3000).any(caught), "{flaw:?} never breaks \"{invariant}\"");
+    }
+}

@@ -1,0 +1,218 @@
+//! Restore and recovery in local mode. The command loads the data next to the cluster. The process that holds
+//! the lock on the cluster directory, which is this command or the running `up`, then switches to that data.
+
+use std::{fs, path::Path, sync::Arc, time::Duration};
+
+use super::{
+    Client,
+    restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses},
+    wait,
+};
+use crate::{
+    api::{BackupSource, manifest::Manifest},
+    backup::{Origin, Restored, salvage},
+    cli::{
+        WaitArgs,
+        backup::restore::{self as command, MOVED_ASIDE, PlaceArgs, print_notes},
+        cluster_dir,
+        exit::{self, CommandError},
+        progress::{Progress, detachable, stoppable},
+        status,
+    },
+    engine::{Clients, look},
+    files,
+    plan::{Policy, World, status::ConditionType},
+    process::{
+        Members, ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, lock::Lock, restore,
+        state::RecordFile, work::Work,
+    },
+    telemetry::metrics::Metrics,
+};
+
+/// How long `up` may take to stop its members and switch. An `up` of an earlier release never does.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The [`Restorer`] for a cluster directory.
+pub(in crate::cli) struct LocalRestorer<'a> {
+    folder: Folder,
+    wanted: (String, Manifest),
+    /// The manifest's file, if `-f` names one.
+    file: Option<&'a Path>,
+    place: &'a PlaceArgs,
+    /// The lock, the cluster record and the survivors' snapshots, during a recovery.
+    recovery: Option<(Lock, RecordFile, Work)>,
+}
+
+impl<'a> LocalRestorer<'a> {
+    pub fn new(
+        folder: Folder,
+        wanted: (String, Manifest),
+        file: Option<&'a Path>,
+        place: &'a PlaceArgs,
+    ) -> Self {
+        Self { folder, wanted, file, place, recovery: None }
+    }
+}
+
+impl Restorer for LocalRestorer<'_> {
+    type Data = Origin;
+
+    async fn describe(&mut self) -> Result<Subject, CommandError> {
+        let Manifest { name, spec, .. } = &self.wanted.1;
+        // A damaged cluster record is reported later, when the directory is opened.
+        let record = files::read_yaml::<RecordFile>(&self.folder.record()).ok().flatten();
+        Ok(Subject {
+            owner: name.clone(),
+            label: format!("cluster {name} in {}", self.folder.root().display()),
+            policy: spec.backup.clone(),
+            migrating: record.is_some_and(|file| file.record.open_join().is_some()),
+            current_data: (!files::names(&self.folder.members())?.is_empty()).then_some(MOVED_ASIDE),
+            warning: None,
+        })
+    }
+
+    async fn find(&mut self, from: BackupSource) -> Result<(Origin, String), CommandError> {
+        let origin = command::find(&from, &self.wanted.1.name).await?;
+        let description = origin.to_string();
+        Ok((origin, description))
+    }
+
+    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Origin>, CommandError> {
+        let folder = &self.folder;
+        let (lock, record) = cluster_dir::open(folder, &self.wanted, None)?;
+        let world = observe(folder).await?;
+        let losses = losses(&world, named)?;
+        // Stop members that a killed `quorate up` left running. Without a quorum they serve no clients.
+        Members::new(folder.clone(), Binaries::default()).stop_all().await?;
+        let (programs, _) = self.place.programs(&record).await?;
+        let (work, progress) = (Work::begin(folder.verifying())?, Progress::new());
+        let on_progress = |what, done, total| progress.show(what, done, total);
+        let mut candidates = Vec::new();
+        for name in losses.survivors {
+            let (data, copy) = (folder.member(&name).data(), work.folder().join(&name.0));
+            fs::create_dir_all(&copy)?;
+            match stoppable(async { Ok(salvage(&programs, &data, &copy, &on_progress).await) }).await? {
+                Ok(saved) => candidates.push(Candidate {
+                    position: Some(("revision", saved.revision)),
+                    data: Origin::Survivor(name.clone(), saved.file),
+                    name,
+                }),
+                Err(error) => exit::note(&format!("cannot use the data of member {name}: {error}")),
+            }
+        }
+        let revision = status::read(folder).ok().and_then(|status| status.revision);
+        self.recovery = Some((lock, record, work));
+        let backup = world.backups.and_then(|backups| backups.newest);
+        Ok(Survivors { candidates, lost: losses.lost, revision, backup })
+    }
+
+    async fn replace(self, origin: Origin) -> Result<(), CommandError> {
+        let Self { folder, wanted, file, place, recovery } = self;
+        if recovery.is_none() && file.is_none() && Lock::is_held(&folder) {
+            return replace_while_running(&folder, &origin, place).await;
+        }
+        let (_lock, record, _snapshots) = match recovery {
+            Some((lock, record, work)) => (lock, record, Some(work)),
+            None => cluster_dir::open(&folder, &wanted, file).map(|(lock, record)| (lock, record, None))?,
+        };
+        replace_data(&folder, &record, &origin, place).await?;
+        exit::print(&format!("next      quorate up --dir {}\n", folder.root().display()))
+    }
+}
+
+/// Replaces a cluster's data with `origin` and prints a summary. The caller must hold the directory lock.
+pub(in crate::cli) async fn replace_data(
+    folder: &Folder,
+    record: &RecordFile,
+    origin: &Origin,
+    place: &PlaceArgs,
+) -> Result<(), CommandError> {
+    let (work, restored) = load(folder, record, origin, place).await?;
+    work.keep();
+    let former =
+        restore::switch(&Members::new(folder.clone(), Binaries::default()), &folder.restoring()).await?;
+    print_summary(restored, former.as_deref())
+}
+
+/// Hands the loaded data to the running `up`, and waits until the restored cluster is available.
+async fn replace_while_running(
+    folder: &Folder,
+    origin: &Origin,
+    place: &PlaceArgs,
+) -> Result<(), CommandError> {
+    let missing = || ProcessError::RecordMissing(folder.record().display().to_string());
+    let record = files::read_yaml(&folder.record())?.ok_or_else(missing)?;
+    let (work, restored) = load(folder, &record, origin, place).await?;
+    let request = folder.restore_request();
+    files::rename(work.folder(), &request)?;
+    work.keep();
+    let taken = stoppable(async {
+        let deadline = tokio::time::Instant::now() + SWITCH_TIMEOUT;
+        while request.exists() || folder.restored().exists() {
+            folder.check_running()?;
+            if tokio::time::Instant::now() > deadline {
+                return Err(CommandError::failed(
+                    "`quorate up` did not switch to the restored data; run `quorate down` and try again",
+                ));
+            }
+            tokio::time::sleep(folder.actor().poll_interval).await;
+        }
+        Ok(())
+    });
+    // Withdraw the request, so that a later `up` does not carry it out. The rename fails if `up` was faster.
+    if let Err(error) = taken.await
+        && files::rename(&request, &folder.restoring()).is_ok()
+    {
+        files::remove_folder(&folder.restoring())?;
+        return Err(error);
+    }
+    let cluster_id = Some(restored.cluster_id.to_string());
+    let former = files::names(&folder.replaced())?.into_iter().max().map(|name| folder.replaced().join(name));
+    print_summary(restored, former.as_deref())?;
+    detachable(wait::follow(&folder.actor(), &WaitArgs::RESTORE, async || {
+        folder.check_running()?;
+        // The switch deletes the status of the previous cluster.
+        let status = status::read(folder).unwrap_or_default();
+        let done = status.cluster_id == cluster_id
+            && (status.holds(ConditionType::Available) || status.holds(ConditionType::Asleep));
+        Ok((status, done))
+    }))
+    .await
+}
+
+/// Loads the data into a work directory. The cluster is not affected.
+async fn load(
+    folder: &Folder,
+    record: &RecordFile,
+    origin: &Origin,
+    place: &PlaceArgs,
+) -> Result<(Work, Restored), CommandError> {
+    let recovered = async || match origin {
+        Origin::Survivor(..) => observe(folder).await.map(Some),
+        _ => Ok(None),
+    };
+    let load = async || {
+        let (programs, binaries) = place.programs(record).await?;
+        let seen = status::read(folder).ok().and_then(|status| status.revision);
+        let progress = Progress::new();
+        let on_progress = |what, done, total| progress.show(what, done, total);
+        let seed = restore::Request { origin, programs, binaries, first_port: place.port, seen };
+        Ok(restore::load(folder, record, seed, &on_progress).await?)
+    };
+    stoppable(load_until_switch(recovered, load)).await
+}
+
+async fn observe(folder: &Folder) -> Result<World, CommandError> {
+    let observed = ProcessPlatform::new(folder.clone(), Binaries::default(), 0).glance()?;
+    Ok(look(observed, &mut Clients::new(Arc::new(Metrics::default())), Policy::default(), None).await)
+}
+
+fn print_summary(Restored { mut notes, .. }: Restored, former: Option<&Path>) -> Result<(), CommandError> {
+    notes.extend(former.map(|path| {
+        (
+            "old data".into(),
+            format!("moved to {}; delete it after you have checked the cluster", path.display()),
+        )
+    }));
+    print_notes(&notes)
+}
