@@ -409,7 +409,7 @@ fn the_last_volume_becomes_a_single_member_cluster() {
         assert_eq!(members.len(), 1, "{members:?}");
         guard.stop();
     }
-    assert_eq!(guard.log().matches("forcing a single-member cluster").count(), 2, "{}", guard.log());
+    assert_eq!(guard.log().matches("forcing a single-member cluster, because").count(), 2, "{}", guard.log());
 }
 
 #[test]

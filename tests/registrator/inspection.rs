@@ -94,15 +94,13 @@ async fn an_owner_that_cannot_be_inspected_is_not_retried_on_every_event() {
     let error = format!("cannot inspect the container {} (Docker at", &id_of("owner")[..12]);
     let logged = async || stage.program.as_ref().unwrap().log().contains(&error);
     eventually("the inspection error is logged", logged).await;
-    let inspected = stage.engine.requests()["inspect"];
     for number in 0..20 {
         let name = format!("c{number}");
         stage.engine.run(&Run::new(&name, 8000));
         eventually("the key is registered", async || stage.keys().await.contains(&key(&name))).await;
     }
-    let inspected = stage.engine.requests()["inspect"] - inspected;
-    // Each of the 20 containers is inspected once, and the owner only a few times.
-    assert!(inspected < 40, "{inspected} inspections for 20 events");
+    let attempts = stage.engine.requests()["failed inspect"];
+    assert!(attempts < 20, "the owner was inspected {attempts} times during 20 events");
     stage.engine.fail_inspect(&id_of("owner"), None);
     eventually("the guest is registered", async || stage.keys().await.contains(&key("guest"))).await;
 }

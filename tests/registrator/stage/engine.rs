@@ -365,7 +365,10 @@ async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Respon
     match broken {
         None => {}
         Some(Broken::Hangs) => return std::future::pending().await,
-        Some(Broken::Fails) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        Some(Broken::Fails) => {
+            count(&engine, "failed inspect");
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        }
         Some(Broken::Removing) => {
             let message =
                 json!({"message": format!("container {id} does not exist in database: no such container")});
