@@ -1,5 +1,7 @@
 //! Scales the cluster to the desired size, one member at a time.
 
+use std::time::Duration;
+
 use crate::{
     changes::{
         departure::{self, Purpose},
@@ -14,6 +16,10 @@ use crate::{
     view::{Seat, View},
     world::{Incarnation, Process, Recipe, World, elapsed},
 };
+
+/// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
+/// first, while its volume is created and its image is pulled.
+const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
 /// have left the second voter by the time the first is removed.
@@ -55,6 +61,23 @@ pub fn scale_out(view: &View<'_>) -> Option<Decision> {
 /// may never get a node or host, so urgent work does not wait for it.
 pub fn waits_for_more(view: &View<'_>) -> bool {
     !are_few(view) && matches!(scale_out(view), Some(Decision::Wait { .. }))
+}
+
+/// Describes a cluster that has too few voters to tolerate a failure and cannot get its next member.
+pub fn stuck(view: &View<'_>) -> Option<String> {
+    let (world, voters) = (view.world, view.voters.len());
+    let grows = view.own_voters().count() < world.wanted() && view.learners.is_empty();
+    if !grows || !(1..ClusterSize::MIN as usize).contains(&voters) {
+        return None;
+    }
+    let why = match place(view) {
+        Some(member) if elapsed(member.created, view.now) < PROVISIONING_TIMEOUT => return None,
+        Some(member) => format!("{} cannot be provisioned: {}", member.name, provisioning_delay(member)?),
+        // Deleting a removed member frees its host.
+        None if world.hosts.is_empty() || view.unlisted().next().is_some() => return None,
+        None => hosts::choose(&world.hosts).err()?,
+    };
+    Some(format!("with {voters} of {} voters, the cluster tolerates no failure, and {why}", world.wanted()))
 }
 
 fn are_few(view: &View<'_>) -> bool {

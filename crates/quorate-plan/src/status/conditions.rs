@@ -27,7 +27,7 @@ use crate::{
     rules::{
         adopt, authorities,
         outage::{self, Outage},
-        peer_urls, rollout,
+        peer_urls, resize, rollout,
     },
     version::EtcdVersion,
     view::{Seat, View},
@@ -221,7 +221,10 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
         _ if !troubles.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, troubles.join("; ")),
         Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
         None if !unmanaged.is_empty() => Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; ")),
-        None => Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy"),
+        None => match resize::stuck(view) {
+            Some(why) => Fact::new(Degraded, true, Reason::TooFewVoters, why),
+            None => Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy"),
+        },
     }
 }
 

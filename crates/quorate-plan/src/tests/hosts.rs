@@ -59,3 +59,12 @@ fn zones_are_filled_evenly_and_two_are_warned_of() {
     assert!(zone_warning(&hosts("aab")).unwrap().contains("has 2 of 3 members"));
     assert_eq!([zone_warning(&hosts("abc")), zone_warning(&hosts("aaa"))], [None, None]);
 }
+
+#[test]
+fn a_cluster_below_three_voters_without_a_spare_host_is_degraded() {
+    let reason = |world, zones| on_hosts(world, zones).condition("Degraded").reason;
+    assert_eq!(reason(cluster(2, 3), "aa"), "TooFewVoters");
+    assert_eq!(reason(cluster(2, 3), "aaa"), "AsExpected");
+    assert_eq!(reason(cluster(3, 3).unlisted(3), "aaa"), "AsExpected", "its host is about to be free");
+    assert_eq!(reason(cluster(3, 5), "aaa"), "AsExpected");
+}

@@ -178,3 +178,26 @@ fn a_manually_added_member_is_left_unchanged() {
     let told = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
     assert_eq!(told.name, "63", "etcd requires a name for every entry");
 }
+
+#[test]
+fn a_cluster_that_is_stuck_below_three_voters_is_degraded() {
+    let blocked = |voters, seconds| cluster(voters, 5).unplaced().change(4, |one| one.created = ago(seconds));
+    for (case, world, expected) in [
+        ("one voter", blocked(1, 60), "TooFewVoters"),
+        ("two voters", blocked(2, 60), "TooFewVoters"),
+        ("three voters tolerate a failure", blocked(3, 60), "AsExpected"),
+        ("ordinary provisioning", blocked(1, 59), "AsExpected"),
+        ("provisioned", blocked(1, 60).change(4, |one| one.process = Process::NotStarted), "AsExpected"),
+        ("not reserved yet", cluster(1, 3), "AsExpected"),
+        ("a learner is catching up", cluster(2, 3).learner(3, true), "AsExpected"),
+    ] {
+        assert_eq!(world.condition("Degraded").reason, expected, "{case}");
+    }
+    let degraded = blocked(1, 60).condition("Degraded");
+    let cause = format!("{} cannot be provisioned: no node fits", name(4));
+    assert!(degraded.is_true());
+    assert_eq!(
+        degraded.message,
+        format!("with 1 of 5 voters, the cluster tolerates no failure, and {cause}")
+    );
+}

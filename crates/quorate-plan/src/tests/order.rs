@@ -231,7 +231,6 @@ fn of_two_competing_rules_the_earlier_wins() {
             competed.extend(rivals.into_iter().map(|(rival, _)| (first, rival)));
         }
     }
-    println!("PAIRS {}", competed.len());
     let neighbors = PRECEDENCE.windows(2).map(|pair| (pair[0].0, pair[1].0));
     let untested: Vec<_> = neighbors.filter(|pair| !competed.contains(pair)).collect();
     assert_eq!(untested, EXCLUSIVE, "swapping these neighbors would not fail this test");
