@@ -69,7 +69,8 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             (Some(BackupCommand::List { from }), _) => take::list(from).await,
             (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
             (Some(BackupCommand::Record(args)), _) => pod::record(args, cli.log_format).await,
-            (None, Local(_) | Hosts(_)) => take::run(&args.which.target.dir, &args).await,
+            (None, Local(folder)) => take::run(existing(&folder)?, &args).await,
+            (None, Hosts(folder)) => take::run(&Admin::open(folder)?, &args).await,
             (None, Kubernetes) => kubernetes::backup(&args).await,
         },
         Command::Restore(args) => match args.which.target.place() {
@@ -82,12 +83,14 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             Kubernetes => kubernetes::recover(&args).await,
         },
         Command::Explain { which, output } => match which.target.place() {
-            Local(_) | Hosts(_) => explain::run(&which.target.dir, output).await,
+            Local(folder) => explain::run(existing(&folder)?, output).await,
+            Hosts(folder) => explain::run(&Admin::open(folder)?, output).await,
             Kubernetes => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
         },
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
         Command::Export { which, to } => match which.target.place() {
-            Local(_) | Hosts(_) => Box::pin(export::from_dir(&which.target.dir)).await?.write(&to),
+            Local(folder) => Box::pin(export::of_local(existing(&folder)?)).await?.write(&to),
+            Hosts(folder) => Box::pin(export::of_hosts(&Admin::open(folder)?)).await?.write(&to),
             Kubernetes => {
                 Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to)
             }
@@ -109,6 +112,11 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         }
         Command::Version { output } => exit::print(&version::text(build, output)?),
     }
+}
+
+/// Fails if a local mode directory holds no cluster.
+fn existing(folder: &Folder) -> Result<&Folder, CommandError> {
+    if folder.record().exists() { Ok(folder) } else { Err(CommandError::no_cluster(folder)) }
 }
 
 async fn status_of(which: &ClusterArgs) -> Result<ClusterStatus, CommandError> {

@@ -9,9 +9,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    Dir, ExplainOutput,
+    ExplainOutput,
+    client::direct::Direct,
     exit::{self, CommandError},
-    site::Site,
 };
 use crate::{
     engine::{Clients, look},
@@ -23,9 +23,8 @@ use crate::{
     telemetry::metrics::Metrics,
 };
 
-pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandError> {
-    let site = Site::of(dir)?;
-    let (observed, shown) = site.glance().await?;
+pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
+    let (observed, shown) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let compared = shown.map(|status| compared(&status));
     let world = look(observed, &mut clients, Policy::default(), compared).await;
@@ -35,7 +34,7 @@ pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandE
     let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
     let mut members = Vec::new();
     for member in &world.incarnations {
-        let flags = site.flags(member).await?;
+        let flags = cluster.flags_of(member).await?;
         members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }
     let explanation = Explanation {

@@ -7,13 +7,15 @@ use std::{collections::BTreeMap, fs, os::unix::fs::DirBuilderExt, path::Path};
 use jiff::Timestamp;
 
 use super::{
-    Dir,
+    client::direct::Direct,
     exit::{self, CommandError, ExitCode},
-    site::Site,
 };
 use crate::{
     files::{self, FileError},
-    hosts::folder::{AGENT, PROGRAMS},
+    hosts::{
+        admin::Admin,
+        folder::{AGENT, PROGRAMS},
+    },
     join::authority_files,
     pki::{Authorities, Password},
     plan::{
@@ -115,29 +117,33 @@ impl Export {
     }
 }
 
-/// Builds the export of a cluster in local mode or on hosts.
-pub(super) async fn from_dir(dir: &Dir) -> Result<Export, CommandError> {
-    let site = Site::of(dir)?;
-    let (observed, status) = site.glance().await?;
-    let (folder, authorities, hosts) = match &site {
-        Site::Machine(folder) => {
-            let authorities = Sides {
-                peer: read_authorities(folder, Side::Peer)?,
-                client: read_authorities(folder, Side::Client)?,
-            };
-            (folder.clone(), authorities, BTreeMap::new())
-        }
-        Site::Hosts(admin) => {
-            let replica = admin.survey().await?.replica;
-            let specs = replica.register.hosts.iter().map(|host| host.spec.clone());
-            let hosts = specs
-                .map(|host| {
-                    (host.name, format!("ssh {}", quoted(host.ssh.unwrap_or(host.address.to_string()))))
-                })
-                .collect();
-            (Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts)
-        }
+/// Builds the export of a cluster in local mode.
+pub(super) async fn of_local(folder: &Folder) -> Result<Export, CommandError> {
+    let authorities = Sides {
+        peer: read_authorities(folder, Side::Peer)?,
+        client: read_authorities(folder, Side::Client)?,
     };
+    build(folder, folder, authorities, BTreeMap::new()).await
+}
+
+/// Builds the export of a cluster on hosts.
+pub(super) async fn of_hosts(admin: &Admin) -> Result<Export, CommandError> {
+    let replica = admin.survey().await?.replica;
+    let specs = replica.register.hosts.iter().map(|host| host.spec.clone());
+    let hosts = specs
+        .map(|host| (host.name, format!("ssh {}", quoted(host.ssh.unwrap_or(host.address.to_string())))))
+        .collect();
+    build(admin, &Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts).await
+}
+
+/// Builds an export. `folder` holds the members' directories, and `hosts` has the SSH command for each host.
+async fn build(
+    cluster: &impl Direct,
+    folder: &Folder,
+    authorities: Sides<Authorities>,
+    hosts: BTreeMap<String, String>,
+) -> Result<Export, CommandError> {
+    let (observed, status) = cluster.observed_and_shown().await?;
     // On hosts an admin password always exists, even if no etcd user has it.
     let is_used = !observed.desired.knows_clients() || observed.record.join.is_some();
     let password = observed.credentials.login.as_ref().filter(|_| is_used).map(|login| login.password());
@@ -166,10 +172,7 @@ pub(super) async fn from_dir(dir: &Dir) -> Result<Export, CommandError> {
         );
         let start = format!("setsid -f sh {home}/start.sh </dev/null >>{home}/stderr.log 2>&1");
         let (program, mut commands) = match hosts.get(&member.node) {
-            None => (
-                site.etcd(member).map_err(CommandError::failed)?,
-                vec![format!("cp {name}.sh {home}/start.sh"), stop, start],
-            ),
+            None => (cluster.etcd(member)?, vec![format!("cp {name}.sh {home}/start.sh"), stop, start]),
             Some(ssh) => {
                 let there = |command: String| format!("{ssh} {}", quoted(command));
                 let copy = there(format!("install -o quorate /dev/stdin {home}/start.sh"));

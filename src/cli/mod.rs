@@ -21,7 +21,6 @@ mod manual;
 mod operator;
 mod progress;
 mod requests;
-mod site;
 mod status;
 mod table;
 mod target;

@@ -16,6 +16,7 @@ mod alone;
 mod connector;
 mod find;
 mod flush;
+pub mod in_pod;
 mod job;
 pub mod layout;
 pub mod log;
@@ -29,6 +30,7 @@ mod retry;
 mod salvage;
 pub mod schedule;
 pub mod store;
+mod supervise;
 mod take;
 mod verify;
 
@@ -39,6 +41,7 @@ pub use self::{
     origin::{Fetched, Origin, RestoreError},
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, Salvaged, salvage},
+    supervise::supervise,
     take::{BackupError, source},
 };
 

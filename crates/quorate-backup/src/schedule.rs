@@ -1,4 +1,4 @@
-//! Parses backup schedules and retention periods. Does no I/O.
+//! Decides when a scheduled backup is due, and parses retention periods. Does no I/O.
 
 use cronexpr::{Crontab, FallbackTimezoneOption, ParseOptions, parse_crontab_with};
 use jiff::{SignedDuration, Timestamp};
@@ -12,6 +12,30 @@ pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
         _ => return None,
     };
     now.checked_sub(SignedDuration::try_from_hours(hours)?).ok().filter(|_| hours > 0)
+}
+
+/// When the next scheduled backup is due.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Due {
+    /// A backup has been due since this scheduled time.
+    Since(Timestamp),
+    /// The next backup is due at this time in the future.
+    At(Timestamp),
+    /// The schedule is invalid or never due.
+    Never,
+}
+
+/// Returns when the next scheduled backup is due. `last` is the time at which the last scheduled backup
+/// started or, if there is none, at which the schedule took effect.
+///
+/// Any number of missed times result in one backup. That includes the times that pass while a backup runs,
+/// because callers ask again only after it has finished.
+pub fn due(schedule: &str, last: Timestamp, now: Timestamp) -> Due {
+    match next(schedule, last) {
+        Some(time) if time <= now => Due::Since(time),
+        Some(time) => Due::At(time),
+        None => Due::Never,
+    }
 }
 
 /// Returns the first scheduled time after `after`, or `None` if the schedule is invalid or never due.
@@ -52,6 +76,17 @@ mod tests {
             let output = not_applied(wrong).unwrap();
             assert!(output.contains(wrong) && !output.contains('\n'), "{output}");
         }
+    }
+
+    #[test]
+    fn missed_times_result_in_one_backup() {
+        let at = |time: &str| format!("2026-12-20T{time}:00Z").parse::<Timestamp>().unwrap();
+        let hourly = |last, now| due("0 * * * *", at(last), at(now));
+        assert_eq!(hourly("01:00", "01:59"), Due::At(at("02:00")));
+        assert_eq!(hourly("01:00", "02:00"), Due::Since(at("02:00")));
+        assert_eq!(hourly("01:00", "05:30"), Due::Since(at("02:00")));
+        assert_eq!(hourly("05:30", "05:40"), Due::At(at("06:00")));
+        assert_eq!(due("0 25 * * *", at("01:00"), at("05:00")), Due::Never);
     }
 
     #[test]

@@ -36,6 +36,7 @@ mod maintenance;
 mod observe;
 mod platform;
 mod poll_interval;
+mod run;
 mod source_members;
 mod step_log;
 #[cfg(test)]
@@ -52,6 +53,7 @@ pub use self::{
     connection_limit::ConnectionLimit,
     observe::{Clients, look},
     platform::{Observed, Platform},
+    run::{Driver, PassError, Turn},
 };
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Step, World, divergence::Divergence, status::ClusterStatus,

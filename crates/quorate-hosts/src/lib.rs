@@ -14,5 +14,7 @@
 //! assert_eq!(cluster.manifest(), Path::new("/srv/demo/cluster.yaml"));
 //! ```
 
+pub mod access;
+pub mod backups;
 pub mod hosts;
 pub mod process;

@@ -150,6 +150,49 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     assert!(problems.len() == 1 && problems[0].contains("failed calling webhook"), "{problems:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
+    use crate::controllers::cluster::{self, ClusterController};
+
+    // This API server responds only to status updates.
+    let (published, mut statuses) = mpsc::unbounded_channel();
+    let server = tower::service_fn(move |request: axum::http::Request<kube::client::Body>| {
+        let published = published.clone();
+        async move {
+            if !request.uri().path().ends_with("/status") {
+                std::future::pending::<()>().await;
+            }
+            let patch = request.into_body().collect_bytes().await?;
+            published.send(serde_json::from_slice::<Value>(&patch).unwrap()).unwrap();
+            Ok::<_, kube::Error>(axum::http::Response::new(kube::client::Body::empty()))
+        }
+    });
+    let (_server, mut shared) = operator(BTreeMap::new(), Identity::default()).await;
+    let client = Client::new(server, "ns");
+    shared.writer = ApiWriter::new(client.clone(), Arc::clone(&shared.writer.stores));
+    let metrics = Arc::new(quorate_telemetry::metrics::Metrics::of_operator());
+    let (due, clusters) = mpsc::unbounded_channel();
+    due.send(key("demo")).unwrap();
+    let controller = ClusterController {
+        queue: Arc::new(WorkQueue::new(due, shared.members_due.clone())),
+        shared: Arc::new(shared),
+        events: crate::events::channel(client, "test", Arc::clone(&metrics)).0,
+        metrics: Arc::clone(&metrics),
+        health: Arc::default(),
+    };
+    let patch = tokio::select! {
+        () = cluster::run(controller, clusters, 1) => panic!("the controller stopped"),
+        () = tokio::time::sleep(std::time::Duration::from_secs(600)) => panic!("no status was published"),
+        patch = statuses.recv() => patch.unwrap(),
+    };
+    let ready = &patch["status"]["conditions"][0];
+    assert_eq!((&ready["type"], &ready["reason"]), (&json!("Ready"), &json!("NotObserved")), "{patch}");
+    assert!(ready["message"].as_str().unwrap().contains("timed out after 45 s"), "{patch}");
+    let text = metrics.render().unwrap();
+    assert!(text.contains(r#"controller="clusters",result="failed"} 1"#), "{text}");
+    assert!(!text.contains(r#"controller="clusters",result="done"} 1"#), "{text}");
+}
+
 #[tokio::test]
 async fn no_pvc_is_created_for_a_member_that_was_discarded_meanwhile() {
     // A Pod without its label makes the controller read the member's objects from the API server.

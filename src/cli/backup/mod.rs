@@ -3,8 +3,6 @@
 //! The variants that send a request to the operator are in the `kubernetes` module.
 
 pub(super) mod pod;
-pub(super) mod policy;
-mod record;
 pub(super) mod recover;
 pub(super) mod restore;
 mod store;

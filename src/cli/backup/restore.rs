@@ -9,7 +9,7 @@ use std::{
 use clap::Args;
 use jiff::Timestamp;
 
-use super::store::{self, StoreArgs};
+use super::store::StoreArgs;
 use crate::{
     api::{BackupPolicy, BackupSource, manifest::Manifest, validate},
     backup::{
@@ -149,7 +149,7 @@ pub async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError
     let at = from.at.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?;
     let source = Source {
         own: own.to_owned(),
-        url: store::url(&from.store)?,
+        url: quorate_hosts::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
         at,
         seen: None,

@@ -42,13 +42,3 @@ impl StoreArgs {
         Ok(BackupStore { url, claim_name: claim.next(), path: claim.next(), secret_name })
     }
 }
-
-/// Returns the URL of a store for local mode or hosts. Fails if the store refers to a PVC or a Secret.
-pub(super) fn url(store: &BackupStore) -> Result<String, CommandError> {
-    if store.claim_name.is_some() || store.secret_name.is_some() {
-        let message = "PVCs and Secrets are only available on Kubernetes (-n NAMESPACE); in local mode and on \
-                       hosts, use a URL or a directory and set the store's settings in the environment";
-        return Err(CommandError::new(ExitCode::Refused, message));
-    }
-    Ok(store.address(""))
-}

@@ -1,34 +1,26 @@
 //! `quorate backup` in local mode and on hosts, and `quorate backup list`.
 
-use std::sync::Arc;
-
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use quorate_hosts::{access::ClusterAccess, backups::back_up};
 
 use super::{
     pod::{MemberArgs, PodArgs},
-    store::{self, StoreArgs},
+    store::StoreArgs,
 };
 use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
     backup::{
-        self, Job, OnProgress, Outcome, Programs,
-        layout::Owner,
-        schedule,
+        Outcome, schedule,
         store::{Store, StoreError, environment},
     },
     cli::{
-        ClusterArgs, Dir, examples,
+        ClusterArgs, examples,
         exit::{self, CommandError, ExitCode},
         progress::{Progress, stoppable},
-        site::Site,
         table,
     },
-    engine::{Clients, look},
-    etcd::{MemberClient, http::Http},
-    plan::{Incarnation, Policy, status::amount},
-    process::work::Work,
-    telemetry::metrics::Metrics,
+    plan::status::amount,
 };
 
 /// The arguments of `quorate backup`.
@@ -104,77 +96,19 @@ fn keep(text: &str) -> Result<String, &'static str> {
     known.ok_or("expected a number of hours or days, such as 36h or 14d")
 }
 
-pub async fn run(dir: &Dir, args: &BackupArgs) -> Result<(), CommandError> {
-    let site = &Site::of(dir)?;
-    let record = site.record().await?;
+pub async fn run(cluster: &impl ClusterAccess, args: &BackupArgs) -> Result<(), CommandError> {
+    let record = cluster.read_record().await?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();
+    let on_progress = |what, done, total| progress.show(what, done, total);
+    let warn = |warning: &str| exit::note(&format!("warning: {warning}"));
     let Outcome { place, manifest, older, .. } =
-        stoppable(back_up(site, &spec, &|what, done, total| progress.show(what, done, total))).await?;
+        stoppable(async { Ok(back_up(cluster, &spec, &on_progress, &warn).await?) }).await?;
     drop(progress);
     let (size, time) = (amount(manifest.size.cast_signed()), format!("{:.3}", manifest.time));
     let mut text = summary(&place, manifest.revision, &size, &time, manifest.verified.is_some());
     text.extend(older.map(|older| format!("retention {older}\n")));
     exit::print(&text)
-}
-
-/// Backs up a cluster and saves the outcome for its status. Returns an error if verification fails.
-pub async fn back_up(
-    site: &Site,
-    spec: &EtcdBackupSpec,
-    on_progress: OnProgress<'_>,
-) -> Result<Outcome, CommandError> {
-    let work = Work::begin_in_turn(site.scratch()).await?;
-    let outcome = async {
-        let store = &Store::open(&store::url(&spec.store)?, &environment())?;
-        let (member, client) = source(site).await?;
-        // Look for the binaries first, so that a backup that cannot be verified fails before anything is
-        // written.
-        let programs = (!spec.skip_verification).then(|| programs(site, &member)).transpose()?;
-        let job = Job {
-            store,
-            owner: Owner::named(&spec.cluster),
-            programs,
-            scratch: work.folder(),
-            keep: spec.keep.as_deref(),
-        };
-        job.run(&client, on_progress).await?.proven().map_err(CommandError::failed)
-    }
-    .await;
-    if let Err(error) =
-        site.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
-    {
-        exit::note(&format!("warning: cannot save the result of this backup in the cluster status: {error}"));
-    }
-    outcome
-}
-
-/// Returns the member to take a backup from, and a client for it.
-pub async fn source(site: &Site) -> Result<(Incarnation, MemberClient), CommandError> {
-    let (observed, _) = site.glance().await?;
-    let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
-    let mut clients = Clients::new(Arc::new(Metrics::default()));
-    let world = look(observed, &mut clients, Policy::default(), None).await;
-    let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
-    let chosen = backup::source(reports)
-        .and_then(|member| Some((member.clone(), endpoints.get(&member.name)?.clone())));
-    let (member, endpoint) = chosen.ok_or_else(|| {
-        let message = format!(
-            "cannot back up cluster {}: no member is serving; run `quorate status` to find out why. If quorum is \
-             permanently lost, see docs/troubleshooting/disaster-recovery.md",
-            world.cluster
-        );
-        CommandError::new(ExitCode::NotFound, message)
-    })?;
-    Ok((member, MemberClient::new(endpoint, Http::with(credentials), None)))
-}
-
-/// Returns the etcd and etcdutl binaries of the exact version that `member` runs.
-fn programs(site: &Site, member: &Incarnation) -> Result<Programs, CommandError> {
-    let etcd = site.etcd(member).map_err(CommandError::failed)?;
-    Programs::beside(&etcd).map_err(|error| {
-        CommandError::failed(format!("{error}, or skip verification with --skip-verification"))
-    })
 }
 
 /// Formats the summary of a completed backup.

@@ -3,8 +3,9 @@
 //! A client only stores a request and reports on it. The reconciler carries the request out, and
 //! [`Request::is_done`] defines when it is complete.
 
+pub(super) mod direct;
 pub(super) mod hosts;
-pub(super) mod local;
+mod local;
 pub(super) mod wait;
 
 use std::time::Duration;

@@ -6,10 +6,10 @@ use clap::Args;
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::time::timeout;
-use tracing::{error, warn};
+use tracing::warn;
 
 use crate::{
-    cli::{backup::policy, exit::CommandError, site::Site, up::listen},
+    cli::{exit::CommandError, up::listen},
     hosts::{
         HostsError, Wish,
         admin::Admin,
@@ -51,10 +51,6 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
     let agent = Agent::open(folder.clone(), PROGRAMS.into())?;
     let pages =
         listen(args.http).await?.map(|listener| http::serve(listener, Pages(Arc::clone(&agent.metrics))));
-    let backups = async |generation, recording: &_| match Admin::open(folder.clone()) {
-        Ok(admin) => policy::follow(&Site::Hosts(Box::new(admin)), generation, recording).await,
-        Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
-    };
     let ended = async {
         signals.received().await;
         if args.stop_member
@@ -64,7 +60,7 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
         }
     };
     tokio::select! {
-        Err(error) = agent.run(backups) => return Err(error.into()),
+        Err(error) = agent.run_with_backups() => return Err(error.into()),
         Some(result) = OptionFuture::from(pages) => return Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
         () = Box::pin(ended) => {}
     }

@@ -25,7 +25,6 @@ use crate::{
         join::inspect_source,
         manifest,
         target::Place,
-        up::etcdctl,
     },
     hosts::{
         Wish,
@@ -34,7 +33,7 @@ use crate::{
         register::{HostEntry, Register, Replica},
     },
     plan::status::AUTH_READY,
-    process::{folder::Folder, manifest::follow, state::RecordFile},
+    process::{daemon::etcdctl, folder::Folder, manifest::follow, state::RecordFile},
 };
 
 /// Creates the cluster in the manifest, or applies the manifest to the existing cluster.

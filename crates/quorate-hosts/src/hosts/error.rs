@@ -1,7 +1,7 @@
 //! Errors of the multi-host platform. Agents send them to their callers, so each error is only a kind and a
 //! message.
 
-use quorate_backup::{RestoreError, SalvageError, SourceError, ToolError};
+use quorate_backup::{BackupError, RestoreError, SalvageError, SourceError, ToolError, store::StoreError};
 use quorate_etcd::{CredentialsError, Failure, IdentityError};
 use quorate_pki::PkiError;
 use quorate_util::files::FileError;
@@ -39,4 +39,4 @@ macro_rules! failed_by {
 }
 failed_by!(FileError, ProcessError, LockError, Failure, serde_json::Error);
 failed_by!(PkiError, TlsError, CredentialsError, IdentityError);
-failed_by!(RestoreError, SalvageError, SourceError, ToolError);
+failed_by!(BackupError, RestoreError, SalvageError, SourceError, StoreError, ToolError);

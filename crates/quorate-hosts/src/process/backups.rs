@@ -13,7 +13,7 @@ use super::folder::Folder;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupsFile {
-    /// The time from which the next scheduled backup is computed: when the last scheduled backup finished, or
+    /// The time from which the next scheduled backup is computed: when the last scheduled backup started, or
     /// when `up` first saw the schedule.
     pub scheduled: Option<Timestamp>,
     /// The newest verified backup.

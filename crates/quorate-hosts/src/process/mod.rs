@@ -10,6 +10,7 @@ pub mod backups;
 pub mod binaries;
 mod certificates;
 mod child;
+pub mod daemon;
 mod error;
 pub mod folder;
 mod launch;

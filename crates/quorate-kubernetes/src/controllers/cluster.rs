@@ -1,16 +1,18 @@
 //! The cluster controller, which runs a reconcile loop for each EtcdCluster in a separate task.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use quorate_api::{API_VERSION, KIND};
-use quorate_engine::{ConnectionLimit, Engine};
-use quorate_plan::Policy;
-use quorate_telemetry::{complaint::Complaint, health::Health, metrics::Metrics};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
+use quorate_plan::{Policy, status::ClusterStatus};
+use quorate_telemetry::{
+    health::{Health, PassGuard},
+    metrics::Metrics,
+};
 use tokio::{
-    sync::{Semaphore, mpsc},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::{AbortHandle, JoinSet},
-    time::Instant,
 };
 use tracing::{Instrument, error, info, info_span, warn};
 
@@ -26,18 +28,12 @@ use crate::{
 const NAME: &str = "clusters";
 /// The retry delays after failed passes.
 const BACKOFF: BackOff = BackOff { first: Duration::from_millis(500), longest: Duration::from_secs(30) };
-/// The timeout of a reconcile pass. Every request in a pass has a shorter deadline, so only a hung pass
-/// reaches it. It is shorter than the time after which [`Health`](quorate_telemetry::health::Health) reports
-/// the whole operator as stuck.
-const PASS_TIMEOUT: Duration = Duration::from_secs(45);
 /// How many busy clusters keep their member connections open between passes. When hundreds of clusters are
 /// created at once, keeping all connections would use most of the operator's memory.
 const MAX_CONNECTED_BUSY: usize = 8;
 /// With at most this many clusters, idle clusters keep their connections too, and so do the guard clients.
 /// Connecting is most of the cost of observing a cluster, and these connections use only about 5 MiB.
 const FEW_CLUSTERS: usize = 20;
-/// The minimum time between the starts of two passes over one cluster, whose objects change in bursts.
-const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The dependencies of the cluster controller.
 #[derive(Clone)]
@@ -138,73 +134,67 @@ impl Task {
     }
 
     async fn run(self) -> Key {
-        let ClusterController { shared, queue, events, health, .. } = &self.controller;
+        let ClusterController { shared, queue, events, .. } = &self.controller;
         let changed = queue.notify_of(&self.key);
         let platform = KubernetesPlatform::new(Arc::clone(shared), &self.key, self.uid.clone(), changed);
         let published = platform.shown();
         let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::clone(&self.metrics), published)
             .sharing(self.connected.clone());
-        let mut failures = 0;
-        let mut recorder = EventRecorder::new(events.clone(), self.regarding());
-        let mut complaint = Complaint::default();
+        let recorder = EventRecorder::new(events.clone(), self.regarding());
         info!("started reconciling cluster");
-        loop {
-            if let Some(rest) = shared.writer.terminating.rest(&self.key.namespace) {
-                tokio::time::sleep(rest).await;
-            }
-            let began = Instant::now();
-            let slot = {
-                let _waiting = self.metrics.operator().waiting(NAME);
-                Arc::clone(&self.slots).acquire_owned().await
-            };
-            let watched = health.pass(self.key.to_string());
-            // Boxed so that an idle cluster's task does not hold the memory of a pass.
-            let pass = Box::pin(pass(&mut engine, &mut recorder));
-            let result = match tokio::time::timeout(PASS_TIMEOUT, pass).await {
-                Ok(result) => result,
-                Err(_) => {
-                    warn!(timeout = ?PASS_TIMEOUT, "reconcile pass timed out; retrying");
-                    Ok(Duration::ZERO)
-                }
-            };
-            drop((slot, watched));
-            self.metrics.operator().reconciled(NAME, if result.is_ok() { "done" } else { "failed" });
-            let rest = match result {
-                Ok(rest) => {
-                    failures = 0;
-                    complaint.settle();
-                    rest
-                }
-                Err(KubernetesError::Gone(_)) => {
-                    info!("EtcdCluster was deleted; its PVCs are kept unless deletionPolicy says otherwise");
-                    return self.key;
-                }
-                Err(error) => {
-                    failures += 1;
-                    let message = error.to_string();
-                    if complaint.is_new(&message) {
-                        warn!(error = message, "reconcile pass failed");
-                    }
-                    let status = engine.pass_failed(&message);
-                    // Boxed for the same reason as the pass.
-                    if let Err(error) = Box::pin(engine.publish(status)).await {
-                        warn!(%error, "failed to update the EtcdCluster status");
-                    }
-                    BACKOFF.after(failures, &self.key)
-                }
-            };
-            tokio::time::sleep_until(began + MIN_INTERVAL).await;
-            engine.rest(rest).await;
-        }
+        let mut driver = TaskDriver { task: self, recorder, before: None };
+        engine.run(&mut driver).await;
+        driver.task.key
     }
 }
 
-async fn pass(
-    engine: &mut Engine<KubernetesPlatform>,
-    recorder: &mut EventRecorder,
-) -> Result<Duration, KubernetesError> {
-    let before = engine.status().cloned();
-    let pass = engine.pass().await?;
-    recorder.record(before.as_ref(), &pass.status, &pass.decision, &pass.outcomes);
-    Ok(pass.rest)
+struct TaskDriver {
+    task: Task,
+    recorder: EventRecorder,
+    /// The status before the pass in progress. Boxed, so that an idle cluster reserves no memory for it.
+    before: Option<Box<ClusterStatus>>,
+}
+
+impl Driver<KubernetesPlatform> for TaskDriver {
+    type Guard = (OwnedSemaphorePermit, PassGuard);
+
+    /// Every request in a pass has a shorter deadline, so only a hung pass reaches this. It is shorter than
+    /// the time after which [`Health`] reports the whole operator as stuck.
+    const PASS_TIMEOUT: Duration = Duration::from_secs(45);
+    /// The objects of a cluster change in bursts.
+    const MIN_INTERVAL: Duration = Duration::from_millis(50);
+
+    async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> Turn<Self::Guard> {
+        let Task { controller, slots, metrics, key, .. } = &self.task;
+        if let Some(rest) = controller.shared.writer.terminating.rest(&key.namespace) {
+            tokio::time::sleep(rest).await;
+        }
+        let _waiting = metrics.operator().waiting(NAME);
+        let Ok(slot) = Arc::clone(slots).acquire_owned().await else { return Turn::Stop };
+        self.before = engine.status().cloned().map(Box::new);
+        Turn::Run((slot, controller.health.pass(key.to_string())))
+    }
+
+    fn retry_after(&mut self, error: &PassError<KubernetesError>, failures: u32) -> Option<Duration> {
+        self.task.metrics.operator().reconciled(NAME, "failed");
+        if let PassError::Platform(KubernetesError::Gone(_)) = error {
+            info!("EtcdCluster was deleted; its PVCs are kept unless deletionPolicy says otherwise");
+            return None;
+        }
+        Some(BACKOFF.after(failures, &self.task.key))
+    }
+
+    fn unpublished(&mut self, _: &KubernetesPlatform, error: KubernetesError) -> bool {
+        warn!(%error, "failed to update the EtcdCluster status");
+        false
+    }
+
+    fn end(&mut self, _: &KubernetesPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
+        let before = self.before.take();
+        if let Ok(pass) = result {
+            self.task.metrics.operator().reconciled(NAME, "done");
+            self.recorder.record(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
+        }
+        ControlFlow::Continue(())
+    }
 }

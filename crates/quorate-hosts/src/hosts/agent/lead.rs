@@ -1,19 +1,22 @@
 //! Campaigns for leadership, and runs the reconciler while this agent leads.
 
-use std::{convert::Infallible, future::poll_fn, rc::Rc, sync::Arc, task::Poll, time::Duration};
+use std::{
+    convert::Infallible, future::poll_fn, ops::ControlFlow, rc::Rc, sync::Arc, task::Poll, time::Duration,
+};
 
-use quorate_engine::{ConnectionLimit, Engine};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
 use quorate_etcd::OperatorCredentials;
-use quorate_plan::Policy;
-use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
+use quorate_plan::{Policy, status::ClusterStatus};
+use quorate_telemetry::metrics::Metrics;
 use tokio::{sync::watch, time::sleep};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::{Agent, Beside};
+use crate::backups::policy;
 use crate::hosts::{
     client::Agents,
     election::Election,
-    error::Result,
+    error::{HostsError, Result},
     observe,
     platform::HostsPlatform,
     protocol::Request,
@@ -137,30 +140,40 @@ impl Agent {
         let connections = ConnectionLimit::new(1);
         connections.settled(true);
         let mut engine = Engine::new(platform, Policy::default(), metrics, None).sharing(connections);
-        let mut complaint = Complaint::default();
-        while self.may_lead(&platform.replica().register, platform.elected.is_some()) {
-            let rest = match Box::pin(engine.pass()).await {
-                Ok(pass) => {
-                    complaint.settle();
-                    if pass.status.is("Available") && *serves.borrow() != pass.status.observed_generation {
-                        serves.send_replace(pass.status.observed_generation);
-                    }
-                    pass.rest
-                }
-                Err(error) => {
-                    if complaint.is_new(&error.to_string()) {
-                        error!(%error, "failed to reconcile the cluster");
-                    }
-                    // The status is only stored in memory, which cannot fail.
-                    let _ = engine.publish(engine.pass_failed(&error.to_string())).await;
-                    RETRY_INTERVAL
-                }
-            };
-            engine.rest(rest).await;
-        }
+        engine.run(&mut LeaderDriver { agent: self, serves }).await;
         // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {
             self.learn(Replica::clone(&platform.replica()));
         }
+    }
+}
+
+struct LeaderDriver<'a> {
+    agent: &'a Agent,
+    serves: watch::Sender<Option<i64>>,
+}
+
+impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
+    type Guard = ();
+
+    async fn begin(&mut self, engine: &Engine<&'p HostsPlatform>) -> Turn<()> {
+        let platform = engine.platform();
+        let may_lead = self.agent.may_lead(&platform.replica().register, platform.elected.is_some());
+        if may_lead { Turn::Run(()) } else { Turn::Stop }
+    }
+
+    fn retry_after(&mut self, _: &PassError<HostsError>, _: u32) -> Option<Duration> {
+        Some(RETRY_INTERVAL)
+    }
+
+    fn end(
+        &mut self,
+        _: &&'p HostsPlatform,
+        result: std::result::Result<&Pass, &ClusterStatus>,
+    ) -> ControlFlow<()> {
+        if let Ok(pass) = result {
+            policy::notify(&self.serves, &pass.status);
+        }
+        ControlFlow::Continue(())
     }
 }

@@ -2,6 +2,7 @@
 //! and runs the reconciler while it is the leading agent (`lead`). All of these share one thread.
 
 mod answer;
+mod backups;
 mod lead;
 mod member;
 mod ports;

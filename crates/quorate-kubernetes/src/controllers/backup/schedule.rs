@@ -5,7 +5,7 @@ use std::{cmp::Reverse, sync::Arc};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup};
-use quorate_backup::schedule::next;
+use quorate_backup::schedule::{self, Due};
 
 use crate::labels;
 
@@ -32,7 +32,10 @@ pub fn due(
     }
     let last =
         made.iter().filter_map(|backup| backup.metadata.creation_timestamp.as_ref()).map(|time| time.0).max();
-    next(&policy.schedule, last.unwrap_or(created)).filter(|next| *next <= now)
+    match schedule::due(&policy.schedule, last.unwrap_or(created), now) {
+        Due::Since(time) => Some(time),
+        Due::At(_) | Due::Never => None,
+    }
 }
 
 /// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit.

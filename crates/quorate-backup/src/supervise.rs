@@ -2,20 +2,17 @@
 //!
 //! The recorder Pod, `quorate up` and the leading agent all use this loop.
 
-use std::{convert::Infallible, pin::pin, time::Duration};
+use std::{convert::Infallible, fmt::Display, pin::pin, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_etcd::MemberClient;
+use quorate_plan::backups::Recording;
 use tokio::{sync::Notify, time::timeout};
 use tracing::{info, warn};
 
-use crate::{
-    backup::{
-        Outcome,
-        record::{RecordError, Recorder, Told},
-    },
-    cli::exit::CommandError,
-    etcd::MemberClient,
-    plan::backups::Recording,
+use super::{
+    Outcome,
+    record::{RecordError, Recorder, Told},
 };
 
 /// The delay before retrying after a member or the backup store has failed.
@@ -29,10 +26,10 @@ const BACKUP_INTERVAL: Duration = Duration::from_secs(120);
 /// Records changes forever and reports the recorder's health in `state`.
 ///
 /// `back_up` is called when the change log needs a base backup to start from.
-pub(super) async fn record(
+pub async fn supervise<E: Display>(
     mut recorder: Recorder<'_>,
-    member: impl AsyncFn() -> Result<MemberClient, CommandError>,
-    back_up: impl AsyncFn() -> Result<Outcome, CommandError>,
+    member: impl AsyncFn() -> Result<MemberClient, E>,
+    back_up: impl AsyncFn() -> Result<Outcome, E>,
     state: &Mutex<Option<Recording>>,
 ) -> Infallible {
     let is_new = |now: Recording| state.lock().replace(now.clone()) != Some(now);

@@ -1,0 +1,166 @@
+//! The work of the Pod of an EtcdBackup, and of the Pod of a cluster's change log recorder.
+
+use std::{
+    fs::File,
+    io::Write,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use quorate_etcd::{Credentials, CredentialsError, Endpoint, MemberClient, http::Http, tls_config};
+use quorate_pki::{Password, SecretKey};
+use quorate_plan::backups::Recording;
+use quorate_util::files::{self, FileError};
+use tokio::time::Instant;
+
+use super::{
+    BackupError, Job, OnProgress, Outcome, Programs, ToolError,
+    layout::Owner,
+    pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
+    record::Recorder,
+    store::{Store, StoreError},
+    supervise,
+};
+
+/// The file from which Kubernetes reads a container's termination message.
+const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// The cluster that a Pod backs up, and the backup store that it writes to.
+#[derive(Debug)]
+pub struct PodWork {
+    /// The cluster, as `NAMESPACE/NAME`.
+    pub cluster: String,
+    /// The client URLs of the members.
+    pub members: Vec<String>,
+    /// The URL of the backup store.
+    pub store: String,
+    /// The etcd binary. etcdutl must be in the same directory.
+    pub etcd: PathBuf,
+}
+
+/// The reason that the work of a Pod failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PodError {
+    /// A mounted file cannot be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The client certificate is unusable.
+    #[error(transparent)]
+    Credentials(#[from] CredentialsError),
+    /// The backup store cannot be opened.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The binaries for verification are missing.
+    #[error(transparent)]
+    Tool(#[from] ToolError),
+    /// No backup was stored.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// No member is serving.
+    #[error("no member of cluster {cluster} is serving{}", why.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
+    NoMember {
+        /// The name of the cluster.
+        cluster: String,
+        /// The error of the first member that did not respond.
+        why: Option<String>,
+    },
+    /// The base backup of the change log failed verification, or recording kept failing.
+    #[error("{0}")]
+    Recording(String),
+}
+
+impl PodWork {
+    /// Takes a backup.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
+    pub async fn back_up(
+        &self,
+        verify: bool,
+        keep: Option<&str>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, PodError> {
+        let programs = verify.then(|| Programs::beside(&self.etcd)).transpose()?;
+        let (store, owner) = (&self.open_store()?, Owner::named(&self.cluster));
+        let job = Job { store, owner, programs, scratch: WORK.as_ref(), keep };
+        Ok(job.run(&self.member().await?, on_progress).await?)
+    }
+
+    /// Records changes until recording has failed for [`RECORDER_TIMEOUT`], and then writes the error to the
+    /// termination message.
+    ///
+    /// # Errors
+    /// Returns the reason that recording ended.
+    pub async fn record(&self, on_progress: OnProgress<'_>) -> Result<std::convert::Infallible, PodError> {
+        let (store, state) = (self.open_store()?, Mutex::default());
+        let recorder = Recorder::new(&store, Owner::named(&self.cluster));
+        let back_up =
+            async || self.back_up(true, None, on_progress).await?.proven().map_err(PodError::Recording);
+        let why = tokio::select! {
+            never = supervise(recorder, async || self.member().await, back_up, &state) => match never {},
+            why = persistent_failure(&state) => why,
+        };
+        write_termination_message(&why)?;
+        Err(PodError::Recording(why))
+    }
+
+    fn open_store(&self) -> Result<Store, PodError> {
+        Ok(Store::open(&self.store, &pod::settings()?)?)
+    }
+
+    /// Returns the member to take a backup from. Certificates are reloaded on every call, since they get
+    /// renewed.
+    async fn member(&self) -> Result<MemberClient, PodError> {
+        let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
+        let password = Password::of_login(login("username")?.as_ref(), login("password")?.as_ref());
+        let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password));
+        let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
+        let members: Vec<_> = self.members.iter().map(member).collect();
+        let reports = join_all(members.iter().map(MemberClient::report)).await;
+        let answered =
+            members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
+        super::source(answered).cloned().ok_or_else(|| PodError::NoMember {
+            cluster: self.cluster.clone(),
+            why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
+        })
+    }
+}
+
+/// Loads TLS credentials from a mounted `kubernetes.io/tls` Secret. Returns empty credentials if a file is
+/// missing.
+fn credentials(dir: &Path) -> Result<Credentials, PodError> {
+    let read = |name: &str| files::read(&dir.join(name));
+    let (Some(authorities), Some(certificate), Some(key)) =
+        (read("ca.crt")?, read("tls.crt")?, read("tls.key")?)
+    else {
+        return Ok(Credentials::default());
+    };
+    let config = tls_config(&authorities, Some((&certificate, &SecretKey::new(key))))?;
+    Ok(Credentials { client: Some(Arc::new(config)), ..Credentials::default() })
+}
+
+async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
+    let mut last_healthy = Instant::now();
+    loop {
+        match &*state.lock() {
+            Some(Recording::Fails(why)) if last_healthy.elapsed() > RECORDER_TIMEOUT => return why.clone(),
+            Some(Recording::Fails(_)) => {}
+            _ => last_healthy = Instant::now(),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Writes the termination message of this container.
+///
+/// # Errors
+/// Returns an error if the process does not run in a Pod.
+pub fn write_termination_message(message: &str) -> Result<(), FileError> {
+    // Kubernetes provides the file in every container. It must not be created anywhere else.
+    let open =
+        || File::options().write(true).truncate(true).open(TERMINATION_LOG)?.write_all(message.as_bytes());
+    open().map_err(|error| FileError::io("writing", TERMINATION_LOG.as_ref(), error))
+}

@@ -1,0 +1,127 @@
+//! The reconcile loop of `quorate up`, the leading agent and the operator.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use quorate_plan::status::ClusterStatus;
+use quorate_telemetry::complaint::Complaint;
+use tokio::time::{Instant, sleep_until, timeout};
+use tracing::error;
+
+use super::{Engine, Pass, Platform};
+
+/// The parts of the reconcile loop that depend on the process that runs it.
+pub trait Driver<P: Platform> {
+    /// A value that is held for the duration of a pass, such as a worker slot.
+    type Guard;
+
+    /// The time after which a pass is canceled and counts as failed.
+    const PASS_TIMEOUT: Duration = Duration::MAX;
+    /// The minimum time between the starts of two passes.
+    const MIN_INTERVAL: Duration = Duration::ZERO;
+
+    /// Waits until the next pass may start.
+    fn begin(&mut self, engine: &Engine<P>) -> impl Future<Output = Turn<Self::Guard>>;
+
+    /// Returns the delay after `failures` consecutive failed passes, or `None` to end the loop without
+    /// reporting the error.
+    fn retry_after(&mut self, error: &PassError<P::Error>, failures: u32) -> Option<Duration>;
+
+    /// Handles an error in publishing the status of a failed pass. Returns whether to try once more.
+    fn unpublished(&mut self, _platform: &P, _error: P::Error) -> bool {
+        false
+    }
+
+    /// Receives the result of a pass, or the status that reports its failure, and decides whether to
+    /// continue.
+    fn end(&mut self, platform: &P, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()>;
+}
+
+/// Whether the next reconcile pass runs.
+#[derive(Debug)]
+pub enum Turn<Guard> {
+    /// The pass runs.
+    Run(Guard),
+    /// The pass is skipped, and counts as failed for this reason.
+    Fail(String),
+    /// The loop ends.
+    Stop,
+}
+
+/// The reason that a reconcile pass failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PassError<E> {
+    /// The platform could not be observed or updated.
+    #[error(transparent)]
+    Platform(E),
+    /// The pass reached [`Driver::PASS_TIMEOUT`].
+    #[error("the reconcile pass timed out after {} s", .0.as_secs())]
+    TimedOut(Duration),
+    /// The driver returned [`Turn::Fail`].
+    #[error("{0}")]
+    Skipped(String),
+}
+
+impl<P: Platform> Engine<P> {
+    /// Runs reconcile passes until `driver` ends the loop. A failed pass is logged, published in the status
+    /// and retried.
+    ///
+    /// Dropping the future is as safe as a crash between two steps: the next pass continues the work.
+    pub async fn run<D: Driver<P>>(&mut self, driver: &mut D) {
+        let (mut failures, mut complaint) = (0, Complaint::default());
+        loop {
+            let began = Instant::now();
+            let turn = driver.begin(self).await;
+            // Boxed, so that the future of an idle cluster does not hold the memory of a pass.
+            let rest = Box::pin(self.take_turn(driver, turn, &mut failures, &mut complaint)).await;
+            let ControlFlow::Continue(rest) = rest else { return };
+            if began.elapsed() < D::MIN_INTERVAL {
+                sleep_until(began + D::MIN_INTERVAL).await;
+            }
+            self.rest(rest).await;
+        }
+    }
+
+    /// Runs one pass and reports its result. Returns how long to wait before the next pass.
+    async fn take_turn<D: Driver<P>>(
+        &mut self,
+        driver: &mut D,
+        turn: Turn<D::Guard>,
+        failures: &mut u32,
+        complaint: &mut Complaint,
+    ) -> ControlFlow<(), Duration> {
+        let result = match turn {
+            Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass()).await {
+                Ok(result) => result.map_err(PassError::Platform),
+                Err(_) => Err(PassError::TimedOut(D::PASS_TIMEOUT)),
+            },
+            Turn::Fail(why) => Err(PassError::Skipped(why)),
+            Turn::Stop => return ControlFlow::Break(()),
+        };
+        let error = match result {
+            Ok(pass) => {
+                *failures = 0;
+                complaint.settle();
+                driver.end(&self.platform, Ok(&pass))?;
+                return ControlFlow::Continue(pass.rest);
+            }
+            Err(error) => error,
+        };
+        // A pass that was canceled or skipped has not reset this.
+        self.settled = false;
+        *failures = failures.saturating_add(1);
+        let Some(rest) = driver.retry_after(&error, *failures) else { return ControlFlow::Break(()) };
+        let message = error.to_string();
+        if complaint.is_new(&message) {
+            error!(error = %message, "reconcile pass failed");
+        }
+        let status = self.pass_failed(&message);
+        if let Err(error) = self.publish(status.clone()).await
+            && driver.unpublished(&self.platform, error)
+        {
+            // The log already has the cause of the failure.
+            let _ = self.publish(status.clone()).await;
+        }
+        driver.end(&self.platform, Err(&status))?;
+        ControlFlow::Continue(rest)
+    }
+}

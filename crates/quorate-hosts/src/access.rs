@@ -1,0 +1,92 @@
+//! Direct access to a cluster in local mode or on hosts, for work that is the same on both, such as a backup.
+
+use std::path::PathBuf;
+
+use quorate_engine::Observed;
+use quorate_plan::Incarnation;
+use quorate_util::files;
+
+use crate::{
+    hosts::{HostsError, Wish, admin::Admin},
+    process::{
+        Members, ProcessPlatform, backups::BackupsFile, binaries::Binaries, folder::Folder, state::RecordFile,
+    },
+};
+
+/// Access to a cluster whose members are reachable from this machine.
+pub trait ClusterAccess {
+    /// Returns the cluster record, which includes the accepted spec.
+    fn read_record(&self) -> impl Future<Output = Result<RecordFile, HostsError>>;
+
+    /// Observes the cluster without changing it.
+    fn observed(&self) -> impl Future<Output = Result<Observed, HostsError>>;
+
+    /// Returns the path of a local etcd binary with the exact version that `member` runs.
+    ///
+    /// # Errors
+    /// Returns an error if no such binary is known.
+    fn etcd(&self, member: &Incarnation) -> Result<PathBuf, HostsError>;
+
+    /// Returns the scratch directory for verifying backups.
+    fn scratch(&self) -> PathBuf;
+
+    /// Updates the stored backup status.
+    fn edit_backups(
+        &self,
+        edit: impl FnOnce(&mut BackupsFile),
+    ) -> impl Future<Output = Result<(), HostsError>>;
+}
+
+impl ClusterAccess for Folder {
+    async fn read_record(&self) -> Result<RecordFile, HostsError> {
+        let missing = || HostsError::NotFound(format!("no cluster found in {}", self.root().display()));
+        files::read_yaml(&self.record())?.ok_or_else(missing)
+    }
+
+    async fn observed(&self) -> Result<Observed, HostsError> {
+        Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).glance()?)
+    }
+
+    fn etcd(&self, Incarnation { name, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
+        Members::new(self.clone(), Binaries::default()).program(name).ok_or_else(|| {
+            HostsError::Failed(format!("the etcd process of member {name} has just exited; try again"))
+        })
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.verifying()
+    }
+
+    async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {
+        Ok(BackupsFile::edit(self, edit)?)
+    }
+}
+
+impl ClusterAccess for Admin {
+    async fn read_record(&self) -> Result<RecordFile, HostsError> {
+        Ok(self.survey().await?.replica.register.cluster)
+    }
+
+    async fn observed(&self) -> Result<Observed, HostsError> {
+        self.glance(&self.survey().await?.replica).await
+    }
+
+    fn etcd(&self, Incarnation { version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
+        self.folder.binaries().get(*version).map(PathBuf::from).ok_or_else(|| {
+            HostsError::Failed(format!(
+                "no etcd {version} binary is known for this cluster directory; add one with \
+                 `quorate up --etcd PATH`, or run this command on a host"
+            ))
+        })
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.folder.scratch()
+    }
+
+    async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {
+        let mut backups = self.survey().await?.replica.register.backups;
+        edit(&mut backups);
+        self.wish(Wish::Backups(backups)).await.map(drop)
+    }
+}

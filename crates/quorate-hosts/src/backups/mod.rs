@@ -1,0 +1,94 @@
+//! Backups in local mode and on hosts, on request and as `spec.backup` defines them.
+
+pub(crate) mod policy;
+
+use std::sync::Arc;
+
+use quorate_api::{BackupStore, EtcdBackupSpec};
+use quorate_backup::{
+    Job, OnProgress, Outcome, Programs,
+    layout::Owner,
+    store::{Store, environment},
+};
+use quorate_engine::{Clients, look};
+use quorate_etcd::{MemberClient, http::Http};
+use quorate_plan::{Incarnation, Policy};
+
+use crate::{access::ClusterAccess, hosts::HostsError, process::work::Work};
+
+/// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
+///
+/// # Errors
+/// Returns an error if no backup was stored or its verification failed.
+pub async fn back_up(
+    cluster: &impl ClusterAccess,
+    spec: &EtcdBackupSpec,
+    on_progress: OnProgress<'_>,
+    warn: &dyn Fn(&str),
+) -> Result<Outcome, HostsError> {
+    let work = Work::begin_in_turn(cluster.scratch()).await?;
+    let outcome = async {
+        let store = &open(&spec.store)?;
+        let (member, client) = source(cluster).await?;
+        // Look for the binaries first, so that a backup that cannot be verified fails before anything is
+        // written.
+        let programs = (!spec.skip_verification).then(|| programs(cluster, &member)).transpose()?;
+        let job = Job {
+            store,
+            owner: Owner::named(&spec.cluster),
+            programs,
+            scratch: work.folder(),
+            keep: spec.keep.as_deref(),
+        };
+        job.run(&client, on_progress).await?.proven().map_err(HostsError::Failed)
+    }
+    .await;
+    if let Err(error) =
+        cluster.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
+    {
+        warn(&format!("cannot save the result of this backup in the cluster status: {error}"));
+    }
+    outcome
+}
+
+/// Returns the URL of a backup store.
+///
+/// # Errors
+/// Returns an error if the store refers to a PVC or a Secret.
+pub fn store_url(store: &BackupStore) -> Result<String, HostsError> {
+    if store.claim_name.is_some() || store.secret_name.is_some() {
+        let message = "PVCs and Secrets are only available on Kubernetes (-n NAMESPACE); in local mode and on \
+                       hosts, use a URL or a directory and set the store's settings in the environment";
+        return Err(HostsError::Refused(message.into()));
+    }
+    Ok(store.address(""))
+}
+
+fn open(store: &BackupStore) -> Result<Store, HostsError> {
+    Ok(Store::open(&store_url(store)?, &environment())?)
+}
+
+/// Returns the member to take a backup from, and a client for it.
+async fn source(cluster: &impl ClusterAccess) -> Result<(Incarnation, MemberClient), HostsError> {
+    let observed = cluster.observed().await?;
+    let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
+    let world = look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
+    let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
+    let chosen = quorate_backup::source(reports)
+        .and_then(|member| Some((member.clone(), endpoints.get(&member.name)?.clone())));
+    let (member, endpoint) = chosen.ok_or_else(|| {
+        HostsError::NotFound(format!(
+            "cannot back up cluster {}: no member is serving; run `quorate status` to find out why. If quorum is \
+             permanently lost, see docs/troubleshooting/disaster-recovery.md",
+            world.cluster
+        ))
+    })?;
+    Ok((member, MemberClient::new(endpoint, Http::with(credentials), None)))
+}
+
+/// Returns the etcd and etcdutl binaries of the exact version that `member` runs.
+fn programs(cluster: &impl ClusterAccess, member: &Incarnation) -> Result<Programs, HostsError> {
+    Programs::beside(&cluster.etcd(member)?).map_err(|error| {
+        HostsError::Failed(format!("{error}, or skip verification with --skip-verification"))
+    })
+}

@@ -1,0 +1,78 @@
+//! Runs `spec.backup` in the leading agent.
+
+use std::{convert::Infallible, path::PathBuf, rc::Rc, time::Duration};
+
+use quorate_engine::Observed;
+use quorate_plan::Incarnation;
+use tokio::time::{Instant, sleep};
+use tracing::error;
+
+use super::Agent;
+use crate::{
+    access::ClusterAccess,
+    backups::policy,
+    hosts::{
+        Wish,
+        admin::Admin,
+        error::{HostsError, Result},
+        platform::HostsPlatform,
+    },
+    process::{backups::BackupsFile, state::RecordFile},
+};
+
+/// How long to retry saving the result of a backup. Writes fail while etcd elects a leader.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Agent {
+    /// Like [`Self::run`], and takes the scheduled backups and records the change log while this agent leads.
+    ///
+    /// # Errors
+    /// Returns an error if the agent's port cannot be bound.
+    pub async fn run_with_backups(&self) -> Result<Infallible> {
+        self.run(async |generation, recording: &_| {
+            let Some(platform) = self.leading.borrow().clone() else { return };
+            match Admin::open(self.folder.clone()) {
+                Ok(admin) => policy::follow(&Leading { platform, admin }, generation, recording).await,
+                Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
+            }
+        })
+        .await
+    }
+}
+
+/// The leading agent's access to its cluster. It reads and changes the cluster state directly.
+struct Leading {
+    platform: Rc<HostsPlatform>,
+    admin: Admin,
+}
+
+impl ClusterAccess for Leading {
+    async fn read_record(&self) -> Result<RecordFile> {
+        Ok(self.platform.replica().register.cluster.clone())
+    }
+
+    async fn observed(&self) -> Result<Observed> {
+        self.admin.glance(&self.platform.replica()).await
+    }
+
+    fn etcd(&self, member: &Incarnation) -> Result<PathBuf> {
+        self.admin.etcd(member)
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.admin.scratch()
+    }
+
+    async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<()> {
+        let mut backups = self.platform.replica().register.backups.clone();
+        edit(&mut backups);
+        let deadline = Instant::now() + SAVE_TIMEOUT;
+        loop {
+            match self.platform.wish(Wish::Backups(backups.clone())).await {
+                Err(HostsError::Failed(_)) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
+                result => return result.map(drop),
+            }
+        }
+    }
+}

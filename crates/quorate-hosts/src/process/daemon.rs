@@ -1,0 +1,164 @@
+//! The long-running part of `quorate up` in local mode: the reconcile loop, the backups and the shutdown.
+
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
+
+use jiff::Timestamp;
+use quorate_engine::{Driver, Engine, Pass, PassError, Turn};
+use quorate_plan::{
+    self as plan, Decision, Policy, Scheme,
+    auth::ADMIN,
+    status::{AUTH_READY, ClusterStatus},
+};
+use quorate_telemetry::{
+    health::{Health, PassGuard, Stage},
+    metrics::Metrics,
+};
+use quorate_util::files;
+use tokio::sync::watch;
+use tracing::info;
+
+use super::{
+    ProcessError, ProcessPlatform,
+    folder::Folder,
+    lock::{Lock, LockError},
+};
+use crate::backups::policy;
+
+/// The delay after a failed reconcile pass.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The reason that a local cluster did not stop cleanly.
+#[derive(Debug, thiserror::Error)]
+pub enum DaemonError {
+    /// The lock on the cluster directory was lost.
+    #[error("stopped the members: {0}")]
+    Lock(#[source] LockError),
+    /// The members could not be stopped, or the last status could not be written.
+    #[error(transparent)]
+    Process(#[from] ProcessError),
+}
+
+/// Progress to display.
+#[derive(Debug, Clone, Copy)]
+pub enum Update<'s> {
+    /// A reconcile pass has ended with this status.
+    Status(&'s ClusterStatus),
+    /// The members are being stopped.
+    Stopping,
+}
+
+/// Runs a cluster until `stop` resolves or `quorate down` is run, and then stops the members.
+///
+/// # Errors
+/// Returns an error if the directory's lock was lost or the members cannot be stopped.
+pub async fn run(
+    platform: ProcessPlatform,
+    mut lock: Lock,
+    (metrics, health): (Arc<Metrics>, Arc<Health>),
+    stop: impl Future<Output = ()>,
+    show: &mut dyn FnMut(Update<'_>),
+) -> Result<(), DaemonError> {
+    let (folder, recording) = (platform.folder().clone(), Arc::clone(&platform.recording));
+    let published = files::read_yaml(&folder.status()).ok().flatten();
+    let mut engine = Engine::new(platform, Policy::default(), metrics, published);
+    let (serves, generation) = watch::channel(None);
+    let passes = async {
+        // Dropping the driver ends the backups, before the members stop.
+        let mut driver = LocalDriver { lock: &mut lock, health, serves, available: false, show: &mut *show };
+        tokio::select! {
+            () = engine.run(&mut driver) => {}
+            () = stop => {}
+        }
+    };
+    tokio::join!(passes, Box::pin(policy::follow(&folder, generation, &recording)));
+    show(Update::Stopping);
+    // If the lock is lost, the directory may belong to another process. Write nothing to it, and stop only
+    // the members that this process knows.
+    if let Err(error) = lock.keep(&folder) {
+        engine.platform().members.stop_known().await?;
+        return Err(DaemonError::Lock(error));
+    }
+    info!("stopping the members, the leader last; their data is kept");
+    Ok(stop_members(engine).await?)
+}
+
+async fn stop_members(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
+    engine.platform().members.stop_all().await?;
+    files::remove(&engine.platform().folder().down_request())?;
+    let (world, generation) = engine.observe().await?;
+    let stopped =
+        Decision::Wait { operation: None, reason: "`quorate up` was stopped".into(), again: RETRY_INTERVAL };
+    let status = plan::status::describe(&world, &stopped, generation, engine.status(), Timestamp::now());
+    engine.publish(status).await
+}
+
+struct LocalDriver<'d> {
+    lock: &'d mut Lock,
+    health: Arc<Health>,
+    serves: watch::Sender<Option<i64>>,
+    /// Whether the last successful pass found the cluster available.
+    available: bool,
+    show: &'d mut dyn FnMut(Update<'_>),
+}
+
+impl Driver<ProcessPlatform> for LocalDriver<'_> {
+    type Guard = PassGuard;
+
+    async fn begin(&mut self, engine: &Engine<ProcessPlatform>) -> Turn<PassGuard> {
+        match self.lock.keep(engine.platform().folder()) {
+            Ok(()) => Turn::Run(self.health.pass("the cluster")),
+            Err(LockError::Held { .. }) => Turn::Stop,
+            // Keep the members running: their open files are the only remaining copy of the data.
+            Err(gone @ LockError::Gone { .. }) => Turn::Fail(format!(
+                "{gone}: the members are still running, and their data will be lost when they stop. If the cluster \
+                 does not use TLS, save a copy with `etcdctl snapshot save` (with TLS, the certificates were \
+                 deleted too). Then press Ctrl-C"
+            )),
+            Err(error) => Turn::Fail(error.to_string()),
+        }
+    }
+
+    fn retry_after(&mut self, _: &PassError<ProcessError>, _: u32) -> Option<Duration> {
+        Some(RETRY_INTERVAL)
+    }
+
+    /// Deletes the outdated status, which frees space if the disk is full.
+    fn unpublished(&mut self, platform: &ProcessPlatform, _: ProcessError) -> bool {
+        let _ = files::remove(&platform.folder().status());
+        true
+    }
+
+    fn end(&mut self, platform: &ProcessPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
+        if let Ok(Pass { status, .. }) = result {
+            self.health.stage(Stage::Synced);
+            let available = status.is("Available");
+            if available && !self.available {
+                info!("the cluster is ready: {}", etcdctl(status, platform.folder()));
+            }
+            self.available = available;
+            policy::notify(&self.serves, status);
+        }
+        (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status)));
+        if platform.folder().down_request().exists() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+}
+
+/// Returns a shell `export` command with the variables that etcdctl needs to reach the cluster.
+pub fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
+    let urls: Vec<_> =
+        status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
+    let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", urls.join(","))];
+    if urls.iter().any(|url| Scheme::of(url) == Scheme::Https) {
+        let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
+        let path = |file: &str| folder.tls().join(file).display().to_string();
+        variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
+    }
+    if variables.len() == 1 && status.condition(AUTH_READY).is_some() {
+        variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", folder.login().join("password").display()));
+    }
+    format!("export {}", variables.join(" "))
+}

@@ -1,0 +1,44 @@
+//! What `explain` and `export` read from a cluster in local mode or on hosts, which they observe themselves.
+
+use quorate_hosts::access::ClusterAccess;
+
+use crate::{
+    cli::exit::CommandError,
+    engine::Observed,
+    files,
+    hosts::admin::Admin,
+    plan::{Incarnation, status::ClusterStatus},
+    process::{Members, binaries::Binaries, folder::Folder},
+};
+
+/// A cluster that a command can observe without its reconciler.
+pub(in crate::cli) trait Direct: ClusterAccess {
+    /// Observes the cluster without changing it, and also returns the last published status.
+    async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError>;
+
+    /// Returns the etcd flags that a member would start with.
+    async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError>;
+}
+
+impl Direct for Folder {
+    async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
+        // An unreadable status is treated as a missing status.
+        let shown = files::read_yaml(&self.status()).ok().flatten();
+        Ok((self.observed().await?, shown))
+    }
+
+    async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
+        Ok(Members::new(self.clone(), Binaries::default()).flags(&member.name)?)
+    }
+}
+
+impl Direct for Admin {
+    async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
+        let survey = self.survey().await?;
+        Ok((self.glance(&survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
+    }
+
+    async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
+        Ok(self.flags(self.survey().await?.replica.register.host(&member.node)?, &member.name).await)
+    }
+}
