@@ -2,18 +2,23 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, amount, fact::Fact};
+use super::{
+    ClusterStatus,
+    ConditionType::{BackedUp, Recording, Restored},
+    Reason, amount,
+    fact::Fact,
+};
 use crate::{
     World,
-    backups::{Backups, Recording},
+    backups::{self, Backups},
 };
 
 /// The condition for whether the last backup succeeded.
-pub const BACKED_UP: &str = "BackedUp";
+pub const BACKED_UP: &str = BackedUp.name();
 /// The condition for whether the change log is being written to the backup store.
-pub const RECORDING: &str = "Recording";
+pub const RECORDING: &str = Recording.name();
 /// The condition that describes the source and the contents of restored data.
-pub const RESTORED: &str = "Restored";
+pub const RESTORED: &str = Restored.name();
 
 /// Adds the backup conditions to `status`. Values that were not observed are copied from `previous`.
 pub(super) fn add(
@@ -24,7 +29,7 @@ pub(super) fn add(
 ) {
     let generation = status.observed_generation;
     let new = |fact: Fact| fact.into_condition(generation, previous, now);
-    let shown = |kind| previous?.condition(kind).cloned();
+    let shown = |kind| previous?.get(kind).cloned();
     match &world.backups {
         Some(backups) => {
             status.backup.clone_from(&backups.newest);
@@ -33,17 +38,17 @@ pub(super) fn add(
         }
         None => {
             status.backup = previous.and_then(|previous| previous.backup.clone());
-            status.conditions.extend([BACKED_UP, RECORDING].into_iter().filter_map(shown));
+            status.conditions.extend([BackedUp, Recording].into_iter().filter_map(shown));
         }
     }
     let same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
-    let restored = world.restored.as_ref().map(|what| new(Fact::new(RESTORED, true, RESTORED, what)));
-    status.conditions.extend(restored.or_else(|| shown(RESTORED).filter(|_| same_data)));
+    let restored = world.restored.as_ref().map(|what| new(Fact::new(Restored, true, Reason::Restored, what)));
+    status.conditions.extend(restored.or_else(|| shown(Restored).filter(|_| same_data)));
 }
 
 fn backed_up(backups: &Backups) -> Option<Fact> {
     if let Some(why) = &backups.failure {
-        return Some(Fact::new(BACKED_UP, false, "BackupFailed", why));
+        return Some(Fact::new(BackedUp, false, Reason::BackupFailed, why));
     }
     let newest = backups.newest.as_ref()?;
     let message = format!(
@@ -52,15 +57,17 @@ fn backed_up(backups: &Backups) -> Option<Fact> {
         newest.revision,
         amount(newest.bytes)
     );
-    Some(Fact::new(BACKED_UP, true, "Verified", message))
+    Some(Fact::new(BackedUp, true, Reason::Verified, message))
 }
 
-fn recording(recording: &Recording) -> Fact {
+fn recording(recording: &backups::Recording) -> Fact {
     match recording {
-        Recording::Starts => Fact::unknown(RECORDING, "Starting", "the change log recorder is starting"),
-        Recording::Works => {
-            Fact::new(RECORDING, true, "Recorded", "changes are being written to the backup store")
+        backups::Recording::Starts => {
+            Fact::unknown(Recording, Reason::Starting, "the change log recorder is starting")
         }
-        Recording::Fails(why) => Fact::new(RECORDING, false, "NotRecorded", why),
+        backups::Recording::Works => {
+            Fact::new(Recording, true, Reason::Recorded, "changes are being written to the backup store")
+        }
+        backups::Recording::Fails(why) => Fact::new(Recording, false, Reason::NotRecorded, why),
     }
 }
