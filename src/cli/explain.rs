@@ -18,7 +18,7 @@ use crate::{
     plan::{
         self, Decision, Policy, Rule, Ruling,
         divergence::{Divergence, Outcome},
-        status::ClusterStatus,
+        status::{ClusterStatus, ConditionType},
     },
     telemetry::metrics::Metrics,
 };
@@ -31,7 +31,7 @@ pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<
     let now = Timestamp::now();
     let Ruling { rule, decision } = plan::apply_rules(&world, now);
     let status = plan::status::describe(&world, &decision, None, None, now);
-    let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
+    let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
     let mut members = Vec::new();
     for member in &world.incarnations {
         let flags = cluster.flags_of(member).await?;

@@ -21,7 +21,7 @@ use crate::{
     plan::{
         Incarnation, Policy, Side, Sides,
         auth::{ADMIN, CLIENT},
-        status::ClusterStatus,
+        status::{ClusterStatus, ConditionType},
     },
     process::{folder::Folder, tls::read_authorities},
     programs::quoted,
@@ -49,7 +49,7 @@ impl Export {
     ) -> Result<Self, CommandError> {
         if status.joining().is_some()
             || status.operation.is_some()
-            || !status.is("Available")
+            || !status.holds(ConditionType::Available)
             || status.ready_members != status.size
         {
             return Err(CommandError::new(

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io::stderr, time::Duration};
 use indicatif::{HumanBytes, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::table;
-use crate::plan::status::{ClusterStatus, MemberStatus};
+use crate::plan::status::{ClusterStatus, ConditionType, MemberStatus};
 
 /// The line templates while an operation is in progress, and while the cluster is idle.
 const BUSY: &str = "{spinner} {wide_msg}";
@@ -44,7 +44,7 @@ impl LiveView {
             status.ready_members,
             status.size,
             status.version.as_deref().unwrap_or("-"),
-            status.condition("Ready").map_or("-", |member| member.reason.as_str())
+            status.get(ConditionType::Ready).map_or("-", |member| member.reason.as_str())
         ));
         self.members.retain(|name, bar| {
             let stays = status.members.iter().any(|member| member.name == *name);
@@ -68,7 +68,8 @@ impl LiveView {
             None => {
                 self.work.disable_steady_tick();
                 set_template(&self.work, CALM);
-                let calm = status.condition("Progressing").map_or("", |member| member.message.as_str());
+                let calm =
+                    status.get(ConditionType::Progressing).map_or("", |member| member.message.as_str());
                 self.work.set_message(calm.to_owned());
             }
         }

@@ -12,13 +12,10 @@ use super::{
 };
 use crate::{
     files,
-    plan::status::{ClusterStatus, Condition, MemberStatus, SideStatus},
+    plan::status::{ClusterStatus, Condition, ConditionType, MemberStatus, Role, SideStatus},
     process::{folder::Folder, lock::Lock},
     yaml,
 };
-
-/// The role of a member that etcd lists but that has never started.
-const UNSTARTED: &str = "unstarted";
 
 /// Formats a status for output.
 pub(super) fn status_text(status: &ClusterStatus, output: Output) -> Result<String, CommandError> {
@@ -70,14 +67,14 @@ pub(super) fn read(folder: &Folder) -> Result<ClusterStatus, CommandError> {
 }
 
 fn etcdctl_row(member: &MemberStatus) -> Vec<String> {
-    let started = member.role != UNSTARTED;
+    let started = member.role() != Some(Role::Unstarted);
     vec![
         member.id.clone().unwrap_or_default(),
         if started { "started" } else { "unstarted" }.to_owned(),
         if started { member.name.clone() } else { String::new() },
         member.peer_url.clone(),
         if started { member.client_url.clone() } else { String::new() },
-        (member.role == "learner").to_string(),
+        (member.role() == Some(Role::Learner)).to_string(),
     ]
 }
 
@@ -116,15 +113,15 @@ struct EtcdctlMember<'a> {
 
 fn etcdctl_list<'a>(status: &'a ClusterStatus, members: &[&'a MemberStatus]) -> EtcdctlList<'a> {
     let number = |id: Option<&String>| id.and_then(|id| u64::from_str_radix(id, 16).ok());
-    let leader = status.members.iter().find(|member| member.role == "leader");
+    let leader = status.members.iter().find(|member| member.role() == Some(Role::Leader));
     let member = |member: &&'a MemberStatus| {
-        let started = member.role != UNSTARTED;
+        let started = member.role() != Some(Role::Unstarted);
         EtcdctlMember {
             id: number(member.id.as_ref()),
             name: if started { &member.name } else { "" },
             peer_urls: [&member.peer_url],
             client_urls: started.then_some([&member.client_url]),
-            is_learner: member.role == "learner",
+            is_learner: member.role() == Some(Role::Learner),
         }
     };
     EtcdctlList {
@@ -174,8 +171,9 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
         text.push_str(&table::columns(&header, &rows));
     }
     text.push('\n');
-    let row = |Condition { kind, status, reason, message, .. }: &Condition| {
-        vec![colored(kind, status), status.clone(), reason.clone(), message.clone()]
+    let row = |condition: &Condition| {
+        let Condition { status, reason, message, .. } = condition;
+        vec![colored(condition), status.clone(), reason.clone(), message.clone()]
     };
     let rows: Vec<_> = status.conditions.iter().map(row).collect();
     text.push_str(&table::columns(&["CONDITION", "STATUS", "REASON", "MESSAGE"], &rows));
@@ -227,14 +225,15 @@ fn row(member: &MemberStatus, wide: bool) -> Vec<String> {
 /// Colors a condition type: red if it indicates a problem, otherwise green.
 ///
 /// Both colors add the same number of invisible characters, so the columns stay aligned.
-fn colored(kind: &str, status: &str) -> String {
+fn colored(condition: &Condition) -> String {
+    let kind = &condition.kind;
     if !table::use_colors(&stdout()) {
         return kind.to_owned();
     }
-    let good = match kind {
-        "Progressing" | "Paused" => true,
-        "Degraded" | "QuorumLost" => status == "False",
-        _ => status == "True",
+    let good = match condition.kind() {
+        Some(ConditionType::Progressing | ConditionType::Paused) => true,
+        Some(ConditionType::Degraded | ConditionType::QuorumLost) => condition.is_false(),
+        _ => condition.is_true(),
     };
     if good { table::green(kind) } else { table::red(kind) }
 }

@@ -20,7 +20,7 @@ use super::{
 use crate::plan::{
     ClusterSize, MemberName,
     join::JoinRequest,
-    status::{ClusterStatus, JOINED},
+    status::{ClusterStatus, ConditionType, Reason},
 };
 
 /// A client for one cluster.
@@ -92,8 +92,10 @@ impl Request {
         let Poll { status, current, pending } = poll;
         let mut members = status.members.iter();
         let shown = match self {
-            Self::Scale(size) => status.size == spec_size(*size) && status.is("Ready"),
-            Self::Replace(name) => members.all(|member| member.name != name.0) && status.is("Ready"),
+            Self::Scale(size) => status.size == spec_size(*size) && status.holds(ConditionType::Ready),
+            Self::Replace(name) => {
+                members.all(|member| member.name != name.0) && status.holds(ConditionType::Ready)
+            }
             // A restart must also complete in a cluster that is not ready for another reason.
             Self::Restart(_) => {
                 members.all(|member| member.ready || receipt.members.iter().all(|name| name.0 != member.name))
@@ -115,12 +117,14 @@ pub(super) fn spec_size(size: ClusterSize) -> i64 {
 fn has_ended(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
     let refused = |why: String| CommandError::new(ExitCode::Refused, why);
     let joined = status
-        .condition(JOINED)
+        .get(ConditionType::Joined)
         .ok_or_else(|| refused("no migration has been started for this cluster".into()))?;
-    match (request, joined.reason.as_str()) {
-        (JoinRequest::Finish, "Finished") | (JoinRequest::Abandon, "Abandoned") => Ok(true),
-        (JoinRequest::Finish, "Abandoned")
-        | (JoinRequest::Abandon, "NoWayBack" | "Retiring" | "Finished") => {
+    match (request, joined.reason()) {
+        (JoinRequest::Finish, Some(Reason::Finished)) | (JoinRequest::Abandon, Some(Reason::Abandoned)) => {
+            Ok(true)
+        }
+        (JoinRequest::Finish, Some(Reason::Abandoned))
+        | (JoinRequest::Abandon, Some(Reason::NoWayBack | Reason::Retiring | Reason::Finished)) => {
             let verb = if request == JoinRequest::Finish { "finish" } else { "abandon" };
             Err(refused(format!("too late to {verb} the migration: {}", joined.message)))
         }

@@ -11,7 +11,7 @@ use crate::{
         exit::{self, CommandError, ExitCode},
         live::LiveView,
     },
-    plan::status::ClusterStatus,
+    plan::status::{ClusterStatus, ConditionType, Reason},
 };
 
 /// With `--wait`, waits until a submitted request is complete.
@@ -76,9 +76,9 @@ pub(super) async fn follow(
 
 /// Describes what the reconciler is doing or waiting for.
 fn reason(status: &ClusterStatus, actor: &Actor) -> String {
-    match (&status.operation, status.condition("Progressing")) {
+    match (&status.operation, status.get(ConditionType::Progressing)) {
         (Some(operation), _) => format!("{}: {}", operation.kind, operation.reason),
-        (None, Some(condition)) if condition.reason == "Settled" => {
+        (None, Some(condition)) if condition.reason() == Some(Reason::Settled) => {
             format!("waiting for {} to pick up the request", actor.name)
         }
         (None, Some(condition)) => condition.message.clone(),

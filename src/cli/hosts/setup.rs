@@ -32,7 +32,7 @@ use crate::{
         folder::HostFolder,
         register::{HostEntry, Register, Replica},
     },
-    plan::status::AUTH_READY,
+    plan::status::{ConditionType, Reason},
     process::{daemon::etcdctl, folder::Folder, manifest::follow, state::RecordFile},
 };
 
@@ -59,13 +59,14 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     }
     // A settled cluster is accepted too, so that a spec that cannot be applied does not block the command.
     until(admin, &WaitArgs { wait: true, timeout: args.timeout }, |_, status| {
-        let settled = status.condition("Progressing").is_some_and(|one| one.reason == "Settled");
-        status.is("Available") && (status.is("Ready") || settled || status.is("Paused"))
+        let settled = status.reason(ConditionType::Progressing) == Some(Reason::Settled);
+        status.holds(ConditionType::Available)
+            && (status.holds(ConditionType::Ready) || settled || status.holds(ConditionType::Paused))
     })
     .await?;
     let survey = admin.survey_patiently().await?;
     let status = admin.status(&survey).await?;
-    if let Some(unready) = status.condition(AUTH_READY).filter(|one| one.status != "True") {
+    if let Some(unready) = status.get(ConditionType::AuthReady).filter(|one| !one.is_true()) {
         exit::note(&format!("warning: cannot write the credentials of every user: {}", unready.message));
     }
     if status.joining().is_none() {
@@ -73,7 +74,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     }
     // If the spec is applied, any warnings follow a semicolon in the condition's message.
     if let Some(applied) =
-        status.condition("SpecApplied").filter(|one| one.status != "True" || one.message.contains(';'))
+        status.get(ConditionType::SpecApplied).filter(|one| !one.is_true() || one.message.contains(';'))
     {
         exit::note(&format!("warning: {}", applied.message));
     }

@@ -24,7 +24,7 @@ use crate::{
             protocol::{CERTIFICATES, VOLUME},
         },
     },
-    plan::status::ClusterStatus,
+    plan::status::{ClusterStatus, ConditionType, Reason},
 };
 
 /// Runs `quorate explain`.
@@ -57,14 +57,16 @@ fn explanation(
     members: &[EtcdMember],
     pods: &BTreeMap<String, Pod>,
 ) -> Explanation {
-    let progressing = status.condition("Progressing");
+    let progressing = status.get(ConditionType::Progressing);
     let (decision, reason) = match (&status.operation, progressing) {
         (Some(operation), _) => ("InProgress", operation.reason.clone()),
-        (None, Some(condition)) if condition.reason == "Settled" => ("Settled", condition.message.clone()),
+        (None, Some(condition)) if condition.reason() == Some(Reason::Settled) => {
+            ("Settled", condition.message.clone())
+        }
         (None, Some(condition)) => ("Wait", condition.message.clone()),
         (None, None) => ("Wait", "the operator has not reported a decision yet".to_owned()),
     };
-    let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
+    let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
     let mut members: Vec<_> =
         members.iter().map(|one| member(one, status, pods.get(&one.name_any()))).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -114,7 +116,7 @@ pub(super) fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&P
         let told = render::told_client_listen(object, pod);
         let addresses = Addresses { listen_client_url: told.unwrap_or(usual.listen_client_url), ..usual };
         // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
-        let check = !started || status.is("Available");
+        let check = !started || status.holds(ConditionType::Available);
         let data = Path::new(VOLUME).join("data");
         let certificates = Path::new(CERTIFICATES);
         guard::flags(&assignment, Some(admission.clone()), &addresses, &data, certificates, !started, check)

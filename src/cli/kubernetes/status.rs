@@ -11,7 +11,7 @@ use crate::{
         exit::{self, CommandError},
         table,
     },
-    plan::status::ClusterStatus,
+    plan::status::{ClusterStatus, ConditionType},
     yaml,
 };
 
@@ -85,7 +85,7 @@ fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
         text(status.map(|status| status.ready.as_str())),
         text(status.and_then(|status| status.version.as_deref())),
         text(status.and_then(|status| status.leader.as_deref())),
-        text(status.and_then(|status| status.condition("Ready")).map(|ready| ready.reason.as_str())),
+        text(status.and_then(|status| status.get(ConditionType::Ready)).map(|ready| ready.reason.as_str())),
         text(status.map(|status| status.db.as_str())),
         created.map_or_else(|| "-".to_owned(), |created| age(now.as_second() - created.as_second())),
     ];

@@ -14,7 +14,11 @@ use quorate_backup::{
     schedule::{self, Due},
     supervise,
 };
-use quorate_plan::{backups::Recording, elapsed, status::ClusterStatus};
+use quorate_plan::{
+    backups::Recording,
+    elapsed,
+    status::{ClusterStatus, ConditionType},
+};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -29,7 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tells [`follow`] about the status of a successful reconcile pass.
 pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
-    if status.is("Available") && *generation.borrow() != status.observed_generation {
+    if status.holds(ConditionType::Available) && *generation.borrow() != status.observed_generation {
         generation.send_replace(status.observed_generation);
     }
 }

@@ -7,7 +7,7 @@ use quorate_engine::{Driver, Engine, Pass, PassError, Turn};
 use quorate_plan::{
     self as plan, Decision, Policy, Scheme,
     auth::ADMIN,
-    status::{AUTH_READY, ClusterStatus},
+    status::{ClusterStatus, ConditionType},
 };
 use quorate_telemetry::{
     health::{Health, PassGuard, Stage},
@@ -131,7 +131,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
     fn end(&mut self, platform: &ProcessPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
         if let Ok(Pass { status, .. }) = result {
             self.health.stage(Stage::Synced);
-            let available = status.is("Available");
+            let available = status.holds(ConditionType::Available);
             if available && !self.available {
                 info!("the cluster is ready: {}", etcdctl(status, platform.folder()));
             }
@@ -157,7 +157,7 @@ pub fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
         let path = |file: &str| folder.tls().join(file).display().to_string();
         variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
     }
-    if variables.len() == 1 && status.condition(AUTH_READY).is_some() {
+    if variables.len() == 1 && status.get(ConditionType::AuthReady).is_some() {
         variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", folder.login().join("password").display()));
     }
     format!("export {}", variables.join(" "))

@@ -21,7 +21,7 @@ use quorate_pki::SecretKey;
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Side, World,
     auth::UserState,
-    status::{AUTH_READY, ClusterStatus},
+    status::{ClusterStatus, ConditionType},
 };
 use quorate_util::files::{self, FileError};
 
@@ -178,7 +178,7 @@ impl Admin {
             return Ok(());
         }
         // The cluster state lags one reconcile pass behind the status.
-        let state = |name| match status.is(AUTH_READY) {
+        let state = |name| match status.holds(ConditionType::AuthReady) {
             true => UserState::Ready,
             false => replica.register.user_files.users.get(name).copied().unwrap_or(UserState::Pending),
         };
