@@ -9,33 +9,32 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    Dir, ExplainOutput,
+    ExplainOutput,
+    client::direct::Direct,
     exit::{self, CommandError},
-    site::Site,
 };
 use crate::{
     engine::{Clients, look},
     plan::{
         self, Decision, Policy, Rule, Ruling,
         divergence::{Divergence, Outcome},
-        status::ClusterStatus,
+        status::{ClusterStatus, ConditionType},
     },
     telemetry::metrics::Metrics,
 };
 
-pub(super) async fn run(dir: &Dir, output: ExplainOutput) -> Result<(), CommandError> {
-    let site = Site::of(dir)?;
-    let (observed, shown) = site.glance().await?;
+pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
+    let (observed, shown) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let compared = shown.map(|status| compared(&status));
     let world = look(observed, &mut clients, Policy::default(), compared).await;
     let now = Timestamp::now();
     let Ruling { rule, decision } = plan::apply_rules(&world, now);
     let status = plan::status::describe(&world, &decision, None, None, now);
-    let applied = status.condition("SpecApplied").filter(|condition| condition.status == "False");
+    let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
     let mut members = Vec::new();
     for member in &world.incarnations {
-        let flags = site.flags(member).await?;
+        let flags = cluster.flags_of(member).await?;
         members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }
     let explanation = Explanation {
