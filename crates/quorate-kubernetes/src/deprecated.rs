@@ -1,4 +1,21 @@
-//! Module paths of release 38b947e whose items have moved or were renamed.
+//! Module paths of release 38b947e whose items have moved or were renamed, and methods that the operator no longer
+//! uses.
+
+use std::{sync::Arc, time::Duration};
+
+use crate::{cache::store::Key, controllers::queue::WorkQueue};
+
+impl WorkQueue {
+    #[doc(hidden)]
+    #[deprecated(note = "the member controller schedules its own retries")]
+    pub fn requeue_member_after(self: &Arc<Self>, key: Key, pause: Duration) {
+        let queue = Arc::clone(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(pause).await;
+            queue.enqueue_member(key);
+        });
+    }
+}
 
 #[doc(hidden)]
 #[deprecated(note = "use `kubernetes::controllers::queue::WorkQueue`")]

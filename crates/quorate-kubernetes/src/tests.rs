@@ -23,7 +23,7 @@ use super::{
         watch::Stores,
     },
     certificates::Secrets,
-    controllers::{member::apply::MemberController, queue::WorkQueue},
+    controllers::member::apply::MemberController,
     platform::{
         cluster::{KubernetesPlatform, Shared},
         guards::Guards,
@@ -133,8 +133,7 @@ fn recreated() -> PodView {
 }
 
 fn controller(shared: Shared) -> MemberController {
-    let queue = WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone());
-    MemberController::new(Arc::new(shared), Arc::new(queue))
+    MemberController::new(Arc::new(shared))
 }
 
 fn key(name: &str) -> Key {

@@ -7,8 +7,9 @@ use kube::{
     ResourceExt,
     core::{PartialObjectMeta, error_boundary::InvalidObject},
 };
-use quorate_api::{EtcdCluster, EtcdMember, KIND};
+use quorate_api::{EtcdBackup, EtcdCluster, EtcdMember, KIND};
 use quorate_plan::{ClusterState, Transport};
+use tracing::warn;
 
 use super::{
     managed_fields::{asked_for_size, owned},
@@ -349,6 +350,33 @@ impl ClusterView {
     }
 }
 
+/// A cached EtcdBackup.
+#[derive(Debug, Clone)]
+pub(crate) struct BackupView {
+    pub(crate) identity: Identity,
+    /// The complete object except for `managedFields`, or `None` if it cannot be parsed.
+    pub(crate) object: Option<Arc<EtcdBackup>>,
+}
+
+impl BackupView {
+    /// Builds the view from the result of parsing an EtcdBackup.
+    pub(crate) fn of(object: Result<EtcdBackup, InvalidObject>) -> Self {
+        match object {
+            Ok(mut object) => {
+                object.metadata.managed_fields = None;
+                let cluster = Some(object.spec.cluster.clone());
+                let identity = Identity { cluster, ..Identity::of(&object.metadata) };
+                Self { identity, object: Some(Arc::new(object)) }
+            }
+            Err(InvalidObject { metadata, error }) => {
+                let identity = Identity::of(&metadata);
+                warn!(backup = %identity.key(), error, "ignoring an EtcdBackup that cannot be parsed");
+                Self { identity, object: None }
+            }
+        }
+    }
+}
+
 macro_rules! view {
     ($($kind:ty),*) => {
         $(impl View for $kind {
@@ -358,7 +386,7 @@ macro_rules! view {
         })*
     };
 }
-view!(PodView, ClaimView, ObjectView, MemberEntry, ClusterView);
+view!(PodView, ClaimView, ObjectView, MemberEntry, ClusterView, BackupView);
 
 #[cfg(test)]
 mod tests {

@@ -76,6 +76,12 @@ impl Identity {
 pub trait View: Send + Sync + 'static {
     /// Returns the identity of the object.
     fn identity(&self) -> &Identity;
+
+    /// Returns the key of the cluster that the object belongs to.
+    fn cluster_key(&self) -> Option<Key> {
+        let Identity { namespace, cluster, .. } = self.identity();
+        cluster.as_ref().map(|cluster| Key::new(namespace, cluster))
+    }
 }
 
 /// A cache of the objects of one kind. Readers get a shared, immutable snapshot of each object.
@@ -126,7 +132,7 @@ impl<V: View> Inner<V> {
         let key = view.identity().key();
         self.remove(&key);
         let view = Arc::new(view);
-        if let Some(cluster) = cluster(&*view) {
+        if let Some(cluster) = view.cluster_key() {
             let siblings = self.by_cluster.entry(cluster).or_default();
             let at = siblings.partition_point(|object| object.identity().name < key.name);
             siblings.insert(at, Arc::clone(&view));
@@ -136,20 +142,14 @@ impl<V: View> Inner<V> {
 
     fn remove(&mut self, key: &Key) {
         let Some(old) = self.objects.remove(key) else { return };
-        let Some(cluster) = cluster(&*old) else { return };
+        let Some(cluster) = old.cluster_key() else { return };
         if let Some(siblings) = self.by_cluster.get_mut(&cluster) {
-            siblings.retain(|object| object.identity().name != key.name);
+            siblings.retain(|object| !Arc::ptr_eq(object, &old));
             if siblings.is_empty() {
                 self.by_cluster.remove(&cluster);
             }
         }
     }
-}
-
-/// Returns the key of the cluster that an object belongs to.
-fn cluster(view: &impl View) -> Option<Key> {
-    let Identity { namespace, cluster, .. } = view.identity();
-    cluster.as_ref().map(|cluster| Key::new(namespace, cluster))
 }
 
 impl<V: View> Store<V> {
@@ -170,6 +170,11 @@ impl<V: View> Store<V> {
     /// Returns the keys of all objects.
     pub fn keys(&self) -> Vec<Key> {
         self.lock().objects.keys().cloned().collect()
+    }
+
+    /// Returns the sorted keys of the clusters that have objects.
+    pub(crate) fn clusters(&self) -> Vec<Key> {
+        self.lock().by_cluster.keys().cloned().collect()
     }
 
     /// Returns the number of objects.
@@ -313,6 +318,26 @@ mod tests {
         store.replace(Some("ns"), vec![thing("b", "b", 6)]);
         assert!(names("demo").is_empty() && names("other").is_empty());
         assert_eq!(store.len(), 1);
+    }
+
+    #[test]
+    fn users_of_one_name_in_two_namespaces_are_indexed_separately() {
+        let user = |namespace: &str| {
+            let user = serde_json::json!({
+                "metadata": { "name": "app", "namespace": namespace, "uid": namespace },
+                "spec": { "cluster": "demo", "clusterNamespace": "ns", "access": [] },
+            });
+            crate::cache::users::UserView::of(serde_json::from_value(user).unwrap())
+        };
+        let store = Store::default();
+        store.replace(None, vec![user("ns"), user("guest")]);
+        assert_eq!(
+            (store.clusters(), store.of_cluster("ns", "demo").len()),
+            (vec![Key::new("ns", "demo")], 2)
+        );
+        store.deleted(&user("ns").identity);
+        let names: Vec<_> = store.of_cluster("ns", "demo").iter().map(|user| user.name()).collect();
+        assert_eq!(names, ["guest/app"]);
     }
 
     #[test]

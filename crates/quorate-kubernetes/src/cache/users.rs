@@ -11,10 +11,13 @@ use quorate_api::{self as api, EtcdCluster, EtcdUser, EtcdUserStatus};
 use quorate_plan::auth::{AuthStore, Permission, Users};
 use tokio::sync::Notify;
 
-use super::store::{Identity, Key};
+use super::{
+    store::{Identity, Key, Store, View},
+    watch::scopes,
+};
 
 /// The cached part of an EtcdUser.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct UserView {
     /// The EtcdUser's name, UID and resourceVersion.
     pub identity: Identity,
@@ -53,6 +56,21 @@ impl UserView {
     pub fn is_allowed(&self, cluster: &EtcdCluster) -> bool {
         allows(cluster, &self.identity.namespace)
     }
+
+    /// Returns whether the status describes the current spec.
+    pub(crate) fn is_observed(&self) -> bool {
+        self.status.conditions.first().is_some_and(|ready| ready.observed_generation == self.generation)
+    }
+}
+
+impl View for UserView {
+    fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    fn cluster_key(&self) -> Option<Key> {
+        Some(self.cluster.clone())
+    }
 }
 
 fn allows(cluster: &EtcdCluster, namespace: &String) -> bool {
@@ -64,7 +82,7 @@ fn allows(cluster: &EtcdCluster, namespace: &String) -> bool {
 #[derive(Debug, Default)]
 pub struct UserStore {
     /// All EtcdUsers.
-    pub all: Mutex<BTreeMap<Key, Arc<UserView>>>,
+    pub all: Store<UserView>,
     /// The namespaces whose EtcdUsers have not been listed yet. `None` stands for all namespaces.
     pub unlisted: Mutex<BTreeSet<Option<String>>>,
     /// The auth store of each cluster, keyed by cluster UID.
@@ -76,8 +94,7 @@ pub struct UserStore {
 impl UserStore {
     /// Creates an empty cache for these namespaces, or for all namespaces if the slice is empty.
     pub fn new(namespaces: &[String]) -> Self {
-        let unlisted = namespaces.iter().cloned().map(Some).chain(namespaces.is_empty().then_some(None));
-        Self { unlisted: Mutex::new(unlisted.collect()), ..Self::default() }
+        Self { unlisted: Mutex::new(scopes(namespaces).into_iter().collect()), ..Self::default() }
     }
 
     /// Returns the desired users of a cluster, or `None` until every namespace that it accepts users from has
@@ -91,11 +108,8 @@ impl UserStore {
         {
             return None;
         }
-        let key = Key::new(&cluster.namespace()?, &cluster.name_any());
-        let all = self.all.lock();
-        let own = all
-            .values()
-            .filter(|user| user.cluster == key && !user.identity.deleting && user.is_allowed(cluster));
+        let all = self.all.of_cluster(&cluster.namespace()?, &cluster.name_any());
+        let own = all.iter().filter(|user| !user.identity.deleting && user.is_allowed(cluster));
         Some(own.map(|user| (user.name(), user.permissions.clone())).collect())
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{fmt::Debug, sync::Arc};
 
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use k8s_openapi::{
     NamespaceResourceScope,
     api::{core::v1::Service, policy::v1::PodDisruptionBudget},
@@ -14,6 +14,7 @@ use kube::{
     runtime::{WatchStreamExt, watcher},
 };
 use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_telemetry::complaint::Complaint;
 use serde::de::DeserializeOwned;
 use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{debug, warn};
@@ -68,7 +69,7 @@ pub type OnChange = Arc<dyn Fn(Watched, &Identity) + Send + Sync>;
 /// The channel on which a watch reports that its initial list is complete.
 pub type Listed = mpsc::UnboundedSender<()>;
 
-/// Starts all watches. `synced` receives a message for each namespace once its EtcdClusters are listed.
+/// Starts the watches of [`Stores`]. `synced` receives a message for each namespace once its EtcdClusters are listed.
 ///
 /// An object that has not been listed yet would appear to be deleted. Nothing is reconciled without an
 /// EtcdCluster, so the EtcdClusters of a namespace are listed after all other kinds. A namespace that cannot
@@ -81,9 +82,7 @@ pub fn start(
     on_change: &OnChange,
     synced: &Listed,
 ) {
-    let scopes: Vec<Option<String>> =
-        if namespaces.is_empty() { vec![None] } else { namespaces.iter().cloned().map(Some).collect() };
-    for namespace in scopes {
+    for namespace in scopes(namespaces) {
         let (listed, mut missing) = mpsc::unbounded_channel();
         let scope = |watched, listed: &Listed| Scope {
             client: client.clone(),
@@ -129,10 +128,9 @@ struct Scope {
 }
 
 impl Scope {
-    /// Watches one kind indefinitely, optionally only the objects that have `label`. A failed watch is
-    /// restarted with backoff and lists again.
-    async fn follow<K, V: View>(
-        mut self,
+    /// Feeds one of the [`Stores`]. Returns `kind` if the watch ends.
+    async fn follow<K, V: View + Clone>(
+        self,
         kind: &'static str,
         label: Option<&'static str>,
         view: fn(K) -> V,
@@ -142,62 +140,100 @@ impl Scope {
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + DeserializeOwned + Debug + Send + 'static,
     {
-        let api = match &self.namespace {
-            Some(namespace) => Api::<K>::namespaced(self.client.clone(), namespace),
-            None => Api::all(self.client.clone()),
+        let Self { client, namespace, stores, on_change, watched, mut listed } = self;
+        let notify = move |change: Change<V>| {
+            change.identities().iter().for_each(|object| on_change(watched, object));
+            // The first change is always the initial list.
+            if let Some(listed) = listed.take() {
+                let _ = listed.send(());
+            }
         };
-        let label_selector = label.map(str::to_owned);
-        let config =
-            watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
-        let mut events = watcher(api, config).default_backoff().boxed();
-        let mut list: Vec<V> = Vec::new();
-        loop {
-            let event = match events.try_next().await {
-                Ok(Some(event)) => event,
-                Ok(None) => return kind,
-                Err(error) => {
-                    let namespace = self.namespace.as_deref();
-                    // After the initial list, an API server outage would fill the log with a warning a
-                    // second.
-                    if self.listed.is_none() {
-                        debug!(kind, namespace, %error, "watch failed; restarting")
-                    } else {
-                        warn!(
-                            kind,
-                            namespace,
-                            %error,
-                            "failed to list objects, which blocks reconciliation of their clusters; retrying"
-                        )
-                    }
-                    continue;
-                }
-            };
-            let store = store(&self.stores);
-            match event {
-                watcher::Event::Init => {
-                    store.begin_list(self.namespace.as_deref());
-                    list.clear();
-                }
-                watcher::Event::InitApply(object) => list.push(view(object)),
-                watcher::Event::InitDone => {
-                    let all = std::mem::take(&mut list);
-                    let here: Vec<_> = all.iter().map(|object| object.identity().clone()).collect();
-                    let gone = store.replace(self.namespace.as_deref(), all);
-                    here.iter().chain(&gone).for_each(|object| (self.on_change)(self.watched, object));
-                    if let Some(listed) = self.listed.take() {
-                        let _ = listed.send(());
-                    }
-                }
-                watcher::Event::Apply(object) => {
-                    let view = view(object);
-                    let identity = view.identity().clone();
-                    store.learn(view);
-                    (self.on_change)(self.watched, &identity);
-                }
-                watcher::Event::Delete(object) => {
-                    let identity = view(object).identity().clone();
-                    store.deleted(&identity);
-                    (self.on_change)(self.watched, &identity);
+        follow(client, namespace, label, view, store(&stores), notify).await;
+        kind
+    }
+}
+
+/// Returns the namespace of each watch that covers `namespaces`. `None` stands for all namespaces.
+pub(crate) fn scopes(namespaces: &[String]) -> Vec<Option<String>> {
+    if namespaces.is_empty() { vec![None] } else { namespaces.iter().cloned().map(Some).collect() }
+}
+
+/// A change that a watch has made to a cache.
+pub(crate) enum Change<V> {
+    /// A list is complete. Holds the objects that it contains and the objects that it removed.
+    Listed(Vec<Identity>),
+    /// An object was created or updated.
+    Applied(V),
+    /// An object was deleted.
+    Deleted(V),
+}
+
+impl<V: View> Change<V> {
+    /// Returns the affected objects.
+    pub(crate) fn identities(&self) -> &[Identity] {
+        match self {
+            Self::Listed(all) => all,
+            Self::Applied(view) | Self::Deleted(view) => std::slice::from_ref(view.identity()),
+        }
+    }
+}
+
+/// Watches one kind indefinitely, optionally only the objects that have `label`, and calls `notify` after each
+/// update of `store`. A failed watch is restarted with backoff and lists again.
+pub(crate) async fn follow<K, V: View + Clone>(
+    client: Client,
+    namespace: Option<String>,
+    label: Option<&'static str>,
+    view: fn(K) -> V,
+    store: &Store<V>,
+    mut notify: impl FnMut(Change<V>),
+) where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    K: Clone + DeserializeOwned + Debug + Send + 'static,
+{
+    let (kind, namespace) = (K::kind(&()), namespace.as_deref());
+    let api = match namespace {
+        Some(namespace) => Api::<K>::namespaced(client, namespace),
+        None => Api::all(client),
+    };
+    let label_selector = label.map(str::to_owned);
+    let config = watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
+    let mut events = watcher(api, config).default_backoff().boxed();
+    let (mut list, mut listed, mut complaint) = (Vec::new(), false, Complaint::default());
+    while let Some(event) = events.next().await {
+        match event {
+            Ok(watcher::Event::Init) => {
+                store.begin_list(namespace);
+                list.clear();
+            }
+            Ok(watcher::Event::InitApply(object)) => list.push(view(object)),
+            Ok(watcher::Event::InitDone) => {
+                let mut all: Vec<_> = list.iter().map(|object| object.identity().clone()).collect();
+                all.extend(store.replace(namespace, std::mem::take(&mut list)));
+                listed = true;
+                notify(Change::Listed(all));
+            }
+            Ok(watcher::Event::Apply(object)) => {
+                let view = view(object);
+                store.learn(view.clone());
+                notify(Change::Applied(view));
+            }
+            Ok(watcher::Event::Delete(object)) => {
+                let view = view(object);
+                store.deleted(view.identity());
+                notify(Change::Deleted(view));
+            }
+            Err(error) => {
+                use watcher::Error::{InitialListFailed, WatchFailed};
+                let unparsable = matches!(
+                    error,
+                    InitialListFailed(kube::Error::SerdeError(_)) | WatchFailed(kube::Error::SerdeError(_))
+                );
+                // After the initial list, interrupted watches are routine.
+                if (!listed || unparsable) && complaint.is_new(&error.to_string()) {
+                    warn!(%kind, namespace, %error, "failed to list objects, which blocks their reconciliation; retrying");
+                } else {
+                    debug!(%kind, namespace, %error, "watch failed; restarting");
                 }
             }
         }

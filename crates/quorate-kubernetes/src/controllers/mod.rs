@@ -5,5 +5,6 @@ pub mod backup;
 pub mod cluster;
 pub mod member;
 pub mod queue;
+mod reconcile;
 pub mod run;
 mod user;

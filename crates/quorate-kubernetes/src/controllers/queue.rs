@@ -1,6 +1,6 @@
 //! Routes object changes to the member controller, the cluster controller, or both.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
@@ -51,15 +51,6 @@ impl WorkQueue {
     /// Enqueues a member.
     pub fn enqueue_member(&self, key: Key) {
         let _ = self.members.send(key);
-    }
-
-    /// Enqueues a member after a delay.
-    pub fn requeue_member_after(self: &Arc<Self>, key: Key, pause: Duration) {
-        let queue = Arc::clone(self);
-        tokio::spawn(async move {
-            tokio::time::sleep(pause).await;
-            queue.enqueue_member(key);
-        });
     }
 
     /// Wakes a cluster's task for a reconcile pass.

@@ -51,13 +51,13 @@ impl ApiWriter {
         }
     }
 
-    /// Updates the status of an EtcdBackup.
-    pub async fn show_backup(&self, backup: &EtcdBackup, status: &EtcdBackupStatus) -> Result<()> {
+    /// Updates the status of an EtcdBackup, and returns the updated object.
+    pub async fn show_backup(&self, backup: &EtcdBackup, status: &EtcdBackupStatus) -> Result<EtcdBackup> {
         let name = backup.name_any();
         let change = json!({ "metadata": { "uid": backup.uid() }, "status": status });
         let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());
         let patched = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
-        patched.map(drop).map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
+        patched.map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
     }
 
     /// Lists the recorder Pods in one namespace, or in all namespaces.

@@ -8,13 +8,13 @@ use super::{ApiWriter, Result};
 use crate::{cache::store::Identity, error::failed};
 
 impl ApiWriter {
-    /// Updates the status of an EtcdUser.
-    pub async fn show_user(&self, user: &Identity, status: &EtcdUserStatus) -> Result<()> {
+    /// Updates the status of an EtcdUser, and returns the updated object.
+    pub async fn show_user(&self, user: &Identity, status: &EtcdUserStatus) -> Result<EtcdUser> {
         let change = Patch::Merge(json!({ "metadata": { "uid": user.uid }, "status": status }));
         let patched = self
             .api::<EtcdUser>(&user.namespace)
             .patch_status(&user.name, &PatchParams::default(), &change)
             .await;
-        patched.map(drop).map_err(|source| failed::<EtcdUser>("patch the status of", &user.name, source))
+        patched.map_err(|source| failed::<EtcdUser>("patch the status of", &user.name, source))
     }
 }

@@ -1,6 +1,6 @@
 //! Reconciles one EtcdBackup: creates its Pod and reports the Pod's progress in the status.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -8,19 +8,33 @@ use quorate_api::EtcdBackup;
 use tracing::info;
 
 use super::status::{Stage, of_pod, start_timed_out, status};
-use crate::{cache::cached::MemberView, error::CallError, platform::cluster::Shared, render};
+use crate::{
+    cache::{
+        cached::{BackupView, MemberView},
+        store::{Key, Store},
+    },
+    controllers::reconcile::Requeue,
+    error::CallError,
+    platform::cluster::Shared,
+    render,
+};
+
+/// How often an unfinished backup is reconciled. Its Pod lacks the cluster label, so no watch reports it.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns whether a backup is unfinished and not being deleted.
-pub(super) fn is_unfinished(backup: &EtcdBackup) -> bool {
+fn is_unfinished(backup: &EtcdBackup) -> bool {
     backup.metadata.deletion_timestamp.is_none()
         && backup.status.as_ref().is_none_or(|status| !status.is_over())
 }
 
-/// Reconciles an unfinished backup once.
-pub(super) async fn reconcile(backup: &EtcdBackup, shared: &Shared) -> Result<(), CallError> {
+/// Reconciles a backup, unless it is finished.
+pub(super) async fn reconcile(key: Key, backups: &Store<BackupView>, shared: &Shared) -> Requeue {
+    let found = backups.get(&key.namespace, &key.name).and_then(|view| view.object.clone());
+    let Some(backup) = found.as_deref().filter(|backup| is_unfinished(backup)) else { return Ok(None) };
     let before = backup.status.clone().unwrap_or_default();
-    let name = backup.name_any();
-    let pod = shared.writer.pod(&backup.namespace().unwrap_or_default(), &name).await?;
+    let Key { namespace, name } = &key;
+    let pod = shared.writer.pod(namespace, name).await?;
     let mut stage = match &pod {
         None => create_pod(backup, shared).await?,
         Some(pod) if pod.owner_references().iter().any(|owner| Some(&owner.uid) == backup.uid().as_ref()) => {
@@ -39,9 +53,9 @@ pub(super) async fn reconcile(backup: &EtcdBackup, shared: &Shared) -> Result<()
     }
     let now = status(&stage, &before, Timestamp::now());
     if now != before {
-        shared.writer.show_backup(backup, &now).await?;
+        backups.learn(BackupView::of(Ok(shared.writer.show_backup(backup, &now).await?)));
     }
-    Ok(())
+    Ok((!now.is_over()).then_some(POLL_INTERVAL))
 }
 
 async fn create_pod(backup: &EtcdBackup, shared: &Shared) -> Result<Stage, CallError> {

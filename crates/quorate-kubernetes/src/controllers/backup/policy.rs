@@ -1,14 +1,14 @@
 //! Implements `spec.backup`: creates scheduled EtcdBackups and runs the change log recorder Pod. The state of
 //! both is stored in [`Shared::backups`] for the cluster's status.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_plan::backups::Recording;
-use quorate_telemetry::complaint::Complaint;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::{
     pod::voters,
@@ -16,56 +16,57 @@ use super::{
     status::{has_ended, of_backups, of_recorder},
 };
 use crate::{
-    cache::{partial_types::Pod, store::Key},
-    controllers::queue::WorkQueue,
+    cache::{
+        cached::BackupView,
+        partial_types::Pod,
+        store::{Key, Store},
+    },
+    controllers::{queue::WorkQueue, reconcile::Requeue},
     error::CallError,
     labels::FINGERPRINT,
     platform::cluster::Shared,
     render,
 };
 
-/// Reconciles the backup policies of the clusters in one namespace, or in all namespaces.
+/// Reconciles backup policies. The unit of work is the scope of a watch, which is one namespace or all
+/// namespaces, so that a single request lists the recorder Pods of all its clusters.
 pub(super) struct Policies<'p> {
     shared: &'p Shared,
     queue: &'p WorkQueue,
-    namespace: Option<&'p str>,
-    /// Whether a recorder Pod may exist. If none exists or is needed, the list request is skipped.
-    any_recorder: bool,
-    complaint: Complaint,
+    backups: &'p Store<BackupView>,
+    /// Whether a recorder Pod may exist in each scope. If none exists or is needed, the list request is
+    /// skipped.
+    any_recorder: Mutex<BTreeMap<Key, bool>>,
 }
 
 impl<'p> Policies<'p> {
-    pub(super) fn new(shared: &'p Shared, queue: &'p WorkQueue, namespace: Option<&'p str>) -> Self {
-        Self { shared, queue, namespace, any_recorder: true, complaint: Complaint::default() }
+    pub(super) fn new(shared: &'p Shared, queue: &'p WorkQueue, backups: &'p Store<BackupView>) -> Self {
+        Self { shared, queue, backups, any_recorder: Mutex::default() }
     }
 
-    /// Reconciles every cluster's policy once. `backups` holds all EtcdBackups in scope.
-    pub(super) async fn reconcile(&mut self, backups: &[Arc<EtcdBackup>]) {
-        let clusters = self.clusters();
+    /// Returns the key of the scope that covers one namespace, or all namespaces.
+    pub(super) fn scope(namespace: Option<&str>) -> Key {
+        Key::new(namespace.unwrap_or_default(), "*")
+    }
+
+    /// Returns the scopes that were reconciled before. A scope is first reconciled when its EtcdBackups are
+    /// listed, because until then it is unknown which backups are due.
+    pub(super) fn listed(&self) -> Vec<Key> {
+        self.any_recorder.lock().keys().cloned().collect()
+    }
+
+    /// Reconciles the policy of every cluster in a scope.
+    pub(super) async fn reconcile(&self, scope: Key) -> Requeue {
+        let namespace = Some(scope.namespace.as_str()).filter(|name| !name.is_empty());
+        let clusters = self.clusters(namespace);
         let desired = clusters.iter().any(|(_, cluster)| continuous(cluster).is_some());
-        let listed = if desired || self.any_recorder {
-            self.shared.writer.recorders(self.namespace).await
-        } else {
-            Ok(Vec::new())
-        };
-        let recorders = match listed {
-            Ok(recorders) => recorders,
-            Err(error) if self.complaint.is_new(&error.to_string()) => {
-                return warn!(
-                    namespace = self.namespace,
-                    %error,
-                    "cannot reconcile spec.backup without the list of recorder Pods; retrying"
-                );
-            }
-            Err(_) => return,
-        };
-        self.complaint.settle();
-        self.any_recorder = desired || !recorders.is_empty();
+        let any_recorder = *self.any_recorder.lock().entry(scope.clone()).or_insert(true);
+        let recorders =
+            if desired || any_recorder { self.shared.writer.recorders(namespace).await? } else { Vec::new() };
+        self.any_recorder.lock().insert(scope, desired || !recorders.is_empty());
         for (key, cluster) in clusters {
-            let of_cluster = |backup: &&Arc<EtcdBackup>| {
-                backup.spec.cluster == key.name && backup.namespace() == cluster.namespace()
-            };
-            let own: Vec<_> = backups.iter().filter(of_cluster).cloned().collect();
+            let own = self.backups.of_cluster(&key.namespace, &key.name);
+            let own: Vec<_> = own.iter().filter_map(|backup| backup.object.clone()).collect();
             let mut known = of_backups(&own);
             if let Err(error) = self.schedule(&cluster, own).await {
                 known.failure = Some(error.to_string());
@@ -76,15 +77,15 @@ impl<'p> Policies<'p> {
                 self.queue.wake(&key);
             }
         }
+        Ok(None)
     }
 
     /// Returns the clusters in scope that can be parsed, and drops the backup state of deleted clusters.
-    fn clusters(&self) -> Vec<(Key, Arc<EtcdCluster>)> {
+    fn clusters(&self, namespace: Option<&str>) -> Vec<(Key, Arc<EtcdCluster>)> {
         let store = &self.shared.writer.stores.clusters;
         let get = |key: &Key| store.get(&key.namespace, &key.name).filter(|view| !view.identity.deleting);
         self.shared.backups.lock().retain(|key, _| get(key).is_some());
-        let keys =
-            store.keys().into_iter().filter(|key| self.namespace.is_none_or(|only| only == key.namespace));
+        let keys = store.keys().into_iter().filter(|key| namespace.is_none_or(|only| only == key.namespace));
         keys.filter_map(|key| get(&key)?.object.clone().ok().map(|cluster| (key, cluster))).collect()
     }
 

@@ -1,24 +1,31 @@
-//! The EtcdBackup watch and the backup controller's reconcile loop.
+//! Watches EtcdBackups, and runs the controllers of backups and of backup policies.
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt, future::join_all};
-use kube::{
-    Api, Client, ResourceExt,
-    runtime::{WatchStreamExt, reflector, watcher},
+use futures::{
+    FutureExt,
+    future::{join_all, pending},
 };
+use kube::{Client, core::DeserializeGuard};
 use quorate_api::EtcdBackup;
-use quorate_telemetry::complaint::Complaint;
-use tokio::sync::Notify;
-use tracing::warn;
+use tokio::{sync::mpsc, time::sleep};
 
 use super::{pod, policy::Policies};
-use crate::{controllers::queue::WorkQueue, platform::cluster::Shared};
+use crate::{
+    cache::{
+        cached::BackupView,
+        store::{Key, Store},
+        watch::{Change, follow, scopes},
+    },
+    controllers::{
+        queue::WorkQueue,
+        reconcile::{Controller, triggers},
+    },
+    platform::cluster::Shared,
+};
 
-/// How often schedules and recorders are reconciled.
-const IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// How often an unfinished backup is polled. Backup Pods are not watched.
-const BUSY_INTERVAL: Duration = Duration::from_secs(2);
+/// How often schedules and recorders are reconciled without an event.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The dependencies of the backup controller.
 pub struct BackupController {
@@ -31,52 +38,32 @@ pub struct BackupController {
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty. If the
 /// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying.
 pub async fn run(controller: BackupController, client: Client, namespaces: Vec<String>) {
-    if namespaces.is_empty() {
-        return follow(Api::all(client), None, &controller).await;
+    let BackupController { shared, queue } = &controller;
+    let store = &Store::default();
+    let policies = &Policies::new(shared, queue, store);
+    let (backups_due, backups) = mpsc::unbounded_channel();
+    let (scopes_due, changed_scopes) = mpsc::unbounded_channel();
+    let watches = join_all(scopes(&namespaces).into_iter().map(|namespace| {
+        let scope = Policies::scope(namespace.as_deref());
+        let (backups_due, scopes_due) = (&backups_due, &scopes_due);
+        let view = |object: DeserializeGuard<EtcdBackup>| BackupView::of(object.0);
+        follow(client.clone(), namespace, None, view, store, move |change: Change<BackupView>| {
+            for backup in change.identities() {
+                let _ = backups_due.send(backup.key());
+            }
+            let _ = scopes_due.send(scope.clone());
+        })
+    }));
+    let backups = triggers(backups, pending);
+    let changed_scopes = triggers(changed_scopes, || async move {
+        sleep(RESYNC_INTERVAL).await;
+        policies.listed()
+    });
+    let backup = |key: Key| pod::reconcile(key, store, shared).boxed();
+    let policy = |scope: Key| policies.reconcile(scope).boxed();
+    tokio::select! {
+        _ = watches => {}
+        () = Controller::new("backups").run(backups, &backup) => {}
+        () = Controller::new("backup policies").run(changed_scopes, &policy) => {}
     }
-    let all =
-        namespaces.iter().map(|name| follow(Api::namespaced(client.clone(), name), Some(name), &controller));
-    join_all(all).await;
-}
-
-/// Watches and reconciles the EtcdBackups of one namespace, or of all namespaces.
-async fn follow(api: Api<EtcdBackup>, namespace: Option<&str>, controller: &BackupController) {
-    let BackupController { shared, queue } = controller;
-    let ((known, writer), changed) = (reflector::store(), Notify::new());
-    let watch = async {
-        let mut complaint = Complaint::default();
-        let mut events = watcher(api, watcher::Config::default()).default_backoff().reflect(writer).boxed();
-        while let Some(event) = events.next().await {
-            match event {
-                Ok(_) => changed.notify_one(),
-                Err(error) if complaint.is_new(&error.to_string()) => {
-                    warn!(namespace, %error, "failed to watch EtcdBackups; retrying");
-                }
-                Err(_) => {}
-            }
-        }
-    };
-    let reconcile = async {
-        let (mut policies, mut complaint) = (Policies::new(shared, queue, namespace), Complaint::default());
-        // Which backups are due is unknown until the existing EtcdBackups are listed.
-        while known.wait_until_ready().await.is_ok() {
-            let (all, mut interval) = (known.state(), IDLE_INTERVAL);
-            for backup in all.iter().filter(|backup| pod::is_unfinished(backup)) {
-                interval = BUSY_INTERVAL;
-                if let Err(error) = pod::reconcile(backup, shared).await
-                    && complaint.is_new(&error.to_string())
-                {
-                    warn!(
-                        backup = backup.name_any(),
-                        namespace = backup.namespace(),
-                        %error,
-                        "failed to reconcile EtcdBackup; retrying"
-                    );
-                }
-            }
-            policies.reconcile(&all).await;
-            let _ = tokio::time::timeout(interval, changed.notified()).await;
-        }
-    };
-    tokio::join!(watch, reconcile);
 }

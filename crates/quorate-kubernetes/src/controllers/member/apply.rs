@@ -1,6 +1,10 @@
 //! Creates and repairs the objects of one member: labels, certificates, PVC and Pod.
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use kube::ResourceExt;
 use parking_lot::Mutex;
@@ -20,7 +24,7 @@ use crate::{
         store::{Identity, Key},
         watch::Stores,
     },
-    controllers::queue::WorkQueue,
+    controllers::reconcile::Requeue,
     error::{CallError, KubernetesError},
     labels,
     platform::{cluster::Shared, formed, incarnation},
@@ -71,8 +75,6 @@ pub struct Binding {
 pub struct MemberController {
     /// State shared by all controllers.
     pub shared: Arc<Shared>,
-    /// The queue of members to reconcile.
-    pub queue: Arc<WorkQueue>,
     /// New PVCs that must be bound before their member's Pod is created.
     binding: Mutex<BTreeMap<Key, Binding>>,
     attempts: Attempts,
@@ -80,18 +82,18 @@ pub struct MemberController {
 
 impl MemberController {
     /// Creates the controller.
-    pub fn new(shared: Arc<Shared>, queue: Arc<WorkQueue>) -> Self {
-        Self { shared, queue, binding: Mutex::default(), attempts: Attempts::default() }
+    pub fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, binding: Mutex::default(), attempts: Attempts::default() }
     }
 
     /// Ensures that a member has all of its objects.
-    pub(crate) async fn reconcile(&self, key: &Key) -> Result<(), KubernetesError> {
+    pub(crate) async fn reconcile(&self, key: &Key) -> Requeue {
         let stores = &self.shared.writer.stores;
         let Key { namespace, name } = key;
         if self.shared.writer.terminating.rest(namespace).is_some() {
-            return Ok(());
+            return Ok(None);
         }
-        let Some(Found { member, cluster, pod, claim, started }) = find(stores, key) else { return Ok(()) };
+        let Some(Found { member, cluster, pod, claim, started }) = find(stores, key) else { return Ok(None) };
         if !member.object.labels().contains_key(labels::CLUSTER) {
             self.label::<EtcdMember>(&member.identity, &member).await?;
         }
@@ -103,17 +105,17 @@ impl MemberController {
             self.shared.certificates(cluster).ensure_member_secret(&member).await?;
         }
         // The member may have been discarded in the meantime, and a PVC created for it would be leaked.
-        let Some(found) = find(stores, key) else { return Ok(()) };
-        self.complete(&found).await?;
+        let Some(found) = find(stores, key) else { return Ok(None) };
+        let delay = self.complete(&found).await?;
         if let Some(owners) = render::owners_to_wait(&found.member.object) {
             let change = json!({ "metadata": { "ownerReferences": owners } });
             self.shared.writer.change::<EtcdMember>(&found.member.identity, change).await?;
         }
-        Ok(())
+        Ok(delay)
     }
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
-    async fn complete(&self, found: &Found) -> Result<(), KubernetesError> {
+    async fn complete(&self, found: &Found) -> Requeue {
         let Found { member, pod, claim, started, cluster } = found;
         // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
         // hibernation.
@@ -124,13 +126,14 @@ impl MemberController {
         if pod.as_ref().is_some_and(|pod| pod.ready.is) {
             self.attempts.succeeded(&key);
         }
+        let mut delay = None;
         for act in plan::decide(member, pod.as_deref(), claim.as_deref(), *started) {
             if matches!(act, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
                 && let Some(left) = self.attempts.pause(&key, Instant::now())
             {
                 // During the backoff, a Pod that the kubelet rejected is kept so that its status shows the
                 // reason.
-                self.queue.requeue_member_after(key.clone(), left);
+                delay = Some(left);
                 continue;
             }
             match act {
@@ -147,11 +150,15 @@ impl MemberController {
                                 .delete_unused::<PersistentVolumeClaim>(&claim.identity)
                                 .await?;
                         }
-                        return Ok(());
+                        return Ok(None);
                     }
                 }
-                MemberPlan::MakePod if asleep || self.awaits_volume(namespace, name).await => {}
+                MemberPlan::MakePod if asleep => {}
                 MemberPlan::MakePod => {
+                    delay = self.time_to_bind(namespace, name).await;
+                    if delay.is_some() {
+                        continue;
+                    }
                     let pod = render::pod(&member.object, *started, &self.shared.surroundings(namespace))?;
                     self.make::<Pod>(member, &pod).await?;
                     self.attempts.made(key.clone(), Instant::now());
@@ -175,7 +182,7 @@ impl MemberController {
                 }
             }
         }
-        Ok(())
+        Ok(delay)
     }
 
     /// Restores the cluster labels on one of a member's objects.
@@ -192,18 +199,17 @@ impl MemberController {
         Ok(())
     }
 
-    /// Returns whether creating the Pod should wait for its new PVC to be bound, and requeues the member if
-    /// so.
-    async fn awaits_volume(&self, namespace: &str, name: &str) -> bool {
+    /// Returns how much longer creating the Pod should wait for its new PVC to be bound, if at all.
+    async fn time_to_bind(&self, namespace: &str, name: &str) -> Option<Duration> {
         let key = Key::new(namespace, name);
         let binding = || self.binding.lock();
         let Some(claim) =
             self.shared.writer.stores.claims.get(namespace, name).filter(|claim| claim.pending())
         else {
             binding().remove(&key);
-            return false;
+            return None;
         };
-        let Some(class) = &claim.class else { return false };
+        let class = claim.class.as_ref()?;
         let known = binding().get(&key).cloned();
         let Binding { since, mode } = match known {
             Some(known) => known,
@@ -216,11 +222,7 @@ impl MemberController {
                 found
             }
         };
-        let left = mode.and_then(|mode| plan::time_to_bind(&mode, since.elapsed()));
-        if let Some(left) = left {
-            self.queue.requeue_member_after(key, left);
-        }
-        left.is_some()
+        plan::time_to_bind(&mode?, since.elapsed())
     }
 
     /// Creates one of a member's objects. If it already exists, reads it into the cache so that the next

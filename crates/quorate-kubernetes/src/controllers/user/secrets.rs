@@ -8,24 +8,22 @@ use std::{
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdUserStatus};
 use quorate_plan::{
     auth::{AuthStore, UserState},
     status::{AUTH_READY, Condition},
 };
-use quorate_telemetry::complaint::Complaint;
-use tracing::warn;
 
 use crate::{
     cache::{store::Key, users::UserView},
     certificates::UserSource,
+    controllers::reconcile::Requeue,
     platform::cluster::Shared,
 };
 
 /// How often all users are reconciled without an event.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
-/// The minimum delay between two rounds.
-const MIN_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a Secret is assumed to be unchanged after it was checked. Secrets are not watched.
 const TRUSTED_FOR: Duration = Duration::from_secs(600);
 
@@ -40,38 +38,56 @@ struct Checked {
     expires: Result<Option<Timestamp>, String>,
 }
 
-/// One round of reconciling all users.
+/// One round of reconciling the users of a cluster.
 #[derive(Default)]
 struct Round {
     /// The previous round's checks, keyed by user UID.
     before: BTreeMap<String, Checked>,
     checked: BTreeMap<String, Checked>,
-    sources: BTreeMap<Key, UserSource>,
+    source: Option<UserSource>,
 }
 
-/// Runs the user controller indefinitely.
-pub async fn run(shared: Arc<Shared>) {
-    let (mut round, mut complaint) = (Round::default(), Complaint::default());
-    loop {
-        let keys: Vec<_> = shared.users.all.lock().keys().cloned().collect();
-        for key in keys {
-            let Some(user) = shared.users.all.lock().get(&key).filter(|one| !one.identity.deleting).cloned()
-            else {
+/// Reconciles users. The unit of work is a cluster, because all its users' Secrets are made from one
+/// [`UserSource`], which is expensive to build.
+pub(super) struct UserSecrets<'u> {
+    shared: &'u Shared,
+    /// The checks of each cluster's last round.
+    checked: Mutex<BTreeMap<Key, BTreeMap<String, Checked>>>,
+}
+
+impl<'u> UserSecrets<'u> {
+    pub(super) fn new(shared: &'u Shared) -> Self {
+        Self { shared, checked: Mutex::default() }
+    }
+
+    /// Returns the clusters that users refer to, and drops the checks of all other clusters.
+    pub(super) fn clusters(&self) -> Vec<Key> {
+        let clusters = self.shared.users.all.clusters();
+        self.checked.lock().retain(|cluster, _| clusters.binary_search(cluster).is_ok());
+        clusters
+    }
+
+    /// Reconciles the users that refer to a cluster, which may not exist. A failing user delays no other.
+    pub(super) async fn reconcile(&self, cluster: Key) -> Requeue {
+        let (shared, all) = (self.shared, &self.shared.users.all);
+        let before = self.checked.lock().remove(&cluster).unwrap_or_default();
+        let (mut round, mut result) = (Round { before, ..Round::default() }, Ok(None));
+        for user in all.of_cluster(&cluster.namespace, &cluster.name) {
+            // The user may have changed while the users before it were reconciled.
+            let user = all.get(&user.identity.namespace, &user.identity.name);
+            let Some(user) = user.filter(|user| user.cluster == cluster && !user.identity.deleting) else {
                 continue;
             };
-            let Some(status) = status(&user, Box::pin(round.reconcile(&shared, &user)).await) else {
-                continue;
-            };
-            if status != user.status
-                && let Err(error) = shared.writer.show_user(&user.identity, &status).await
-                && complaint.is_new(&error.to_string())
-            {
-                warn!(user = key.name, namespace = key.namespace, %error, "failed to update the EtcdUser status");
+            let status = status(&user, round.reconcile(shared, &user).await);
+            if let Some(status) = status.filter(|status| *status != user.status) {
+                match shared.writer.show_user(&user.identity, &status).await {
+                    Ok(user) => _ = all.learn(UserView::of(user)),
+                    Err(error) => result = Err(error.into()),
+                }
             }
         }
-        round = Round { before: round.checked, ..Round::default() };
-        tokio::time::sleep(MIN_INTERVAL).await;
-        let _ = tokio::time::timeout(RESYNC_INTERVAL, shared.users.changed.notified()).await;
+        self.checked.lock().insert(cluster, round.checked);
+        result
     }
 }
 
@@ -88,13 +104,10 @@ impl Round {
         let cluster = found.object.as_ref().map_err(|_| None)?;
         let store = in_etcd(shared, user, cluster)?;
         let certificates = shared.certificates(cluster);
-        if !self.sources.contains_key(&user.cluster) {
-            self.sources.insert(
-                user.cluster.clone(),
-                certificates.of_users(store.password_role.is_some()).await.ok_or(None)?,
-            );
+        if self.source.is_none() {
+            self.source = certificates.of_users(store.password_role.is_some()).await;
         }
-        let source = self.sources.get(&user.cluster).ok_or(None)?;
+        let source = self.source.as_ref().ok_or(None)?;
         let of = (user.generation, source.mark());
         let holds = |last: &Checked| {
             last.of == of
