@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use axum::{
@@ -20,10 +21,16 @@ use super::{
     cache::{
         cached::{ClusterView, MemberEntry, PodView},
         store::{Identity, Key},
+        users::UserStore,
         watch::Stores,
     },
     certificates::Secrets,
-    controllers::member::apply::MemberController,
+    controllers::{
+        backup::{self, run::BackupController},
+        member::apply::MemberController,
+        queue::WorkQueue,
+        user,
+    },
     platform::{
         cluster::{KubernetesPlatform, Shared},
         guards::Guards,
@@ -39,6 +46,7 @@ struct Server {
     /// If set, the member is marked as discarded in this cache while its PVC is being created.
     discarding: OnceLock<Arc<Stores>>,
     writes: Mutex<Vec<String>>,
+    client: OnceLock<Client>,
 }
 
 /// Accepts every write except changes to Pods, for which a webhook fails.
@@ -87,6 +95,7 @@ async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc
     stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(member(1, false)).unwrap())));
     let pod = Identity { namespace: "ns".into(), name: "demo-a".into(), uid: "p".into(), ..pod };
     stores.pods.learn(PodView { identity: pod, owner: Some("m".into()), ..PodView::default() });
+    assert!(server.client.set(client.clone()).is_ok());
     let writer = ApiWriter::new(client, stores);
     let shared = Shared {
         secrets: Secrets::new(writer.clone()),
@@ -96,7 +105,7 @@ async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc
         cluster_domain: "cluster.local".into(),
         members_due: mpsc::unbounded_channel().0,
         setbacks: Mutex::default(),
-        users: Default::default(),
+        users: UserStore::new(&[]),
         backups: Mutex::default(),
     };
     (server, shared)
@@ -175,4 +184,32 @@ async fn a_pod_created_during_a_read_stays_in_the_cache() {
     assert!(server.recreating.set(Arc::clone(&stores)).is_ok());
     assert!(!shared.writer.refresh("ns", "demo", "demo-a").await.unwrap());
     assert_eq!(stores.pods.get("ns", "demo-a"), Some(recreated().into()));
+}
+
+#[tokio::test]
+async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_parsed() {
+    let object = |name: &str, spec: Value| json!({ "metadata": { "name": name, "namespace": "ns", "uid": name }, "spec": spec });
+    let list = |items: &[Value]| json!({ "metadata": { "resourceVersion": "1" }, "items": items });
+    let backups = [
+        object("broken", json!({ "cluster": 7 })),
+        object("now", json!({ "cluster": "demo", "store": { "claimName": "backups" } })),
+    ];
+    let users = [object("app", json!({ "cluster": "missing", "access": [] }))];
+    let objects = [("/etcdbackups", list(&backups)), ("/etcdusers", list(&users)), ("/pods", list(&[]))];
+    let (server, shared) = operator(objects.into(), Identity::default()).await;
+    let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
+    let (shared, client) = (Arc::new(shared), server.client.get().unwrap());
+    let controller = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
+    tokio::spawn(backup::run::run(controller, client.clone(), vec!["ns".into()]));
+    tokio::spawn(user::run::run(Arc::clone(&shared), queue, client.clone()));
+    let patched = |path: &str| server.writes.lock().iter().any(|write| write.ends_with(path));
+    let done = async {
+        while !(patched("/etcdbackups/now/status")
+            && patched("/etcdusers/app/status")
+            && shared.backups.lock().contains_key(&key("demo")))
+        {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    assert!(tokio::time::timeout(Duration::from_secs(60), done).await.is_ok(), "{:?}", server.writes.lock());
 }

@@ -7,4 +7,4 @@ pub mod member;
 pub mod queue;
 mod reconcile;
 pub mod run;
-mod user;
+pub(crate) mod user;

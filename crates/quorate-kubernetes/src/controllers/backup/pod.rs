@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdBackup;
+use quorate_plan::status::ConditionType;
 use tracing::info;
 
 use super::status::{Stage, of_pod, start_timed_out, status};
@@ -64,7 +65,7 @@ async fn create_pod(backup: &EtcdBackup, shared: &Shared) -> Result<Stage, CallE
         return Ok(Stage::Waits(format!("EtcdCluster {name} not found in namespace {namespace}")));
     };
     let status = cluster.object.as_ref().ok().and_then(|cluster| cluster.status.as_ref());
-    let available = status.is_some_and(|status| status.is("Available"));
+    let available = status.is_some_and(|status| status.holds(ConditionType::Available));
     let members = voters(shared, &namespace, name);
     let members: Vec<_> = members.iter().map(|member| &member.object).collect();
     let pod =

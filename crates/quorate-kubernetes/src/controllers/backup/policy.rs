@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
-use quorate_plan::backups::Recording;
+use quorate_plan::{backups::Recording, status::ConditionType};
 use tracing::info;
 
 use super::{
@@ -131,7 +131,7 @@ impl<'p> Policies<'p> {
         };
         if cluster.spec.paused
             || cluster.spec.asleep
-            || !cluster.status.as_ref().is_some_and(|status| status.is("Available"))
+            || !cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::Available))
         {
             return Ok(state(pods.pop()));
         }

@@ -108,8 +108,8 @@ pub fn of_backups(all: &[Arc<EtcdBackup>]) -> Backups {
         let (place, time) = (status.place.clone()?, status.time.clone()?);
         Some(VerifiedBackup { place, revision: status.revision?, bytes: status.bytes?, time })
     });
-    let ends = shown()
-        .filter_map(|(one, status)| Some((one, status.conditions.iter().find(|end| end.status == "True")?)));
+    let ends =
+        shown().filter_map(|(one, status)| Some((one, status.conditions.iter().find(|end| end.is_true())?)));
     let failed = ends
         .max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
         .filter(|(_, end)| end.kind == "Failed");

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdUserStatus};
 use quorate_plan::{
     auth::{AuthStore, UserState},
-    status::{AUTH_READY, Condition},
+    status::{Condition, ConditionType, Reason},
 };
 
 use crate::{
@@ -143,8 +143,8 @@ fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<Ar
     if !user.is_allowed(cluster) {
         return Err(no_cluster(user));
     }
-    let condition = cluster.status.as_ref().and_then(|status| status.condition(AUTH_READY));
-    if let Some(condition) = condition.filter(|one| one.reason == "RoleMissing") {
+    let condition = cluster.status.as_ref().and_then(|status| status.get(ConditionType::AuthReady));
+    if let Some(condition) = condition.filter(|one| one.reason() == Some(Reason::RoleMissing)) {
         return Err(Some(("ClusterNotReady", condition.message.clone())));
     }
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
@@ -178,7 +178,7 @@ fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) 
     };
     let before = user.status.conditions.first().filter(|one| one.status == status);
     let condition = Condition {
-        kind: "Ready".into(),
+        kind: ConditionType::Ready.to_string(),
         status: status.into(),
         reason: reason.into(),
         message,
