@@ -6,6 +6,11 @@ use std::{
     net::{Shutdown, TcpListener, TcpStream},
     path::Path,
     process::Command,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
     thread,
     time::Duration,
 };
@@ -20,7 +25,7 @@ use super::{ask, fill, manifests, restore, restored};
 use crate::{
     bad_input::{Mounted, ends, lives, says, wait_for},
     common::{
-        cloud::{Cloud, LOOPBACK},
+        cloud::{Cloud, LOOPBACK, settings},
         etcd::binary,
         in_process::runtime,
         load::{Load, RATE},
@@ -167,6 +172,173 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     fs::write(backup.join("manifest.json"), "").unwrap();
     says(&ends(&list(Some(file("ca.crt"))), 0), &["a/demo", "manifest.json is damaged"]);
     says(&ends(&list(None), 1), &["listing s3://backups", "certificate"]);
+}
+
+/// Opens the S3 store at a loopback URL, with additional settings.
+fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
+    let mut settings = settings(url);
+    settings.extend(more.iter().map(|&(name, value)| (name.into(), value.into())));
+    Store::open("s3://backups", &settings)
+}
+
+/// Returns the number of backups in the store that [`open`] opens, or the error message.
+fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
+    let listed = open(url, more).and_then(|store| runtime().block_on(store.list()));
+    listed.map(|places| places.len()).map_err(|error| error.to_string())
+}
+
+/// Reads a request without a body.
+fn request(mut client: &TcpStream) -> String {
+    let (mut head, mut byte) = (Vec::new(), [0]);
+    while !head.ends_with(b"\r\n\r\n") && client.read_exact(&mut byte).is_ok() {
+        head.extend(byte);
+    }
+    String::from_utf8(head).unwrap()
+}
+
+const EMPTY_BUCKET: &str =
+    "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 37\r\n\r\n<ListBucketResult></ListBucketResult>";
+
+/// Serves an empty bucket. Returns its URL and the requests that it receives.
+fn empty_bucket() -> (String, mpsc::Receiver<String>) {
+    let (sender, requests) = mpsc::channel();
+    let (_, url) = endpoint(move |mut client| {
+        let _ = sender.send(request(&client));
+        let _ = client.write_all(EMPTY_BUCKET.as_bytes());
+    });
+    (url, requests)
+}
+
+/// Runs `quorate backup list` with explicit keys, and only these other variables.
+/// The command must reach the store and find it empty.
+#[track_caller]
+fn assert_no_backups(url: &str, variables: &[(&str, &str)]) {
+    let mut command = Command::new(program());
+    command.args(["backup", "list", "--from", "s3://backups"]).env_clear();
+    command.envs(settings(url).into_iter().filter(|(name, _)| !name.contains("PROXY")));
+    says(&ends(&command.envs(variables.iter().copied()).output().unwrap(), 4), &["no backups found"]);
+}
+
+#[test]
+fn requests_go_through_the_configured_proxy() {
+    let ((store, direct), (proxy, proxied)) = (empty_bucket(), empty_bucket());
+    let expected = [&format!("GET {store}/backups?"), "user-agent: quorate/"];
+    assert_eq!(count(&store, &[("AWS_PROXY_URL", &proxy), ("AWS_PROXY_EXCLUDES", "")]), Ok(0));
+    says(&proxied.try_recv().unwrap(), &expected);
+    assert_no_backups(&store, &[("HTTP_PROXY", &proxy)]);
+    says(&proxied.try_recv().unwrap(), &expected);
+    assert!(direct.try_recv().is_err());
+
+    assert_no_backups(&store, &[("HTTP_PROXY", &proxy), ("NO_PROXY", LOOPBACK)]);
+    assert!(direct.try_recv().is_ok() && proxied.try_recv().is_err());
+}
+
+#[test]
+fn plain_http_needs_permission_but_no_system_cas() {
+    let (store, requests) = empty_bucket();
+    says(&count(&store, &[("AWS_ALLOW_HTTP", "false")]).unwrap_err(), &["plain HTTP", "AWS_ALLOW_HTTP"]);
+    assert!(requests.try_recv().is_err());
+    assert_no_backups(&store, &[("AWS_ALLOW_HTTP", "1"), ("SSL_CERT_FILE", "/dev/null")]);
+}
+
+#[test]
+fn a_stalled_request_times_out_and_is_retried() {
+    // Sends part of the first response, and then nothing until the client disconnects.
+    let stalling_after = |length: usize| {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let serve = move |mut client: TcpStream| {
+            request(&client);
+            let first = requests.fetch_add(1, Ordering::SeqCst) == 0;
+            let _ =
+                client.write_all(&EMPTY_BUCKET.as_bytes()[..if first { length } else { EMPTY_BUCKET.len() }]);
+            let _ = client.read(&mut [0]);
+        };
+        endpoint(serve).1
+    };
+    for name in ["AWS_READ_TIMEOUT", "AWS_TIMEOUT"] {
+        assert_eq!(count(&stalling_after(0), &[(name, "1s")]), Ok(0));
+        // object_store resumes the body of an object, but not that of a listing.
+        let stalled = count(&stalling_after(EMPTY_BUCKET.len() - 1), &[(name, "1s")]);
+        says(&stalled.unwrap_err(), &["listing s3://backups", "timed out"]);
+    }
+}
+
+#[test]
+fn a_slow_response_is_not_cut_off() {
+    let (sender, clients) = mpsc::channel();
+    let (_, url) = endpoint(move |client| {
+        request(&client);
+        let _ = sender.send(client);
+    });
+    let store = open(&url, &[]).unwrap();
+    let slowly = async {
+        let mut client = tokio::task::spawn_blocking(move || clients.recv().unwrap()).await.unwrap();
+        let (head, body) = EMPTY_BUCKET.split_at(EMPTY_BUCKET.find('<').unwrap());
+        client.write_all(head.as_bytes()).unwrap();
+        // The body takes six minutes on the client's clock.
+        for byte in body.bytes() {
+            client.write_all(&[byte]).unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::pause();
+            tokio::time::advance(Duration::from_secs(10)).await;
+            tokio::time::resume();
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (listed, ()) = runtime.block_on(async { tokio::join!(store.list(), slowly) });
+    assert!(listed.unwrap().is_empty());
+}
+
+#[test]
+fn a_store_under_tls_is_trusted_with_its_ca_in_the_settings() {
+    let (buckets, keys) = (tempfile::tempdir().unwrap(), certificates("IP:127.0.0.1"));
+    let cloud = Cloud::versitygw_under_tls(buckets.path(), keys.path());
+    let file = keys.path().join("ca.crt").display().to_string();
+    let ca = fs::read_to_string(&file).unwrap();
+    says(&count(&cloud.url, &[]).unwrap_err(), &["UnknownIssuer", "ca.crt"]);
+    assert_eq!(count(&cloud.url, &[("ca.crt", ca.trim_end())]), Ok(0));
+    assert_no_backups(&cloud.url, &[("AWS_CA_BUNDLE", &file), ("SSL_CERT_FILE", "/dev/null")]);
+
+    for kind in ["crt", "key"] {
+        fs::copy(keys.path().join(format!("ca.{kind}")), keys.path().join(format!("tls.{kind}"))).unwrap();
+    }
+    let cloud = Cloud::versitygw_under_tls(buckets.path(), keys.path());
+    says(&count(&cloud.url, &[("ca.crt", &ca)]).unwrap_err(), &["CA:FALSE"]);
+    assert_eq!(count(&cloud.url, &[("AWS_ALLOW_INVALID_CERTIFICATES", "true")]), Ok(0));
+}
+
+/// Only opens the stores, which sends no request.
+#[test]
+fn an_invalid_setting_is_rejected_by_name() {
+    let (url, _) = empty_bucket();
+    let cases = [
+        ("s3", "AWS_ENDPOINT", "127.0.0.1:9000"),
+        ("s3", "AWS_ENDPOINT", ""),
+        ("s3", "AWS_ENDPOINT_URL", "http://127.0.0.1:99999"),
+        ("s3", "AWS_ENDPOINT_URL_S3", "http://127.0.0.1/a secret"),
+        ("s3", "AWS_ACCESS_KEY_ID", "secret\r"),
+        ("s3", "AWS_SESSION_TOKEN", "a\nsecret"),
+        ("s3", "AWS_REGION", "us east"),
+        ("s3", "AWS_PROXY_URL", "socks5://user:secret@127.0.0.1"),
+        ("s3", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", ":99999"),
+        ("s3", "AWS_HTTP2_MAX_FRAME_SIZE", "1"),
+        ("s3", "AWS_CA_BUNDLE", "/dev/null/ca.crt"),
+        ("gs", "ca.crt", "secret"),
+        ("gs", "GOOGLE_BASE_URL", "127.0.0.1"),
+        ("az", "AZURE_STORAGE_ENDPOINT", "localhost:9000"),
+        ("az", "AZURITE_BLOB_STORAGE_URL", "localhost:9000"),
+        ("az", "AZURE_STORAGE_ACCOUNT_NAME", "a{b"),
+        ("az", "AZURE_STORAGE_TOKEN", "secret\r"),
+    ];
+    for (scheme, name, value) in cases {
+        let settings = [settings(&url), vec![(name.into(), value.into())]].concat();
+        let said = Store::open(&format!("{scheme}://backups"), &settings).expect_err(name).to_string();
+        assert!(said.contains(name) && !said.contains("secret"), "{said}");
+    }
+    says(&Store::open("s3://back`ups", &settings(&url)).unwrap_err().to_string(), &["bucket"]);
+    says(&open(&url, &[("AWS_TIMEOUT", "soon")]).unwrap_err().to_string(), &["soon"]);
+    // Settings for other kinds of store are ignored.
+    open(&url, &[("GOOGLE_BASE_URL", ""), ("AWS_UNKNOWN_URL", ""), ("ca.crt", "")]).unwrap();
 }
 
 #[test]

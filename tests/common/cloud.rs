@@ -108,24 +108,35 @@ impl Cloud {
         assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
     }
 
-    /// Returns the client settings. They always include credentials, so that no client queries a metadata
-    /// service.
+    /// Returns the client settings.
     pub fn settings(&self) -> Vec<(String, String)> {
-        let settings = [
-            ("AWS_ENDPOINT", self.url.as_str()),
-            ("AWS_ALLOW_HTTP", "true"),
-            ("AWS_REGION", "us-east-1"),
-            ("AWS_ACCESS_KEY_ID", "test"),
-            ("AWS_SECRET_ACCESS_KEY", "testtest"),
-            ("GOOGLE_BASE_URL", &self.url),
-            ("GOOGLE_ALLOW_HTTP", "true"),
-            ("GOOGLE_BEARER_TOKEN", "Credential=test/20260101/us-east-1/s3/aws4_request"),
-            ("AZURE_STORAGE_USE_EMULATOR", "true"),
-            ("AZURE_ALLOW_HTTP", "true"),
-            ("AZURITE_BLOB_STORAGE_URL", &self.url),
-        ];
-        settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
+        settings(&self.url)
     }
+}
+
+/// Returns the client settings for a store at `url`. They always include credentials, so that no client
+/// queries a metadata service, and they bypass any proxy in the environment.
+pub fn settings(url: &str) -> Vec<(String, String)> {
+    let host = url.split(['/', ':']).nth(3).unwrap();
+    let settings = [
+        ("AWS_ENDPOINT", url),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("AWS_REGION", "us-east-1"),
+        ("AWS_ACCESS_KEY_ID", "test"),
+        ("AWS_SECRET_ACCESS_KEY", "testtest"),
+        ("GOOGLE_BASE_URL", url),
+        ("GOOGLE_ALLOW_HTTP", "true"),
+        ("GOOGLE_BEARER_TOKEN", "Credential=test/20260101/us-east-1/s3/aws4_request"),
+        ("AZURE_STORAGE_USE_EMULATOR", "true"),
+        ("AZURE_ALLOW_HTTP", "true"),
+        ("AZURITE_BLOB_STORAGE_URL", url),
+        ("NO_PROXY", host),
+        // `NO_PROXY` works only in a child process. In the test's own process, a configured proxy replaces
+        // that of the environment, and this one is never used.
+        ("AWS_PROXY_URL", url),
+        ("AWS_PROXY_EXCLUDES", host),
+    ];
+    settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
 }
 
 impl Drop for Cloud {

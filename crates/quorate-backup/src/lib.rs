@@ -13,7 +13,7 @@
 //! ```
 
 mod alone;
-mod connector;
+mod cloud;
 mod find;
 mod flush;
 mod job;

@@ -1,23 +1,20 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
 use std::{
-    collections::BTreeSet, error::Error, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc,
-    time::Duration,
+    collections::BTreeSet, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration,
 };
 
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
 use object_store::{
-    BackoffConfig, ObjectStore, ObjectStoreExt, PutMode, PutOptions, RetryConfig, WriteMultipart,
-    aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
-    local::LocalFileSystem, path::Path,
+    ObjectStore, ObjectStoreExt, PutMode, PutOptions, WriteMultipart, local::LocalFileSystem, path::Path,
 };
 use quorate_etcd::snapshot::{self, Sum};
 use quorate_util::files::{self, FileError};
 
 use super::{
     OnProgress,
-    connector::Connector,
+    cloud::{Cloud, reason},
     flush::{STEP, flush},
     layout::{FORMAT, Manifest, Place},
     log::{Segment, SegmentName},
@@ -102,6 +99,10 @@ pub fn environment() -> Vec<(String, String)> {
 impl Store {
     /// Opens a store without sending a request. Settings for other kinds of store are ignored.
     ///
+    /// Besides the system's CAs, an object store trusts the PEM certificates in the setting `ca.crt`, and for S3
+    /// those in the file that `AWS_CA_BUNDLE` names. Opening an object store installs ring as the process-wide
+    /// rustls provider, unless the process already has one.
+    ///
     /// # Errors
     /// Returns an error if the URL or the settings are invalid.
     pub fn open(url: &str, settings: &[(String, String)]) -> Result<Self, StoreError> {
@@ -111,34 +112,19 @@ impl Store {
             None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
             None => ("file", url),
         };
+        if scheme == "file" {
+            return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string()));
+        }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        if scheme != "file" && bucket.contains(':') {
+        if bucket.contains(':') {
             // Leave the URL out of the error, because it may contain a password.
             let why = "it must not contain credentials or an endpoint; pass them as settings, such as \
                        AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT"
                 .into();
             return Err(StoreError::Settings { url: "the URL".into(), why });
         }
-        // object_store's builders have the same methods but no common trait.
-        macro_rules! build {
-            ($builder:ty, $prefix:literal) => {{
-                let mut builder = <$builder>::new().with_url(url);
-                for (name, value) in settings.iter().filter(|(name, _)| name.starts_with($prefix)) {
-                    if let Ok(key) = name.to_ascii_lowercase().parse() {
-                        builder = builder.with_config(key, value);
-                    }
-                }
-                let built = builder.with_http_connector(Connector).with_retry(retries()).build();
-                Arc::new(built.map_err(|error| unusable(reason(&error)))?) as Arc<dyn ObjectStore>
-            }};
-        }
-        let inner = match scheme {
-            "file" => return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string())),
-            "s3" | "s3a" => build!(AmazonS3Builder, "AWS_"),
-            "gs" => build!(GoogleCloudStorageBuilder, "GOOGLE_"),
-            "az" | "azure" | "abfs" | "abfss" => build!(MicrosoftAzureBuilder, "AZURE_"),
-            _ => return Err(StoreError::Unknown(url.to_owned())),
-        };
+        let cloud = Cloud::of(scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
+        let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
         Ok(Self { inner, prefix, base: format!("{scheme}://{bucket}/") })
     }
@@ -438,41 +424,6 @@ impl Upload<'_> {
         // later.
         let _ = self.store.bounded("writing", &self.key, self.parts.abort()).await;
     }
-}
-
-/// Returns a retry policy that gives up sooner than the default, which retries a closed port for three
-/// minutes.
-fn retries() -> RetryConfig {
-    let backoff = BackoffConfig { max_backoff: Duration::from_secs(5), ..BackoffConfig::default() };
-    RetryConfig { backoff, max_retries: 6, retry_timeout: Duration::from_secs(120) }
-}
-
-/// Returns the root cause of a store error, followed by advice where there is any.
-fn reason(error: &object_store::Error) -> String {
-    use object_store::Error as E;
-    let mut last: &dyn Error = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    let output = last.to_string();
-    // Stores return XML errors, in which only the code and the message are useful to a reader.
-    let part = |name: &str| {
-        let (_, rest) = output.split_once(&format!("<{name}>"))?;
-        rest.split_once(&format!("</{name}>")).map(|(text, _)| text.trim())
-    };
-    let message = match (part("Code"), part("Message")) {
-        (Some(code), Some(message)) => format!("{message} ({code})"),
-        _ => output.clone(),
-    };
-    let hint = match error {
-        E::PermissionDenied { .. } | E::Unauthenticated { .. } => {
-            "; check the backup store's credentials and their permissions"
-        }
-        E::NotFound { .. } => "; check the URL, and that the bucket, container or directory exists",
-        E::AlreadyExists { .. } => "; another backup started at the same time",
-        _ => "",
-    };
-    format!("{message}{hint}")
 }
 
 /// Converts a key that is already encoded into an `object_store` path, without encoding it again.

@@ -1,0 +1,201 @@
+//! Builds the `object_store` clients for S3, Google Cloud Storage and Azure, and explains their errors.
+
+use std::{error::Error, fs, sync::Arc, time::Duration};
+
+use hyper::Uri;
+use object_store::{
+    BackoffConfig, Certificate, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
+    aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
+};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest wait for a response, or for the next bytes of its body. The wait for a response includes
+/// sending the request, so this allows for a 5 MiB part on a slow link.
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// The age after which a request is not retried. It exceeds [`READ_TIMEOUT`], so a stalled request is retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(240);
+const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
+
+/// The API of an object store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cloud {
+    S3,
+    Google,
+    Azure,
+}
+
+/// Invalid settings. The variants name a setting but omit its value, which may be a secret.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SettingsError {
+    #[error("{name} {rule}")]
+    Invalid { name: String, rule: &'static str },
+    #[error("cannot read the file that {name} names: {source}")]
+    Unreadable { name: String, source: std::io::Error },
+    #[error("{}", reason(.0))]
+    Rejected(#[from] object_store::Error),
+}
+
+impl Cloud {
+    /// Returns the API that a URL scheme selects.
+    pub(super) fn of(scheme: &str) -> Option<Self> {
+        match scheme {
+            "s3" | "s3a" => Some(Self::S3),
+            "gs" => Some(Self::Google),
+            "az" | "azure" | "abfs" | "abfss" => Some(Self::Azure),
+            _ => None,
+        }
+    }
+
+    /// Creates a client without sending a request. A later setting overrides an earlier one.
+    pub(super) fn open(
+        self,
+        url: &str,
+        bucket: &str,
+        settings: &[(String, String)],
+    ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
+        // reqwest panics without a process-wide provider. An error means that there already is one.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        if !is_host_part(bucket) {
+            return Err(invalid("the bucket or container name", "contains an invalid character"));
+        }
+        let options = ClientOptions::new()
+            .with_config(ClientConfigKey::UserAgent, USER_AGENT)
+            .with_connect_timeout(CONNECT_TIMEOUT)
+            .with_read_timeout(READ_TIMEOUT)
+            // The default limits a whole transfer to 30 s, even if it is making progress.
+            .with_timeout_disabled();
+        let options =
+            self.authorities(settings)?.into_iter().fold(options, ClientOptions::with_root_certificate);
+        // Building fails on a system without CAs, where plain HTTP and the configured CAs must still work.
+        self.build(url, settings, options.clone())
+            .or_else(|_| self.build(url, settings, options.with_no_system_certificates(true)))
+    }
+
+    fn build(
+        self,
+        url: &str,
+        settings: &[(String, String)],
+        options: ClientOptions,
+    ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
+        // Give up on a closed port sooner than the default does.
+        let backoff = BackoffConfig { max_backoff: Duration::from_secs(5), ..BackoffConfig::default() };
+        let retry = RetryConfig { backoff, max_retries: 6, retry_timeout: RETRY_TIMEOUT };
+        // object_store's builders have the same methods but no common trait.
+        macro_rules! build {
+            ($builder:ty, $prefix:literal) => {{
+                let mut builder =
+                    <$builder>::new().with_url(url).with_client_options(options).with_retry(retry);
+                for (name, value) in settings.iter().filter(|(name, _)| name.starts_with($prefix)) {
+                    if let Ok(key) = name.to_ascii_lowercase().parse() {
+                        check(name, value)?;
+                        builder = builder.with_config(key, value);
+                    }
+                }
+                Ok(Arc::new(builder.build()?))
+            }};
+        }
+        match self {
+            Self::S3 => build!(AmazonS3Builder, "AWS_"),
+            Self::Google => build!(GoogleCloudStorageBuilder, "GOOGLE_"),
+            Self::Azure => {
+                // object_store reads this one from the environment itself.
+                let mut emulators = settings.iter().filter(|(name, _)| name == "AZURITE_BLOB_STORAGE_URL");
+                emulators.try_for_each(|(name, value)| check(name, value))?;
+                build!(MicrosoftAzureBuilder, "AZURE_")
+            }
+        }
+    }
+
+    /// Returns the CAs to trust in addition to the system's.
+    fn authorities(self, settings: &[(String, String)]) -> Result<Vec<Certificate>, SettingsError> {
+        let mut all = Vec::new();
+        for (name, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
+            let pem = match name.as_str() {
+                "ca.crt" => value.clone().into_bytes(),
+                "AWS_CA_BUNDLE" if self == Self::S3 => fs::read(value)
+                    .map_err(|source| SettingsError::Unreadable { name: name.clone(), source })?,
+                _ => continue,
+            };
+            let found = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
+            all.extend(found.ok_or_else(|| invalid(name, "must provide CA certificates in PEM format"))?);
+        }
+        Ok(all)
+    }
+}
+
+/// Rejects a value that `object_store` accepts at first, and panics on when it builds a request.
+fn check(name: &str, value: &str) -> Result<(), SettingsError> {
+    let upper = name.to_ascii_uppercase();
+    let is = |endings: &[&str]| endings.iter().any(|ending| upper.ends_with(ending));
+    let names_url = is(&["_ENDPOINT", "_URL", "_URL_S3", "_URL_STS", "_FULL_URI", "_AUTHORITY_HOST"])
+        && !is(&["_USE_FABRIC_ENDPOINT"]);
+    let rule = if value.contains(char::is_control) && !is(&["_SERVICE_ACCOUNT_KEY", "_CA_CERTIFICATE"]) {
+        "must not contain a line break or another control character"
+    } else if names_url && !is_url(value) {
+        "must be a URL that starts with https:// or http://"
+    } else if is(&["_REGION", "_ACCOUNT_NAME"]) && !is_host_part(value) {
+        "contains a character that is invalid in a host name"
+    } else if is(&["_RELATIVE_URI"]) && !(value.starts_with('/') && is_url(&format!("http://host{value}"))) {
+        "must be a URL path that starts with /"
+    } else if is(&["_MAX_FRAME_SIZE"])
+        && !value.parse().is_ok_and(|size: u32| (1 << 14..1 << 24).contains(&size))
+    {
+        "must be between 16384 and 16777215"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(name, rule))
+}
+
+/// Returns whether `text` is an HTTP URL for both of the parsers that a request passes through.
+fn is_url(text: &str) -> bool {
+    text.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
+        && reqwest::Url::parse(text).is_ok()
+}
+
+fn is_host_part(text: &str) -> bool {
+    is_url(&format!("https://a.{text}.invalid/{text}"))
+}
+
+fn invalid(name: &str, rule: &'static str) -> SettingsError {
+    SettingsError::Invalid { name: name.to_owned(), rule }
+}
+
+/// Returns the root cause of a store error, followed by advice where there is any.
+pub(super) fn reason(error: &object_store::Error) -> String {
+    use object_store::Error as E;
+    let mut last: &dyn Error = error;
+    while let Some(source) = last.source() {
+        last = source;
+    }
+    let output = last.to_string();
+    // Stores return XML errors, in which only the code and the message are useful to a reader.
+    let part = |name: &str| {
+        let (_, rest) = output.split_once(&format!("<{name}>"))?;
+        rest.split_once(&format!("</{name}>")).map(|(text, _)| text.trim())
+    };
+    let message = match (part("Code"), part("Message")) {
+        (Some(code), Some(message)) => format!("{message} ({code})"),
+        _ => output.clone(),
+    };
+    let hint = match error {
+        E::PermissionDenied { .. } | E::Unauthenticated { .. } => {
+            "; check the backup store's credentials and their permissions"
+        }
+        E::NotFound { .. } => "; check the URL, and that the bucket, container or directory exists",
+        E::AlreadyExists { .. } => "; another backup started at the same time",
+        // The HTTP client and rustls expose these causes only as text.
+        _ if output.contains("URL scheme is not allowed") => {
+            "; plain HTTP would expose the credentials and the data; use https, or set AWS_ALLOW_HTTP, \
+             AZURE_ALLOW_HTTP or GOOGLE_ALLOW_HTTP to true"
+        }
+        _ if output.contains("UnknownIssuer") => {
+            "; add the backup store's CA to its Secret as ca.crt, or set SSL_CERT_FILE in the environment"
+        }
+        _ if output.contains("CaUsedAsEndEntity") => {
+            "; the backup store presents a CA certificate as its own; give it a certificate with CA:FALSE"
+        }
+        _ => "",
+    };
+    format!("{message}{hint}")
+}
