@@ -279,7 +279,7 @@ impl<P: Platform> Engine<P> {
         let first_starts = std::mem::take(&mut observed.first_starts);
         if self.clients.is_other_cluster(observed.record.cluster_id) {
             // A restore has replaced the data, so the findings about the previous data no longer apply.
-            (self.divergence, self.comparing, self.caretaker) = Default::default();
+            (self.divergence, self.comparing, self.maintenance) = Default::default();
         }
         self.collect_comparison().await;
         self.maintenance.collect().await;
