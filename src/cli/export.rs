@@ -189,7 +189,7 @@ async fn build(
         ));
         export.files.insert(
             format!("{name}.sh"),
-            start_script(member, &home, &program, &site.flags(member).await?.ok_or_else(changed)?),
+            start_script(member, &home, &program, &cluster.flags_of(member).await?.ok_or_else(changed)?),
         );
         export.step(
             &format!("Restart {name}. From now on, have systemd or another supervisor run its start.sh."),
