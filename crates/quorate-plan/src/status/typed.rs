@@ -1,7 +1,8 @@
 //! Typed access to the condition types, reasons and roles in a status.
 //!
-//! The status stores them as strings, so that a status written by another release stays readable and keeps its
-//! values when it is written back. The accessors return `None` for a name that this release does not know.
+//! The status stores them as strings, so that a status written by another release stays readable and keeps
+//! its values when it is written back. The accessors return `None` for a name that this release does not
+//! know.
 
 use super::{ClusterStatus, Condition, MemberStatus, OperationStatus};
 use crate::{OperationKind, named::named_enum};
