@@ -37,6 +37,7 @@ mod repair;
 mod resize;
 mod rolling;
 mod scaling;
+mod scenario;
 mod tls;
 mod users;
 

@@ -343,7 +343,8 @@ pub fn assert_refused(output: &Output, code: i32, words: &str) {
     assert!(output.status.code() == Some(code) && said.contains(words), "{words}: {}\n{said}", output.status);
 }
 
-fn number(host: &str) -> usize {
+/// Returns the number in the name of a host.
+pub fn number(host: &str) -> usize {
     host.trim_start_matches("host").parse().unwrap()
 }
 

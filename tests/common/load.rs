@@ -245,7 +245,7 @@ pub async fn connect_as(url: &str, config: ClientConfig) -> Option<Client> {
 }
 
 /// Connects to a member over TLS. `name` overrides the server name to verify.
-async fn connect_to(
+pub async fn connect_to(
     url: &str,
     mut config: ClientConfig,
     name: Option<ServerName<'static>>,

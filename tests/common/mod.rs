@@ -26,6 +26,7 @@ pub mod pages;
 pub mod ports;
 pub mod readiness;
 pub mod rows;
+pub mod scenario;
 pub mod schema;
 pub mod shell;
 pub mod tree;

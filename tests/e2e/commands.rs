@@ -37,7 +37,7 @@ fn assert_fails(output: &Output, code: i32, words: &[&str]) {
 }
 
 #[test]
-fn the_commands_show_and_change_a_cluster() {
+fn the_commands_show_a_cluster_and_refuse_bad_requests() {
     let namespace = TestNamespace::new("quorate-commands");
     // TLS is enabled by default.
     namespace.apply_spec("demo", "size: 3");
@@ -53,34 +53,6 @@ fn the_commands_show_and_change_a_cluster() {
     check_read_commands(&namespace, &own, &as_plugin);
     println!("status, member list and explain: done");
     check_etcdctl_flags(&namespace);
-
-    // A restart recreates the Pod and keeps the member ID.
-    let name = namespace.follower();
-    let id = |namespace: &TestNamespace, name: &str| {
-        namespace.status("demo").members.into_iter().find(|one| one.name == name).and_then(|one| one.id)
-    };
-    let (before, uid) = (id(&namespace, &name), namespace.pod_uid(&name));
-    assert!(before.is_some() && uid.is_some());
-    let text = stdout(&as_plugin(&["restart", &name, "--wait", "--timeout", "120"]));
-    assert!(text.ends_with("done: 3 of 3 members are ready\n"), "{text}");
-    assert_eq!(id(&namespace, &name), before, "{text}");
-    assert_ne!(namespace.pod_uid(&name), uid, "{text}");
-    println!("restart: done");
-
-    // A replacement creates a member with a new name.
-    let text = stdout(&own(&["replace", &name, "--wait", "--timeout", "120"]));
-    assert!(text.starts_with(&format!("member {name} will be replaced by a new member\n")), "{text}");
-    assert!(!namespace.names().contains(&name), "{text}");
-    assert_eq!(namespace.names().len(), 3, "{text}");
-    assert!(!namespace.claims().contains(&name), "the replaced member's PVC must be deleted");
-    println!("replace: done");
-
-    let text = stdout(&own(&["scale", "demo", "5", "--wait", "--timeout", "120"]));
-    assert!(text.starts_with("cluster demo: size 3 → 5\n"), "{text}");
-    assert_eq!(namespace.names().len(), 5);
-    assert_fails(&own(&["scale", "demo", "4"]), 3, &["use 3 or 5"]);
-    println!("scale: done");
-
     check_errors(namespace.kubectl.name(), &own);
 }
 
@@ -168,6 +140,7 @@ fn check_errors(namespace: &str, own: &dyn Fn(&[&str]) -> Output) {
         4,
         &["EtcdCluster other not found", namespace, "the clusters are demo"],
     );
+    assert_fails(&own(&["scale", "demo", "4"]), 3, &["use 3 or 5"]);
     assert_fails(&own(&["explain", "../pods"]), 4, &["EtcdCluster ../pods not found"]);
     for verb in ["restart", "replace"] {
         assert_fails(

@@ -1,16 +1,11 @@
-//! Loss of Pods, volumes and data: automatic restarts, member replacement, and manual recovery from quorum
-//! loss.
+//! Loss of Pods, volumes and data: automatic restarts, member replacement, and the report of quorum loss.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
 use kube::ResourceExt;
 use quorate::plan::status::ClusterStatus;
 
 use crate::{
-    adoption::etcdctl,
     common::{SECONDS, load::RATE},
     consistency::assert_one_state,
     load_report::{interrupted, unplanned},
@@ -62,7 +57,6 @@ fn a_member_whose_volume_is_lost_is_replaced() {
 #[test]
 fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     let namespace = TestNamespace::with_cluster("quorate-quorum", 3);
-    assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
     let mut before = namespace.names();
     before.sort();
     for name in &before[..2] {
@@ -95,20 +89,6 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
         namespace.events().iter().any(|event| event.contains("MajorityDataLost")),
         "{:?}",
         namespace.events()
-    );
-
-    let took = Instant::now();
-    let said = namespace.quorate(&["recover", "demo", "--yes"]);
-    println!("recovered three members from one after {:.1} s", took.elapsed().as_secs_f64());
-    assert!(said.contains("quorate.dev/former-data-of=demo"), "{said}");
-    assert_ne!(namespace.status("demo").cluster_id, status.cluster_id);
-    assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
-    let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
-    let left = namespace.kubectl.must(&left, "");
-    assert_eq!(
-        left.trim(),
-        format!("persistentvolumeclaim/{}", before[2]),
-        "the survivor's PVC must be kept"
     );
 }
 

@@ -36,6 +36,7 @@ mod operator;
 mod rolling_change;
 mod rules;
 mod scaling;
+mod scenario;
 mod sleep;
 mod storage;
 mod tls;

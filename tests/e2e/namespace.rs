@@ -134,7 +134,7 @@ impl TestNamespace {
                 return took;
             }
             let limit = HANG_TIMEOUT.max(limit * TIMEOUT_FACTOR);
-            assert!(took < limit, "{what}: timed out after {limit:?}\n{}", self.diagnostics(name, &status));
+            assert!(took < limit, "{what}: timed out after {limit:?}\n{}", self.describe(name, &status));
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -160,7 +160,7 @@ impl TestNamespace {
     }
 
     /// Returns the status, objects and Events to print when a wait times out.
-    fn diagnostics(&self, name: &str, status: &ClusterStatus) -> String {
+    pub fn describe(&self, name: &str, status: &ClusterStatus) -> String {
         let said = |args: &[&str]| self.kubectl.run(args, "").out;
         format!(
             "{}\n{}\n{}\n{}",

@@ -4,7 +4,7 @@ use super::RATE;
 use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded};
 
 #[test]
-fn a_backup_is_restored_in_place_and_into_a_new_cluster_that_hibernates() {
+fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
     let hosts = Hosts::prepare(3);
     hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
     hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
@@ -14,13 +14,7 @@ fn a_backup_is_restored_in_place_and_into_a_new_cluster_that_hibernates() {
     assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
     hosts.etcdctl(&["put", "key", "spoilt"]);
 
-    let old = hosts.member_on(2).name;
     assert_refused(&hosts.command(&["restore", "--from", &store]), 3, "again with --yes");
-    hosts.succeed(&["restore", "--from", &store, "--yes"]);
-    assert!(!hosts.wait_well().contains(&old));
-    assert_eq!(value(), "kept\n");
-    hosts.sh(2, &format!("[ -f {MEMBERS}/.removed/{old}/data/member/snap/db ]"));
-
     (1..=3).for_each(|host| {
         _ = hosts.sh(host, &format!("rm -r {MEMBERS}/.disk {MEMBERS}/*; pkill -KILL -x etcd || true"))
     });

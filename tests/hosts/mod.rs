@@ -6,6 +6,7 @@ mod data;
 mod disks;
 mod engine;
 mod power;
+mod scenario;
 mod setup;
 
 use crate::common::hosts::Hosts;

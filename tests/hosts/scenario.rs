@@ -1,0 +1,87 @@
+//! The scenario on five hosts, two of which are spares most of the time.
+
+use std::fs;
+
+use quorate::plan::status::MemberStatus;
+
+use crate::common::{
+    etcd::wait_until,
+    hosts::{Hosts, MEMBERS, etcds, number},
+    scenario::{
+        Platform, USER,
+        client::{Files, read_files},
+    },
+};
+
+const HOSTS: usize = 5;
+
+crate::test_scenario!(Hosts::prepare(HOSTS));
+
+impl Platform for Hosts {
+    fn create(&mut self, fields: &[&str]) {
+        up(self, fields, "");
+    }
+
+    fn add_user(&mut self, fields: &[&str], manifest: &str) {
+        up(self, fields, manifest);
+    }
+
+    fn flags(&self, command: &str) -> Vec<String> {
+        let store = self.folder.path().join("store");
+        let mut flags = vec![format!("--dir={}", self.dir().display())];
+        flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
+        flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
+        flags
+    }
+
+    fn admin_files(&self) -> Files {
+        read_files(&self.dir(), &["tls", "login"])
+    }
+
+    fn user_files(&self) -> Files {
+        read_files(&self.dir().join("users"), &[USER])
+    }
+
+    fn process(&self, member: &MemberStatus) -> String {
+        self.sh(number(&member.node), &format!("sed -n 's/^pid: //p' {MEMBERS}/{}/pid", member.name))
+    }
+
+    fn has_storage(&self, member: &MemberStatus) -> bool {
+        self.sh(number(&member.node), &format!("ls {MEMBERS}")).contains(&member.name)
+    }
+
+    fn lose(&mut self, members: &[&MemberStatus]) {
+        let lost: Vec<_> =
+            members.iter().map(|one| (number(&one.node), &one.name, self.process(one))).collect();
+        // Suspend all of them first. Otherwise the first could be replaced while the quorum still exists.
+        for (host, _, pid) in &lost {
+            self.sh(*host, &format!("kill -STOP {pid}"));
+        }
+        for (host, name, pid) in &lost {
+            // The agent may be quicker to kill a member that has no data.
+            self.sh(*host, &format!("rm -r {MEMBERS}/{name}/data; kill -KILL {pid} || true"));
+        }
+        wait_until("the outage is noticed", || {
+            self.shown().is_none_or(|(_, status)| !status.is("Available"))
+        });
+    }
+
+    fn after_recovery(&mut self, survivor: &MemberStatus, _: &str) {
+        let kept = format!("[ -f {MEMBERS}/.removed/{}/data/member/snap/db ]", survivor.name);
+        self.wait_on(number(&survivor.node), &kept);
+    }
+
+    fn diagnostics(&self) -> String {
+        // The hosts print the logs of their agents when they are dropped.
+        format!("{:?}", self.command(&["host", "list"]))
+    }
+}
+
+/// Runs `quorate up` with a manifest that ends with the documents in `beside`.
+fn up(hosts: &Hosts, fields: &[&str], beside: &str) {
+    let manifest = hosts.manifest(&format!("size: 3, {}", fields.join(", ")), HOSTS);
+    fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + beside).unwrap();
+    let output = hosts.command(&["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
+    println!("$ quorate up\n{output:?}");
+    assert!(output.status.success(), "`quorate up` failed");
+}
