@@ -37,6 +37,7 @@ mod restore;
 mod rolling_change;
 mod rules;
 mod scaling;
+mod scenario;
 mod sleep;
 mod storage;
 mod tls;
