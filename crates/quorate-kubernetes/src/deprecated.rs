@@ -3,7 +3,25 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{cache::store::Key, controllers::queue::WorkQueue};
+use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdUserStatus};
+
+use crate::{
+    api_server::writes::ApiWriter,
+    cache::store::{Identity, Key},
+    controllers::queue::WorkQueue,
+    error::CallError,
+};
+
+#[doc(hidden)]
+impl ApiWriter {
+    pub async fn show_backup(&self, backup: &EtcdBackup, status: &EtcdBackupStatus) -> Result<(), CallError> {
+        self.write_backup_status(backup, status).await.map(drop)
+    }
+
+    pub async fn show_user(&self, user: &Identity, status: &EtcdUserStatus) -> Result<(), CallError> {
+        self.write_user_status(user, status).await.map(drop)
+    }
+}
 
 impl WorkQueue {
     #[doc(hidden)]

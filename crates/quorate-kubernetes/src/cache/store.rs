@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 /// How long a deleted object's UID is remembered, so that a late response to a write cannot bring the object
 /// back. Longer than the request deadline.
@@ -153,33 +153,34 @@ impl<V: View> Inner<V> {
 }
 
 impl<V: View> Store<V> {
-    fn lock(&self) -> MutexGuard<'_, Inner<V>> {
-        self.inner.lock()
+    /// Locks the objects. Changes through the guard are not visible to [`Self::of_cluster`].
+    pub fn lock(&self) -> MappedMutexGuard<'_, BTreeMap<Key, Arc<V>>> {
+        MutexGuard::map(self.inner.lock(), |inner| &mut inner.objects)
     }
 
     /// Returns the object with this namespace and name.
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<V>> {
-        self.lock().objects.get(&Key::new(namespace, name)).cloned()
+        self.lock().get(&Key::new(namespace, name)).cloned()
     }
 
     /// Returns the objects of a cluster, sorted by name.
     pub fn of_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
-        self.lock().by_cluster.get(&Key::new(namespace, cluster)).cloned().unwrap_or_default()
+        self.inner.lock().by_cluster.get(&Key::new(namespace, cluster)).cloned().unwrap_or_default()
     }
 
     /// Returns the keys of all objects.
     pub fn keys(&self) -> Vec<Key> {
-        self.lock().objects.keys().cloned().collect()
+        self.lock().keys().cloned().collect()
     }
 
     /// Returns the sorted keys of the clusters that have objects.
     pub(crate) fn clusters(&self) -> Vec<Key> {
-        self.lock().by_cluster.keys().cloned().collect()
+        self.inner.lock().by_cluster.keys().cloned().collect()
     }
 
     /// Returns the number of objects.
     pub fn len(&self) -> usize {
-        self.lock().objects.len()
+        self.lock().len()
     }
 
     /// Returns whether the cache is empty.
@@ -190,14 +191,14 @@ impl<V: View> Store<V> {
     /// Records the response to one of the operator's own writes.
     pub fn wrote(&self, view: V) {
         let key = view.identity().key();
-        self.lock().written.insert(key);
+        self.inner.lock().written.insert(key);
         self.learn(view);
     }
 
     /// Records a state of an object. Returns `false` and ignores the state if it is not newer than the cached
     /// state, or if the object is known to be deleted.
     pub fn learn(&self, view: V) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let identity = view.identity();
         match inner.gone.get(&identity.uid) {
             Some(Some(tombstone)) if identity.version >= tombstone.version => {
@@ -219,7 +220,7 @@ impl<V: View> Store<V> {
     /// Removes an object that is known to be gone before the watch reports it, for example because the
     /// operator's own delete took effect immediately.
     pub fn forget(&self, identity: &Identity) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let key = identity.key();
         if inner.objects.get(&key).is_some_and(|known| known.identity().uid == identity.uid) {
             inner.remove(&key);
@@ -230,7 +231,7 @@ impl<V: View> Store<V> {
     /// Records a delete event from the watch.
     pub fn deleted(&self, identity: &Identity) {
         self.forget(identity);
-        let (mut inner, now) = (self.lock(), Instant::now());
+        let (mut inner, now) = (self.inner.lock(), Instant::now());
         inner.gone.insert(identity.uid.clone(), Some(Tombstone { received: now, version: identity.version }));
         inner.gone.retain(|_, tombstone| {
             tombstone.as_ref().is_none_or(|tombstone| now.duration_since(tombstone.received) < TOMBSTONE_TTL)
@@ -239,7 +240,7 @@ impl<V: View> Store<V> {
 
     /// Marks the start of a list of one namespace, or of all namespaces.
     pub fn begin_list(&self, namespace: Option<&str>) {
-        self.lock().written.retain(|key| namespace.is_some_and(|namespace| namespace != key.namespace));
+        self.inner.lock().written.retain(|key| namespace.is_some_and(|namespace| namespace != key.namespace));
     }
 
     /// Records a complete list. Objects that are not in the list are removed, unless the operator wrote them
@@ -249,7 +250,7 @@ impl<V: View> Store<V> {
         for view in list {
             self.learn(view);
         }
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let gone: Vec<Identity> = inner
             .objects
             .iter()

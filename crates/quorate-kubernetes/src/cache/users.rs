@@ -108,8 +108,11 @@ impl UserStore {
         {
             return None;
         }
-        let all = self.all.of_cluster(&cluster.namespace()?, &cluster.name_any());
-        let own = all.iter().filter(|user| !user.identity.deleting && user.is_allowed(cluster));
+        let key = Key::new(&cluster.namespace()?, &cluster.name_any());
+        let all = self.all.lock();
+        let own = all
+            .values()
+            .filter(|user| user.cluster == key && !user.identity.deleting && user.is_allowed(cluster));
         Some(own.map(|user| (user.name(), user.permissions.clone())).collect())
     }
 }

@@ -52,7 +52,11 @@ impl ApiWriter {
     }
 
     /// Updates the status of an EtcdBackup, and returns the updated object.
-    pub async fn show_backup(&self, backup: &EtcdBackup, status: &EtcdBackupStatus) -> Result<EtcdBackup> {
+    pub(crate) async fn write_backup_status(
+        &self,
+        backup: &EtcdBackup,
+        status: &EtcdBackupStatus,
+    ) -> Result<EtcdBackup> {
         let name = backup.name_any();
         let change = json!({ "metadata": { "uid": backup.uid() }, "status": status });
         let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());

@@ -9,7 +9,11 @@ use crate::{cache::store::Identity, error::failed};
 
 impl ApiWriter {
     /// Updates the status of an EtcdUser, and returns the updated object.
-    pub async fn show_user(&self, user: &Identity, status: &EtcdUserStatus) -> Result<EtcdUser> {
+    pub(crate) async fn write_user_status(
+        &self,
+        user: &Identity,
+        status: &EtcdUserStatus,
+    ) -> Result<EtcdUser> {
         let change = Patch::Merge(json!({ "metadata": { "uid": user.uid }, "status": status }));
         let patched = self
             .api::<EtcdUser>(&user.namespace)

@@ -54,7 +54,7 @@ pub(super) async fn reconcile(key: Key, backups: &Store<BackupView>, shared: &Sh
     }
     let now = status(&stage, &before, Timestamp::now());
     if now != before {
-        backups.learn(BackupView::of(Ok(shared.writer.show_backup(backup, &now).await?)));
+        backups.learn(BackupView::of(Ok(shared.writer.write_backup_status(backup, &now).await?)));
     }
     Ok((!now.is_over()).then_some(POLL_INTERVAL))
 }

@@ -80,7 +80,7 @@ impl<'u> UserSecrets<'u> {
             };
             let status = status(&user, round.reconcile(shared, &user).await);
             if let Some(status) = status.filter(|status| *status != user.status) {
-                match shared.writer.show_user(&user.identity, &status).await {
+                match shared.writer.write_user_status(&user.identity, &status).await {
                     Ok(user) => _ = all.learn(UserView::of(user)),
                     Err(error) => result = Err(error.into()),
                 }
