@@ -3,6 +3,7 @@
 use std::{io::IsTerminal, net::SocketAddr, sync::Arc};
 
 use futures::future::OptionFuture;
+use quorate_hosts::daemon::{self, Update};
 use tokio::net::TcpListener;
 use tracing::info;
 
@@ -18,14 +19,7 @@ use super::{
 use crate::{
     api::{manifest::Manifest, validate},
     plan::Record,
-    process::{
-        ProcessPlatform,
-        binaries::Binaries,
-        daemon::{self, Update},
-        folder::Folder,
-        setup,
-        state::RecordFile,
-    },
+    process::{ProcessPlatform, binaries::Binaries, folder::Folder, setup, state::RecordFile},
     shutdown::StopSignals,
     telemetry::{
         health::Health,

@@ -1,8 +1,8 @@
 //! The two platforms that run etcd members as child processes.
 //!
 //! [`process`] is local mode, in which `quorate up` runs every member on one machine. [`hosts`] runs an agent
-//! on each of several
-//! hosts, and each agent uses [`process`] for its own member.
+//! on each of several hosts, and each agent uses [`process`] for its own member. [`daemon`] is the long-running
+//! part of `quorate up`.
 //!
 //! ```
 //! use std::path::Path;
@@ -14,7 +14,6 @@
 //! assert_eq!(cluster.manifest(), Path::new("/srv/demo/cluster.yaml"));
 //! ```
 
-pub mod access;
-pub mod backups;
+pub mod daemon;
 pub mod hosts;
 pub mod process;

@@ -128,7 +128,7 @@ pub async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError
     let at = from.at.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?;
     let source = Source {
         own: own.to_owned(),
-        url: quorate_hosts::backups::store_url(&from.store)?,
+        url: quorate_hosts::hosts::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
         at,
         seen: None,

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use quorate_hosts::{access::ClusterAccess, backups::back_up};
+use quorate_hosts::hosts::{access::ClusterAccess, backups::back_up};
 
 use super::{
     pod::{MemberArgs, PodArgs},

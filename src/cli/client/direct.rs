@@ -1,6 +1,6 @@
 //! What `explain` and `export` read from a cluster in local mode or on hosts, which they observe themselves.
 
-use quorate_hosts::access::ClusterAccess;
+use quorate_hosts::hosts::access::ClusterAccess;
 
 use crate::{
     cli::exit::CommandError,

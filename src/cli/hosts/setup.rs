@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_hosts::daemon::etcdctl;
+
 use super::{AddArgs, data};
 use crate::{
     api::{
@@ -34,7 +36,7 @@ use crate::{
         register::{HostEntry, Register, Replica},
     },
     plan::status::{ConditionType, Reason},
-    process::{daemon::etcdctl, folder::Folder, manifest::follow, state::RecordFile},
+    process::{folder::Folder, manifest::follow, state::RecordFile},
 };
 
 /// Creates the cluster in the manifest, or applies the manifest to the existing cluster.

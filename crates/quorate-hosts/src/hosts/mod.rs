@@ -18,9 +18,11 @@
 //! An unreachable host is never assumed to be lost: only an administrator can remove it. The data of a
 //! removed member is moved aside, not deleted.
 
+pub mod access;
 pub mod admin;
 pub mod agent;
 mod authority;
+pub mod backups;
 mod client;
 mod election;
 mod error;

@@ -10,7 +10,6 @@ pub mod backups;
 pub mod binaries;
 mod certificates;
 mod child;
-pub mod daemon;
 mod error;
 pub mod folder;
 mod launch;

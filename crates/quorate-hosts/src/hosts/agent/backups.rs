@@ -9,11 +9,11 @@ use tracing::error;
 
 use super::Agent;
 use crate::{
-    access::ClusterAccess,
-    backups::policy,
     hosts::{
         Wish,
+        access::ClusterAccess,
         admin::Admin,
+        backups::policy,
         error::{HostsError, Result},
         platform::HostsPlatform,
     },

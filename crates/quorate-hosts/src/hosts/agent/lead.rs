@@ -12,8 +12,8 @@ use tokio::{sync::watch, time::sleep};
 use tracing::{info, warn};
 
 use super::{Agent, Beside};
-use crate::backups::policy;
 use crate::hosts::{
+    backups::policy,
     client::Agents,
     election::Election,
     error::{HostsError, Result},

@@ -23,7 +23,10 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use super::{back_up, open, source};
-use crate::{access::ClusterAccess, hosts::HostsError, process::state::RecordFile};
+use crate::{
+    hosts::{HostsError, access::ClusterAccess},
+    process::state::RecordFile,
+};
 
 /// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
 /// suspended.

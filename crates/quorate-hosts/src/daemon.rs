@@ -17,12 +17,14 @@ use quorate_util::files;
 use tokio::sync::watch;
 use tracing::info;
 
-use super::{
-    ProcessError, ProcessPlatform,
-    folder::Folder,
-    lock::{Lock, LockError},
+use crate::{
+    hosts::backups::policy,
+    process::{
+        ProcessError, ProcessPlatform,
+        folder::Folder,
+        lock::{Lock, LockError},
+    },
 };
-use crate::backups::policy;
 
 /// The delay after a failed reconcile pass.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);

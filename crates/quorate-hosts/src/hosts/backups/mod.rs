@@ -14,7 +14,10 @@ use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::{Incarnation, Policy};
 
-use crate::{access::ClusterAccess, hosts::HostsError, process::work::Work};
+use crate::{
+    hosts::{HostsError, access::ClusterAccess},
+    process::work::Work,
+};
 
 /// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
 ///
