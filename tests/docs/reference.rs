@@ -226,9 +226,10 @@ fn row(arg: &Arg) -> String {
 
 #[test]
 fn the_page_of_the_architecture_has_the_rules() {
-    let mut table = "| | Rule | Applies | Reason |\n| --- | --- | --- | --- |\n".to_owned();
-    for (at, rule) in RULES.iter().enumerate() {
-        writeln!(table, "| {} | `{}` | {} | {} |", at + 1, rule.name, rule.when(), cell(rule.why)).unwrap();
+    let mut table = "| Phase | Rule | Applies | Reason |\n| --- | --- | --- | --- |\n".to_owned();
+    for rule in RULES.iter() {
+        writeln!(table, "| {} | `{}` | {} | {} |", rule.phase.name(), rule.name, rule.when(), cell(rule.why))
+            .unwrap();
     }
     check_part("docs/development/architecture.md", "rules", &table);
 }
