@@ -7,12 +7,13 @@ use clap::CommandFactory;
 use super::{
     AskArgs, Build, Cli, ClusterArgs, Command, CommandError, Dir, JoinCommand, MemberCommand, RestartArgs,
     UpArgs, WaitArgs,
+    backup::local_restorer::LocalRestorer,
     backup::{
         pod, recover,
         restore::{self, RestoreArgs},
         take::{self, BackupCommand},
     },
-    client::{Request, local_restorer::LocalRestorer},
+    client::Request,
     cluster_dir, down, exit, explain, export, guard,
     hosts::{self, data::HostsRestorer},
     inspect,

@@ -2,10 +2,23 @@
 
 use super::{
     Target, WaitArgs,
-    client::{Receipt, Request, wait},
+    client::{Client, Receipt, Request, wait},
     exit::{self, CommandError},
+    kubernetes::KubernetesClient,
+    target::Place,
 };
-use crate::plan::join::JoinRequest;
+use crate::{hosts::admin::Admin, plan::join::JoinRequest};
+
+impl Target {
+    /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
+    pub(super) async fn client(&self, name: Option<&str>) -> Result<Box<dyn Client>, CommandError> {
+        Ok(match self.place() {
+            Place::Local(folder) => Box::new(folder),
+            Place::Hosts(folder) => Box::new(Admin::open(folder)?),
+            Place::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
+        })
+    }
+}
 
 /// Submits a request to a cluster and, with `--wait`, waits until it is complete.
 pub(super) async fn run(

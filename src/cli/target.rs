@@ -10,15 +10,9 @@ use clap::{
     parser::ValueSource,
 };
 
-use super::{
-    Cli, Command, CommandError, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, client::Client,
-    examples, kubernetes::KubernetesClient,
-};
+use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
 use crate::{
-    hosts::{
-        admin::Admin,
-        folder::{AGENT, HostFolder},
-    },
+    hosts::folder::{AGENT, HostFolder},
     process::folder::Folder,
 };
 
@@ -70,15 +64,6 @@ impl Target {
     /// Returns where the cluster is.
     pub(super) fn place(&self) -> Place {
         if self.on_kubernetes { Place::Kubernetes } else { self.dir.place() }
-    }
-
-    /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
-    pub(super) async fn client(&self, name: Option<&str>) -> Result<Box<dyn Client>, CommandError> {
-        Ok(match self.place() {
-            Place::Local(folder) => Box::new(folder),
-            Place::Hosts(folder) => Box::new(Admin::open(folder)?),
-            Place::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
-        })
     }
 
     fn has_flags(&self) -> bool {

@@ -9,8 +9,8 @@ use tracing::info;
 
 use super::{
     UpArgs,
+    backup::local_restorer,
     backup::restore::{self, PlaceArgs},
-    client::local_restorer,
     cluster_dir::open,
     exit::CommandError,
     join::inspect_source,

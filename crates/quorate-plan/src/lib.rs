@@ -32,6 +32,7 @@ mod named;
 pub mod options;
 mod policy;
 mod quorum;
+mod reason;
 pub mod restore;
 mod rules;
 pub mod status;
@@ -39,6 +40,7 @@ mod step;
 pub mod transport;
 pub mod version;
 mod view;
+mod voters;
 mod world;
 
 #[cfg(test)]

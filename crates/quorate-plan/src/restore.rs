@@ -10,7 +10,7 @@
 use crate::{
     name::MemberName,
     quorum::quorum,
-    rules::outage,
+    voters::{Voters, voters},
     world::{Incarnation, Membership, World},
 };
 
@@ -92,7 +92,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     if world.record.open_join().is_some() {
         return Err(Refusal::Migrating);
     }
-    let outage::Voters { count, lost, intact, .. } = outage::voters(world, hearsay);
+    let Voters { count, lost, intact, .. } = voters(world, hearsay);
     let mut lost: Vec<_> = lost.iter().map(|(member, fault)| format!("{} ({fault})", member.name)).collect();
     let mut survivors = Vec::new();
     for member in intact {

@@ -6,7 +6,6 @@
 pub(super) mod direct;
 pub(super) mod hosts;
 mod local;
-pub(super) mod local_restorer;
 pub(super) mod restorer;
 pub(super) mod wait;
 

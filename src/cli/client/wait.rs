@@ -33,7 +33,7 @@ pub(in crate::cli) async fn until_done(
 /// With `--wait`, polls until `poll` reports completion or the timeout expires.
 ///
 /// Shows the live view on a terminal, and otherwise prints a line whenever the reason changes.
-pub(super) async fn follow(
+pub(in crate::cli) async fn follow(
     actor: &Actor,
     args: &WaitArgs,
     mut poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,

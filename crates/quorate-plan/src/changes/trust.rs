@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     certificates::Source,
-    status::Reason,
+    reason::Reason,
     transport::{AuthorityId, Listen, Side},
     world::{Incarnation, World},
 };

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 
+pub use crate::voters::{Voters, voters};
 use crate::{
     changes::{recipe, recreate, start},
     decision::Decision,
@@ -32,42 +33,6 @@ pub enum Outage {
     Down,
     /// Enough voters are running, but they are electing a leader or cannot reach each other.
     NoLeader,
-}
-
-/// What is known about the voters without a confirmed member list.
-pub struct Voters<'a> {
-    /// The number of voters in the unconfirmed member list or, without a list, on the platform.
-    pub count: usize,
-    /// The voters that lost their data, each with the evidence.
-    pub lost: Vec<(&'a Incarnation, String)>,
-    /// The number of voters that are running with intact data.
-    pub running: usize,
-    /// The voters without evidence of data loss.
-    pub intact: Vec<&'a Incarnation>,
-}
-
-pub fn voters<'a>(world: &'a World, hearsay: &[Listed]) -> Voters<'a> {
-    // A removed member that still exists is not a voter. Counting it could hide that the others are not a
-    // quorum.
-    let voting = |member: &&Incarnation| {
-        let heard =
-            hearsay.iter().find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
-        // A member that is only reserved is not a voter either. A member with data counts even if its
-        // admission cannot be read.
-        (member.admission.is_some() || member.data.present)
-            && heard.map_or(hearsay.is_empty(), |listed| !listed.learner)
-    };
-    let here: Vec<_> = world.incarnations.iter().filter(voting).collect();
-    let heard = hearsay.iter().filter(|listed| !listed.learner).count();
-    let lost: Vec<_> =
-        here.iter().filter_map(|member| member.data_fault().map(|fault| (*member, fault))).collect();
-    let intact: Vec<_> = here.iter().filter(|member| member.data_fault().is_none()).copied().collect();
-    Voters {
-        count: if heard > 0 { heard } else { here.len() },
-        lost,
-        running: intact.iter().filter(|member| member.running()).count(),
-        intact,
-    }
 }
 
 pub fn kind(voters: &Voters<'_>) -> Outage {

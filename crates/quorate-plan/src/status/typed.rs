@@ -5,6 +5,7 @@
 //! know.
 
 use super::{ClusterStatus, Condition, MemberStatus, OperationStatus};
+pub use crate::reason::Reason;
 use crate::{OperationKind, named::named_enum};
 
 named_enum! {
@@ -41,40 +42,6 @@ named_enum! {
         Asleep,
         /// The migration is finished.
         Joined,
-    }
-}
-
-named_enum! {
-    /// The reason of a cluster condition.
-    #[non_exhaustive]
-    #[allow(missing_docs, reason = "the manual describes each reason with its condition")]
-    pub enum Reason {
-        // Several conditions
-        Abandoned, Asleep, AsExpected, ClocksDiffer, Disabled, NotObserved, RoleMissing, RolloutStopped,
-        Waiting,
-        // Ready and Progressing
-        AllMembersReady, MembersNotReady, Settled,
-        // Available and QuorumLost
-        Forming, MajorityDataLost, MajorityDown, NoLeader, QuorumServes,
-        // Degraded
-        AddedByHand, AlarmActive, DataDiverged, HostsUnhealthy, MembersUnhealthy, TooFewVoters,
-        // SpecApplied
-        Applied, CertificatesNotReady, NotApplied, Replacing, RollingOut, VolumesLeft,
-        // CertificatesReady
-        AuthorityLost, Expired, NotUsable, NotYetValid, Rotating, ServersOnly, Untrusted,
-        // Paused
-        NotPaused, SpecPaused,
-        // BackedUp, Recording and Restored
-        BackupFailed, NotRecorded, Recorded, Restored, Starting, Verified,
-        // AuthReady
-        Changing, Enabled, EndingWatches, NameTaken, NotRead,
-        // AtRisk
-        AuthorityEnds, DefragmentFailed, FillingUp, SlowDisk,
-        // Joined
-        Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
-        ;
-        /// The operation that is in progress.
-        Operation(OperationKind),
     }
 }
 

@@ -3,17 +3,17 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use super::{
-    Client,
-    restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses},
-    wait,
-};
+use super::restore::{self as command, MOVED_ASIDE, PlaceArgs, print_notes};
 use crate::{
     api::{BackupSource, manifest::Manifest},
     backup::{Origin, Restored, salvage},
     cli::{
         WaitArgs,
-        backup::restore::{self as command, MOVED_ASIDE, PlaceArgs, print_notes},
+        client::{
+            Client,
+            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses},
+            wait,
+        },
         cluster_dir,
         exit::{self, CommandError},
         progress::{Progress, detachable, stoppable},
