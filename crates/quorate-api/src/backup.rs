@@ -158,6 +158,22 @@ pub struct BackupSource {
     #[schemars(length(max = rules::TIME_LENGTH))]
     #[x_kube(validation = rules::restore_point())]
     pub at: Option<String>,
+    /// Timeline to restore, as `quorate backup list` shows it. Required only if the store has several
+    /// timelines of the cluster and none of them succeeds all the others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::TIME_LENGTH))]
+    pub timeline: Option<String>,
+    /// Restores the nearest earlier point if the store cannot reach the requested one. Defaults to false,
+    /// which refuses such a restore.
+    #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("nullable" = true))]
+    pub nearest: bool,
+    /// Starts the cluster empty if the store has no backup of it, so that one manifest is right both on the
+    /// first day and after a disaster. The cluster never starts empty because the store is unreachable or
+    /// its backups are unusable. Defaults to false.
+    #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("nullable" = true))]
+    pub optional: bool,
 }
 
 /// A request to replace the data of an existing cluster.

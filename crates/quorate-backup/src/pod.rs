@@ -16,6 +16,10 @@ pub const CERTIFICATES: &str = "/etc/quorate";
 pub const LOGIN: &str = "/etc/quorate-login";
 /// The scratch directory for verification.
 pub const WORK: &str = "/work";
+/// The environment variable that passes a [`Selection`](crate::timeline::Selection) to a member's guard, as JSON.
+pub const SELECTION: &str = "QUORATE_RESTORE_SELECTION";
+/// The start of a guard's message when a restore cannot succeed until the request or the store is changed.
+pub const REFUSED: &str = "the restore is refused: ";
 /// The time without success after which the recorder exits, with the error as its termination message.
 pub const RECORDER_TIMEOUT: Duration = Duration::from_secs(60);
 

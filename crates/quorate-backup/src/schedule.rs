@@ -38,6 +38,13 @@ pub fn due(schedule: &str, last: Timestamp, now: Timestamp) -> Due {
     }
 }
 
+/// Returns the delay before a scheduled backup is tried again after `failures` consecutive failures, or `None` if
+/// it waits for the next scheduled time.
+pub fn retry_delay(failures: u32) -> Option<SignedDuration> {
+    let seconds = [15, 60, 300, 900, 3600].get(usize::try_from(failures.checked_sub(1)?).ok()?).copied();
+    seconds.map(SignedDuration::from_secs)
+}
+
 /// Returns the first scheduled time after `after`, or `None` if the schedule is invalid or never due.
 pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
     parse(schedule).ok()?.find_next(after).ok().map(|next| next.timestamp())

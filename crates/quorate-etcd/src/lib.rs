@@ -28,6 +28,7 @@ mod maintenance;
 mod metrics;
 mod peer;
 mod public;
+mod replay;
 pub mod snapshot;
 
 pub use call::Call;

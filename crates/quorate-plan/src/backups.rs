@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::name::ClusterId;
+
 /// The state of a cluster's backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Backups {
@@ -26,6 +28,72 @@ pub struct VerifiedBackup {
     pub bytes: i64,
     /// The point in time that the backup captures.
     pub time: String,
+    /// What the backup store could restore when it was last checked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restorable: Option<Restorable>,
+}
+
+/// The most recent range of a cluster's history in which every revision can be restored. Without a change log,
+/// the range is a single backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Restorable {
+    /// The timeline that the cluster is on.
+    pub timeline: String,
+    /// The first point in time of the range.
+    pub from: String,
+    /// The last point in time of the range.
+    pub until: String,
+    /// The first revision of the range.
+    pub from_revision: i64,
+    /// The last revision of the range.
+    pub until_revision: i64,
+    /// When the backup store was checked.
+    pub checked: String,
+    /// Timelines of the same cluster name that this cluster does not descend from, such as those of a lost
+    /// cluster or of a restore drill. At most ten are listed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_timelines: Vec<String>,
+}
+
+/// The result of checking a cluster's backup store. A check Pod writes it as its termination message.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoreCheck {
+    /// The location of the newest backup that was known when the check began.
+    pub expected: Option<String>,
+    /// The newest verified backup of the cluster's timeline in the store.
+    pub newest: Option<VerifiedBackup>,
+    /// Why the store cannot be read, or lacks what it should have.
+    pub problem: Option<String>,
+}
+
+impl Backups {
+    /// Drops a backup of the data that a restore has replaced, and adds the result of a check of the store.
+    #[must_use]
+    pub fn checked(self, cluster_id: Option<ClusterId>, check: Option<&StoreCheck>) -> Self {
+        let current = |backup: &VerifiedBackup| cluster_id.is_none_or(|id| backup.is_of(id));
+        let known = self.newest.filter(current);
+        let Some(check) = check else { return Self { newest: known, ..self } };
+        let found = check.newest.clone().filter(current);
+        let restorable = found.as_ref().and_then(|backup| backup.restorable.clone());
+        // A backup that finished after the check began supersedes the check's complaint.
+        let outdated = known.as_ref().is_some_and(|backup| Some(&backup.place) != check.expected.as_ref());
+        let newest = [known, found].into_iter().flatten().max_by(|one, other| one.time.cmp(&other.time));
+        Self {
+            newest: newest.map(|backup| VerifiedBackup { restorable, ..backup }),
+            failure: self.failure.or_else(|| check.problem.clone().filter(|_| !outdated)),
+            recording: self.recording,
+        }
+    }
+}
+
+impl VerifiedBackup {
+    /// Returns whether the backup was taken from the cluster with this ID. Its location ends in `TIMELINE/TIME`.
+    pub fn is_of(&self, cluster_id: ClusterId) -> bool {
+        let timeline = self.place.rsplit('/').nth(1).unwrap_or_default();
+        timeline.split('-').next() == Some(&cluster_id.to_string())
+    }
 }
 
 /// The state of the change log recorder.

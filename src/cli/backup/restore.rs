@@ -60,6 +60,7 @@ impl RestoreArgs {
             store: self.store.store(self.url.as_deref(), policy)?,
             cluster: Some(if of.contains('/') { of.to_owned() } else { format!("_/{of}") }),
             at: self.at.0.map(|until| until.to_string()),
+            ..BackupSource::default()
         })
     }
 }

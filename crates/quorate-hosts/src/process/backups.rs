@@ -49,8 +49,13 @@ impl BackupsFile {
             && manifest.verified.is_some()
         {
             let (bytes, time) = (manifest.size.cast_signed(), format!("{:.3}", manifest.time));
-            self.newest =
-                Some(VerifiedBackup { place: place.clone(), revision: manifest.revision, bytes, time });
+            self.newest = Some(VerifiedBackup {
+                place: place.clone(),
+                revision: manifest.revision,
+                bytes,
+                time,
+                restorable: None,
+            });
         }
     }
 }

@@ -106,7 +106,13 @@ pub fn of_backups(all: &[Arc<EtcdBackup>]) -> Backups {
     let shown = || all.iter().filter_map(|one| Some((one, one.status.as_ref()?)));
     let verified = shown().filter(|(_, status)| status.verified).filter_map(|(_, status)| {
         let (place, time) = (status.place.clone()?, status.time.clone()?);
-        Some(VerifiedBackup { place, revision: status.revision?, bytes: status.bytes?, time })
+        Some(VerifiedBackup {
+            place,
+            revision: status.revision?,
+            bytes: status.bytes?,
+            time,
+            restorable: None,
+        })
     });
     let ends =
         shown().filter_map(|(one, status)| Some((one, status.conditions.iter().find(|end| end.is_true())?)));

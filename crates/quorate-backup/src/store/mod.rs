@@ -1,20 +1,21 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
+mod open;
+
 use std::{
     collections::BTreeSet, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration,
 };
 
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use object_store::{
-    ObjectStore, ObjectStoreExt, PutMode, PutOptions, WriteMultipart, local::LocalFileSystem, path::Path,
-};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, WriteMultipart, path::Path};
 use quorate_etcd::snapshot::{self, Sum};
 use quorate_util::files::{self, FileError};
 
+pub use self::open::environment;
 use super::{
     OnProgress,
-    cloud::{Cloud, reason},
+    cloud::reason,
     flush::{STEP, flush},
     layout::{FORMAT, Manifest, Place},
     log::{Segment, SegmentName},
@@ -87,62 +88,7 @@ pub struct Store {
     base: String,
 }
 
-/// Returns the environment variables as store settings. [`Store::open`] uses those that `object_store` knows,
-/// such as `AWS_ENDPOINT`, `AZURE_STORAGE_ACCOUNT_NAME` and `GOOGLE_APPLICATION_CREDENTIALS`.
-pub fn environment() -> Vec<(String, String)> {
-    let texts = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    };
-    std::env::vars_os().filter_map(texts).collect()
-}
-
 impl Store {
-    /// Opens a store without sending a request. Settings for other kinds of store are ignored.
-    ///
-    /// Besides the system's CAs, an object store trusts the PEM certificates in the setting `ca.crt`, and for S3
-    /// those in the file that `AWS_CA_BUNDLE` names. Opening an object store installs ring as the process-wide
-    /// rustls provider, unless the process already has one.
-    ///
-    /// # Errors
-    /// Returns an error if the URL or the settings are invalid.
-    pub fn open(url: &str, settings: &[(String, String)]) -> Result<Self, StoreError> {
-        let unusable = |why: String| StoreError::Settings { url: url.to_owned(), why };
-        let (scheme, rest) = match url.split_once("://") {
-            Some((scheme, rest)) => (scheme, rest),
-            None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
-            None => ("file", url),
-        };
-        if scheme == "file" {
-            return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string()));
-        }
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        if bucket.contains(':') {
-            // Leave the URL out of the error, because it may contain a password.
-            let why = "it must not contain credentials or an endpoint; pass them as settings, such as \
-                       AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT"
-                .into();
-            return Err(StoreError::Settings { url: "the URL".into(), why });
-        }
-        let cloud = Cloud::of(scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
-        let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
-        let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
-        Ok(Self { inner, prefix, base: format!("{scheme}://{bucket}/") })
-    }
-
-    /// Opens a local directory as a store. Keys are absolute paths, so that a backup's key can be parsed even
-    /// if the URL points inside the layout.
-    fn local(dir: &File) -> io::Result<Self> {
-        let absolute = std::path::absolute(dir)?;
-        // Keys cannot contain `..`, and the directory may not exist yet, so resolve its closest existing
-        // ancestor.
-        let resolved =
-            |known: &File| Some(known.canonicalize().ok()?.join(absolute.strip_prefix(known).ok()?));
-        let absolute = absolute.ancestors().find_map(resolved).unwrap_or(absolute.clone());
-        let prefix = Path::from_absolute_path(&absolute).map_err(io::Error::other)?;
-        let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
-        Ok(Self { inner, prefix, base: DISK.to_owned() })
-    }
-
     /// Returns the key prefix of new backups.
     pub fn prefix(&self) -> &str {
         self.prefix.as_ref()

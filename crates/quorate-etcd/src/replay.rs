@@ -1,0 +1,104 @@
+//! Reads leases, and replays recorded changes on another cluster.
+
+use std::{collections::HashSet, time::Duration};
+
+use etcd_client::{DeleteOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{Call, Change, Class, MemberClient, client::Result, connection::Connection};
+
+/// The interval for checking whether a member has applied a large revision.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+impl MemberClient {
+    /// Returns the granted TTL of a lease in seconds, or `None` if the lease has expired.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn lease_time(&self, id: i64) -> Result<Option<i64>> {
+        let answer =
+            self.grpc(Call::LeaseTime, async move |mut etcd| etcd.lease.time_to_live(id, None).await).await?;
+        Ok((answer.ttl() >= 0).then(|| answer.granted_ttl()))
+    }
+
+    /// Returns the IDs of all leases.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn lease_ids(&self) -> Result<Vec<i64>> {
+        let answer = self.grpc(Call::Leases, async move |mut etcd| etcd.lease.leases().await).await?;
+        Ok(answer.leases().iter().map(etcd_client::LeaseStatus::id).collect())
+    }
+
+    /// Grants a lease with this ID and a TTL of `time` seconds.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn grant(&self, id: i64, time: i64) -> Result<()> {
+        let options = LeaseGrantOptions::new().with_id(id);
+        self.change(Call::Replay, async move |mut etcd| etcd.lease.grant(time, Some(options)).await).await
+    }
+
+    /// Renews a lease during a replay.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn renew(&self, id: i64) -> Result<()> {
+        self.change(Call::Replay, async move |mut etcd| etcd.lease.keep_alive(id).await).await
+    }
+
+    /// Applies the changes of one revision in a transaction, and returns the resulting revision.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn replay(&self, revision: i64, changes: Vec<Change>) -> Result<i64> {
+        let deadline = Instant::now() + Call::Replay.deadline();
+        let all = transaction(changes);
+        // The response has about 12 bytes for each key, and one revision can delete millions of keys.
+        let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
+        match self.grpc(Call::Replay, call).await {
+            // etcd times out a request after seven seconds but continues to apply it.
+            Err(failure) if failure.class == Class::Ambiguous => {
+                timeout_at(deadline, self.reached(revision)).await.map_err(|_| failure)
+            }
+            answer => Ok(self.identity(Call::Replay, answer?.header())?.2),
+        }
+    }
+
+    /// Waits until the member has reached `revision`, and returns its current revision.
+    async fn reached(&self, revision: i64) -> i64 {
+        loop {
+            match self.report_of_ready().await {
+                Ok(report) if report.revision >= revision => return report.revision,
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+}
+
+/// Builds the transaction that reproduces one revision.
+///
+/// etcd rejects a transaction that puts and deletes the same key (`checkIntervals`), with two exceptions that
+/// clients can also use: the delete has an open-ended range, or it comes later and in a nested transaction.
+fn transaction(changes: Vec<Change>) -> Txn {
+    let (mut put_later, mut deleted_later) = (HashSet::new(), HashSet::new());
+    let (mut operations, mut nested) = (Vec::with_capacity(changes.len()), false);
+    for Change { key, value, lease } in changes.iter().rev() {
+        operations.push(match value {
+            Some(value) => {
+                put_later.insert(key);
+                nested |= deleted_later.contains(key);
+                TxnOp::put(key.clone(), value.clone(), Some(PutOptions::new().with_lease(*lease)))
+            }
+            None => {
+                deleted_later.insert(key);
+                TxnOp::delete(
+                    key.clone(),
+                    put_later.contains(key).then(|| DeleteOptions::new().with_from_key()),
+                )
+            }
+        });
+    }
+    let wrap = |operation| if nested { TxnOp::txn(Txn::new().and_then([operation])) } else { operation };
+    Txn::new().and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
+}
