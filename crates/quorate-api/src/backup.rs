@@ -190,6 +190,9 @@ pub struct DataRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct EtcdBackupStatus {
+    /// Generation of the resource that this status describes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
     /// Conditions of the backup. As in a Job, the types are Complete and Failed.
     pub conditions: Vec<Condition>,
     /// Location of the backup in the store.
