@@ -37,6 +37,18 @@ fn rendered_crds_round_trip() {
 }
 
 #[test]
+fn an_object_that_the_operator_has_not_seen_is_not_healthy() {
+    for definition in api::crds::definitions().unwrap() {
+        let kind = &definition.spec.names.kind;
+        let schema = serde_json::to_value(&definition.spec.versions[0].schema).unwrap();
+        let default = &schema["openAPIV3Schema"]["properties"]["status"]["default"];
+        // Only the operator creates EtcdMembers, so no tool waits for them.
+        let expected = (kind != "EtcdMember").then_some(-1);
+        assert_eq!(default["observedGeneration"].as_i64(), expected, "{kind}");
+    }
+}
+
+#[test]
 fn every_field_of_the_spec_is_described() {
     let mut bare = Vec::new();
     for definition in api::crds::definitions().unwrap() {

@@ -85,6 +85,10 @@ fn a_volume_size_that_was_not_applied_can_be_reverted() {
     let judge = |reason| definition.judge(&object("1Gi", reason), Some(&object("100Ti", reason)));
     assert!(judge("NotApplied").is_empty(), "{:?}", judge("NotApplied"));
     assert!(judge("Applied").concat().contains("a volume cannot shrink"));
+    let mut unobserved = object("1Gi", "");
+    unobserved["status"] = definition.schema["properties"]["status"]["default"].clone();
+    let said = definition.judge(&unobserved, Some(&object("100Ti", "")));
+    assert!(said.concat().contains("a volume cannot shrink"), "{said:?}");
 }
 
 #[test]

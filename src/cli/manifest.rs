@@ -35,6 +35,7 @@ pub(super) fn validate(file: &Path) -> Result<(), CommandError> {
 pub(super) fn read(file: &Path) -> Result<(String, Manifest), CommandError> {
     let text = text(file)?;
     let manifest = parse(&text, file)?;
+    manifest::warnings(&text, &manifest).iter().for_each(|warning| note(warning, file));
     Ok((text, manifest))
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use quorate::plan::version::Minor;
 
 use super::{STATUS_TIMEOUT, ends, lives, manifest_of, says, wait_for};
-use crate::common::{etcd::binary, up::Up};
+use crate::common::{etcd::binary, up::Up, users::user};
 
 const REST: &str = "storage: {volumeClaimTemplate: {spec: {resources: {requests: {storage: 2Gi}}}}}, bootstrap: {token: prod-1}, \
      tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
@@ -90,4 +90,21 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     let said = ends(&up.command(&["up", "-f", &file.display().to_string()]), 3);
     says(&said, &["belongs to cluster demo", "the manifest is for cluster other", "--dir"]);
     assert_eq!(lives(&up), was, "the members keep running without `up`");
+}
+
+#[test]
+fn a_misspelled_kind_deletes_no_user() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.apply("auth: {mode: Enabled}", &user("billing", "{prefix: '', may: Read}"));
+    up.run();
+    let key = up.dir().join("users/billing/tls.key");
+    up.wait("the user", STATUS_TIMEOUT, |status| status.is("AuthReady") && key.exists());
+    let generation = up.status().observed_generation;
+    let manifest = up.dir().join("cluster.yaml");
+    let text = fs::read_to_string(&manifest).unwrap();
+    for (typed, words) in [("Kind: EtcdUser", "found the key Kind"), ("kind: User", "unknown kind User")] {
+        quorate::files::write(&manifest, &text.replace("kind: EtcdUser", typed)).unwrap();
+        assert_eq!(wait_for(&up, "SpecApplied", "False", &[words]).observed_generation, generation);
+        assert!(key.exists());
+    }
 }

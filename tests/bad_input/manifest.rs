@@ -32,6 +32,14 @@ fn a_bad_manifest_is_rejected_with_field_position_and_fix() {
             "apiVersion: quorate.dev/v1\nkind: EtcdCluster\n".into(),
             &["quorate.dev/v1 is not", "apiVersion: quorate.dev/v1alpha1"],
         ),
+        (
+            spec("{size: 3}") + "---\napiVersion: quorate.dev/v1alpha1\nkind: EtcdUsr\n",
+            &["line 7, column 1", "unknown kind EtcdUsr", "EtcdUser"],
+        ),
+        (
+            spec("{size: 3, bootstrap: {from: {store: {url: /mnt/backups}, at: -1h}}}"),
+            &["spec.bootstrap.from.at", "is a relative time"],
+        ),
         (String::new(), &["the manifest is empty", "kind: EtcdCluster"]),
     ];
     let folder = tempfile::tempdir().unwrap();
@@ -108,6 +116,20 @@ fn a_flag_that_this_version_does_not_know_is_a_warning() {
     says(&warned, &["warning", "etcd 3.7 does not support", "use compact-hash-check-time"]);
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.6.16, {args}}}"))).unwrap();
     assert_eq!(ends(&run("validate", &file, folder.path()), 0), "");
+}
+
+#[test]
+fn an_empty_restore_point_is_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("restore.yaml");
+    let warned = |at: &str| {
+        let spec =
+            format!("\n  size: 3\n  bootstrap:\n    from:\n      store: {{url: 's3://a'}}\n      {at}");
+        fs::write(&file, manifest_of("demo", &spec)).unwrap();
+        ends(&run("validate", &file, folder.path()), 0)
+    };
+    says(&warned("at:"), &["warning: ", "line 9", "spec.bootstrap.from.at is empty", "the latest data"]);
+    assert_eq!([warned(""), warned("at: latest")], ["", ""]);
 }
 
 #[test]

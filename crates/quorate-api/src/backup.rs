@@ -48,8 +48,8 @@ pub struct EtcdBackupSpec {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub skip_verification: bool,
-    /// Retention period for the other backups of this cluster, in hours or days, such as 36h or 14d. Older
-    /// backups are deleted after this backup is verified. If unset, no backups are deleted.
+    /// Retention period for the other backups of this cluster, in hours, days or weeks, such as 36h, 14d or
+    /// 2w. Older backups are deleted after this backup is verified. If unset, no backups are deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::retention())]
@@ -67,8 +67,10 @@ pub struct EtcdBackupSpec {
 pub struct BackupPolicy {
     /// Backup store to write the backups to.
     pub store: BackupStore,
-    /// Schedule in cron format, in UTC: minute, hour, day of month, month and day of week. For example,
-    /// "0 3 * * *" runs daily at 03:00. A run is skipped if the previous backup has not finished.
+    /// Schedule in cron format (minute, hour, day of month, month and day of week), or one of @hourly, @daily,
+    /// @weekly, @monthly and @yearly. For example, "0 3 * * *" runs daily at 03:00 UTC, and
+    /// "CRON_TZ=Europe/Berlin 0 3 * * *" at 03:00 in that time zone. A run is skipped if the previous backup has
+    /// not finished.
     #[schemars(length(max = rules::SCHEDULE_LENGTH))]
     #[x_kube(validation = rules::schedule())]
     pub schedule: String,
@@ -77,8 +79,8 @@ pub struct BackupPolicy {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub continuous: bool,
-    /// Retention period in hours or days, such as 36h or 14d. The newest verified backup is always kept. If
-    /// unset, backups are kept indefinitely.
+    /// Retention period in hours, days or weeks, such as 36h, 14d or 2w. The newest verified backup is always
+    /// kept. If unset, backups are kept indefinitely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::retention())]
@@ -104,7 +106,8 @@ impl BackupPolicy {
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
     /// URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local
-    /// mode, file:///DIRECTORY selects a local directory. Exactly one of url and claimName must be set.
+    /// mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName
+    /// must be set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::URL_LENGTH))]
     #[x_kube(validation = rules::store_url())]
@@ -132,9 +135,13 @@ impl BackupStore {
     /// Returns the URL or path of the store, for a process that has the PVC mounted at `mount`.
     pub fn address(&self, mount: &str) -> String {
         let base = self.url.as_deref().unwrap_or(mount);
+        let base = match base.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
+            Some((scheme, rest)) => format!("{}://{rest}", scheme.to_ascii_lowercase()),
+            None => base.to_owned(),
+        };
         match &self.path {
             Some(path) => format!("{}/{}", base.trim_end_matches('/'), path.trim_matches('/')),
-            None => base.to_owned(),
+            None => base,
         }
     }
 }
@@ -151,17 +158,18 @@ pub struct BackupSource {
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::namespace_and_name())]
     pub cluster: Option<String>,
-    /// Point in time to restore: an RFC 3339 time such as 2026-12-19T10:04:59Z, or a revision as a quoted
-    /// string. Without a change log, the newest backup at or before that point is restored. Defaults to the
-    /// latest available data.
+    /// Point in time to restore: a time with a time zone, such as 2026-12-19T10:04:59Z, "2026-12-19 10:04 UTC"
+    /// or "2026-12-19 11:04 Europe/Berlin", a Unix time such as "@1798270395", or a revision as a quoted string.
+    /// Relative times are not allowed. Defaults to latest, the latest available data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::TIME_LENGTH))]
     #[x_kube(validation = rules::restore_point())]
     pub at: Option<String>,
-    /// Timeline to restore, as `quorate backup list` shows it. Required only if the store has several
-    /// timelines of the cluster and none of them succeeds all the others.
+    /// Timeline to restore, as `quorate backup list` shows it, in quotes. Required only if the store has
+    /// several timelines of the cluster and none of them succeeds all the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::TIME_LENGTH))]
+    #[x_kube(validation = rules::timeline())]
     pub timeline: Option<String>,
     /// Restores the nearest earlier point if the store cannot reach the requested one. Defaults to false,
     /// which refuses such a restore.
@@ -224,5 +232,19 @@ impl EtcdBackupStatus {
     /// Returns whether the backup has completed or failed.
     pub fn is_over(&self) -> bool {
         self.is("Complete") || self.is("Failed")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_scheme_of_an_address_is_lowercased() {
+        for (url, address) in
+            [("S3://Bucket/A", "s3://Bucket/A"), ("FILE:///My Disk", "file:///My Disk"), ("/A://b", "/A://b")]
+        {
+            assert_eq!(BackupStore { url: Some(url.into()), ..BackupStore::default() }.address(""), address);
+        }
     }
 }

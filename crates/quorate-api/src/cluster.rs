@@ -62,14 +62,27 @@ use super::{
     printcolumn(
         name = "Status",
         type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
-        description = "The reason of the Ready condition."
+        json_path = ".status.conditions[0].reason",
+        description = "The reason of the Ready condition, or Asleep."
     ),
     printcolumn(
         name = "DB",
         type_ = "string",
         json_path = ".status.db",
         description = "The size of the largest database among the members."
+    ),
+    printcolumn(
+        name = "Backup",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="BackedUp")].reason"#,
+        description = "The reason of the BackedUp condition."
+    ),
+    printcolumn(
+        name = "Last Backup",
+        type_ = "date",
+        json_path = ".status.backup.time",
+        priority = 1,
+        description = "The age of the newest verified backup."
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = rules::name_format(),

@@ -3,7 +3,7 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 use quorate_util::yaml;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{EtcdBackup, EtcdCluster, EtcdMember, EtcdUser};
 
@@ -50,6 +50,14 @@ fn installed(definition: CustomResourceDefinition) -> Result<CustomResourceDefin
         |error: serde_json::Error| yaml::Error { at: None, message: error.to_string(), missing: None };
     let mut value = serde_json::to_value(definition).map_err(to_yaml_error)?;
     join_lines(&mut value);
+    // kstatus, which Helm and Flux use, takes an object without a status as healthy. With this default, the
+    // object is in progress until the operator has written a status.
+    let status = value.pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/status");
+    if let Some(status) = status.filter(|status| status.pointer("/properties/observedGeneration").is_some())
+        && let Some(status) = status.as_object_mut()
+    {
+        status.insert("default".into(), json!({ "observedGeneration": -1 }));
+    }
     serde_json::from_value(value).map_err(to_yaml_error)
 }
 

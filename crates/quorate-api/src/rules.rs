@@ -32,7 +32,15 @@ pub(super) const URL_LENGTH: usize = 1024;
 /// The maximum length of a cron schedule, in characters.
 pub(super) const SCHEDULE_LENGTH: usize = 100;
 /// The maximum length of a restore point (a time or a revision), in characters.
-pub(super) const TIME_LENGTH: usize = 40;
+pub(super) const TIME_LENGTH: usize = 80;
+/// The abbreviations of schedules that a CronJob documents.
+pub(super) const SCHEDULE_MACROS: [&str; 7] =
+    ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
+pub(super) const SCHEDULE_FORMAT: &str = "use five fields (minute, hour, day of month, month and day of week), such as 0 3 * * *, or a macro such as \
+     @daily; a time zone goes first, as in CRON_TZ=Europe/Berlin 0 3 * * *";
+pub(super) const RETENTION_FORMAT: &str = "use a number of hours, days or weeks, such as 36h, 14d or 2w";
+pub(super) const TIMELINE_FORMAT: &str =
+    "use a timeline as `quorate backup list` shows it, such as cdf818194e3a8c32 or cdf818194e3a8c32-2";
 /// The values of `spec.imagePullPolicy`.
 pub(super) const PULL_POLICIES: [&str; 3] = ["Always", "IfNotPresent", "Never"];
 /// The values of `spec.deletionPolicy`.
@@ -221,7 +229,7 @@ pub(super) fn one_store() -> Rule {
 
 pub(super) fn store_url() -> Rule {
     rule(
-        "self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')",
+        "self.matches('^((?i:s3|gs|az)://[^/ ]+(/[^ ]*)?$|((?i:file)://)?/[^/])')",
         "not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
          file:///DIRECTORY",
     )
@@ -234,21 +242,28 @@ pub(super) fn namespace_and_name() -> Rule {
 /// Checks only the format of a schedule. Invalid values, such as hour 25, are reported later in the
 /// `SpecApplied` condition.
 pub(super) fn schedule() -> Rule {
-    rule(
-        "self.matches('^[0-9A-Za-z*,/?#-]+( +[0-9A-Za-z*,/?#-]+){4}$')",
-        "use five fields (minute, hour, day of month, month and day of week), such as 0 3 * * *",
-    )
+    let (zone, field) = ("(CRON_)?TZ=[0-9A-Za-z_/+-]+ +", "[0-9A-Za-z*,/?#-]+");
+    let macros = SCHEDULE_MACROS.join("|");
+    rule(format!("self.matches('^({zone})?({macros}|{field}( +{field}){{4}})$')"), SCHEDULE_FORMAT)
 }
 
 pub(super) fn retention() -> Rule {
-    rule("self.matches('^[1-9][0-9]{0,4}[hd]$')", "use a number of hours or days, such as 36h or 14d")
+    rule("self.matches('^[1-9][0-9]{0,4}[hdw]$')", RETENTION_FORMAT)
 }
 
+/// Checks only the format. The operator reports an impossible date or an unknown time zone.
 pub(super) fn restore_point() -> Rule {
+    let time = "[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?";
+    let zone = " ?([Zz]|[+-][0-9]{2}(:?[0-9]{2})?)| (?i:UTC|GMT)| [A-Za-z]+/[0-9A-Za-z_/+-]+";
     rule(
-        "self.matches('^([0-9]+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2}))$')",
-        "use a revision, or a time with a time zone such as 2026-12-19T10:04:59Z",
+        format!("self.matches('^(latest|[0-9]+|@[0-9]{{1,11}}|{time}({zone}))$')"),
+        "use a revision, or a date and a time with a time zone such as 2026-12-19T10:04:59Z or 2026-12-19 11:04 \
+         Europe/Berlin; relative times and zone abbreviations other than UTC are ambiguous",
     )
+}
+
+pub(super) fn timeline() -> Rule {
+    rule("self.matches('^(0|[1-9a-f][0-9a-f]{0,15})(-([2-9]|[1-9][0-9]{1,8}))?$')", TIMELINE_FORMAT)
 }
 
 pub(super) fn plaintext_needs_tls() -> Rule {
@@ -375,7 +390,8 @@ pub(super) fn claim_does_not_shrink() -> Rule {
     rule(
         format!(
             "!({} && {}) || !isQuantity({new}) || !isQuantity({old}) || quantity({new}).compareTo(quantity({old})) >= 0 || \
-             (has(self.status) && self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))",
+             (has(self.status) && has(self.status.conditions) && \
+             self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))",
             has_claim("self"),
             has_claim("oldSelf"),
         ),

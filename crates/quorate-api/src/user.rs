@@ -6,6 +6,7 @@ use quorate_plan::{
     status::Condition,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::{rules, scalars, user_rules};
 
@@ -91,7 +92,8 @@ pub struct Access {
 }
 
 /// The observed state of the user.
-#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[schemars(transform = add_observed_generation)]
 pub struct EtcdUserStatus {
     /// Expiry time of the user's certificate. The certificate is renewed after two thirds of its lifetime.
     #[serde(default)]
@@ -99,6 +101,25 @@ pub struct EtcdUserStatus {
     /// Conditions of the user. The only type is Ready.
     #[serde(default)]
     pub conditions: Vec<Condition>,
+}
+
+/// Repeats the generation of the Ready condition as `observedGeneration`, where kstatus looks for it.
+impl Serialize for EtcdUserStatus {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { expires, conditions } = self;
+        let generation = conditions.first().and_then(|ready| ready.observed_generation);
+        json!({ "observedGeneration": generation, "expires": expires, "conditions": conditions })
+            .serialize(serializer)
+    }
+}
+
+fn add_observed_generation(schema: &mut schemars::Schema) {
+    if let Some(Value::Object(properties)) = schema.get_mut("properties") {
+        let description = "Generation of the resource that this status describes.";
+        let property =
+            json!({ "description": description, "type": "integer", "format": "int64", "nullable": true });
+        properties.insert("observedGeneration".into(), property);
+    }
 }
 
 impl Access {

@@ -32,6 +32,7 @@ pub mod schedule;
 pub mod store;
 mod supervise;
 mod take;
+pub mod target;
 pub mod timeline;
 mod verify;
 

@@ -1,14 +1,20 @@
 //! Decides when a scheduled backup is due, and parses retention periods. Does no I/O.
 
 use cronexpr::{Crontab, FallbackTimezoneOption, ParseOptions, parse_crontab_with};
-use jiff::{SignedDuration, Timestamp};
+use jiff::{
+    SignedDuration, Timestamp,
+    civil::DateTime,
+    tz::{Offset, TimeZone},
+};
+use quorate_util::time;
 
-/// Returns the time before which backups expire, for a retention period such as `36h` or `14d`. Returns
-/// `None` if the period is invalid.
+/// Returns the time before which backups expire, for a retention period such as `36h`, `14d` or `2w`.
+/// Returns `None` if the period is invalid.
 pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
     let hours = match keep.split_at_checked(keep.len().checked_sub(1)?)? {
         (number, "h") => number.parse::<i64>().ok()?,
         (number, "d") => number.parse::<i64>().ok()?.checked_mul(24)?,
+        (number, "w") => number.parse::<i64>().ok()?.checked_mul(7 * 24)?,
         _ => return None,
     };
     now.checked_sub(SignedDuration::try_from_hours(hours)?).ok().filter(|_| hours > 0)
@@ -46,8 +52,11 @@ pub fn retry_delay(failures: u32) -> Option<SignedDuration> {
 }
 
 /// Returns the first scheduled time after `after`, or `None` if the schedule is invalid or never due.
+///
+/// Daylight saving time neither drops nor repeats a backup. A time that the clocks skip is moved later by the
+/// length of the gap. A time that occurs twice is due once, unless the schedule runs in every hour.
 pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
-    parse(schedule).ok()?.find_next(after).ok().map(|next| next.timestamp())
+    parse(schedule).ok()?.next(after)
 }
 
 /// Returns the `SpecApplied` message for a schedule that the API server accepts but that can never run, such
@@ -59,15 +68,60 @@ pub fn not_applied(schedule: &str) -> Option<String> {
     Some(format!("spec.backup.schedule is not applied: {why}"))
 }
 
-fn parse(text: &str) -> Result<Crontab, String> {
+struct Schedule {
+    /// Evaluated in UTC, which stands for the local clock. Given a time zone, cronexpr would drop skipped times.
+    crontab: Crontab,
+    zone: TimeZone,
+    every_hour: bool,
+}
+
+impl Schedule {
+    fn next(&self, after: Timestamp) -> Option<Timestamp> {
+        let first = self.next_local(self.zone.to_datetime(after));
+        // In a repeated hour, the first occurrence of a later local time can be in the past.
+        let once = std::iter::successors(first, |local| self.next_local(*local))
+            .map_while(|local| self.zone.to_timestamp(local).ok())
+            .find(|time| *time > after);
+        let is_due = |time: &Timestamp| {
+            let clock = Offset::UTC.to_timestamp(self.zone.to_datetime(*time));
+            self.every_hour && clock.is_ok_and(|clock| self.crontab.matches(clock).unwrap_or_default())
+        };
+        let repeated = self.zone.to_offset(after).to_timestamp(first?).ok().filter(is_due);
+        once.into_iter().chain(repeated).min()
+    }
+
+    fn next_local(&self, after: DateTime) -> Option<DateTime> {
+        Some(self.crontab.find_next(Offset::UTC.to_timestamp(after).ok()?).ok()?.datetime())
+    }
+}
+
+fn parse(text: &str) -> Result<Schedule, String> {
+    let prefixed = text.strip_prefix("CRON_TZ=").or_else(|| text.strip_prefix("TZ="));
+    let (zone, fields) = match prefixed.and_then(|rest| rest.split_once(' ')) {
+        Some((name, fields)) => {
+            let unknown = || format!("{text:?}: unknown time zone {name}; use a name such as Europe/Berlin");
+            (time::zone(name).ok_or_else(unknown)?, fields)
+        }
+        None => (TimeZone::UTC, text),
+    };
+    let fields = match fields.trim() {
+        "@yearly" | "@annually" => "0 0 1 1 *",
+        "@monthly" => "0 0 1 * *",
+        "@weekly" => "0 0 * * 0",
+        "@daily" | "@midnight" => "0 0 * * *",
+        "@hourly" => "0 * * * *",
+        fields => fields,
+    };
+    let fields = fields.replace('?', "*").to_ascii_uppercase();
     let mut options = ParseOptions::default();
-    // Selecting UTC by name would need a time zone database, which the images do not include.
     options.fallback_timezone_option = FallbackTimezoneOption::UTC;
     let describe = |error: cronexpr::Error| {
         let message = error.to_string();
         format!("{text:?}: {}", message.rsplit('^').next().unwrap_or_default().trim())
     };
-    parse_crontab_with(text, options).map_err(describe)
+    let crontab = parse_crontab_with(&fields, options).map_err(describe)?;
+    let every_hour = matches!(fields.split_whitespace().nth(1), Some("*" | "*/1" | "0-23"));
+    Ok(Schedule { crontab, zone, every_hour })
 }
 
 #[cfg(test)]
@@ -79,9 +133,52 @@ mod tests {
         let after: Timestamp = "2026-12-20T06:00:00Z".parse().unwrap();
         assert_eq!(next("0 3 * * MON", after).unwrap().to_string(), "2026-12-21T03:00:00Z");
         assert_eq!(not_applied("0 3 29 2 *"), None);
-        for wrong in ["0 25 * * *", "0 3 31 2 *"] {
+        for wrong in ["0 25 * * *", "0 3 31 2 *", "CRON_TZ=Europe/Berlim 0 3 * * *"] {
             let output = not_applied(wrong).unwrap();
             assert!(output.contains(wrong) && !output.contains('\n'), "{output}");
+        }
+    }
+
+    /// Returns the next three times of a schedule in 2026, in UTC.
+    fn upcoming(schedule: &str, after: &str) -> String {
+        let after: Timestamp = format!("2026-{after}Z").parse().unwrap();
+        let times = std::iter::successors(next(schedule, after), |last| next(schedule, *last));
+        times.take(3).map(|time| time.strftime("%m-%d %H:%M").to_string()).collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn macros_question_marks_and_time_zones_are_accepted() {
+        for (typed, plain) in [
+            ("@yearly", "0 0 1 1 *"),
+            ("@annually", "0 0 1 1 *"),
+            ("@monthly", "0 0 1 * *"),
+            ("@weekly", "0 0 * * SUN"),
+            ("@daily", "0 0 * * *"),
+            ("@midnight", "0 0 * * *"),
+            ("@hourly", "0 * * * *"),
+            ("0 3 * * ?", "0 3 * * *"),
+            ("0 3 ? * mon", "0 3 * * 1"),
+            ("CRON_TZ=Europe/Berlin 0 3 * * *", "0 2 * * *"),
+            ("TZ=Asia/Kolkata  @daily", "30 18 * * *"),
+            ("TZ=UTC 0 3 * * *", "0 3 * * *"),
+        ] {
+            assert_eq!(not_applied(typed), None);
+            assert_eq!(upcoming(typed, "12-20 06:00"), upcoming(plain, "12-20 06:00"), "{typed}");
+        }
+    }
+
+    #[test]
+    fn daylight_saving_time_neither_drops_nor_repeats_a_backup() {
+        // The clocks in Berlin change on March 29 and October 25, at 01:00 UTC.
+        for (fields, after, expected) in [
+            ("30 2 * * *", "03-28 00:00", "03-28 01:30, 03-29 01:30, 03-30 00:30"),
+            ("30 2 * * *", "10-24 00:00", "10-24 00:30, 10-25 00:30, 10-26 01:30"),
+            ("30 2 * * *", "10-25 01:10", "10-26 01:30, 10-27 01:30, 10-28 01:30"),
+            ("30 * * * *", "03-29 00:00", "03-29 00:30, 03-29 01:30, 03-29 02:30"),
+            ("30 * * * *", "10-25 00:00", "10-25 00:30, 10-25 01:30, 10-25 02:30"),
+            ("*/20 * * * *", "10-25 00:30", "10-25 00:40, 10-25 01:00, 10-25 01:20"),
+        ] {
+            assert_eq!(upcoming(&format!("CRON_TZ=Europe/Berlin {fields}"), after), expected, "{fields}");
         }
     }
 
@@ -97,12 +194,13 @@ mod tests {
     }
 
     #[test]
-    fn backups_are_kept_for_hours_or_days() {
+    fn backups_are_kept_for_hours_days_or_weeks() {
         let now: Timestamp = "2026-12-20T06:00:00Z".parse().unwrap();
         let kept = |text| oldest(text, now).map(|time| time.to_string());
         assert_eq!(kept("36h").as_deref(), Some("2026-12-18T18:00:00Z"));
         assert_eq!(kept("14d").as_deref(), Some("2026-12-06T06:00:00Z"));
-        for wrong in ["", "d", "0d", "-1d", "14", "14w", "99999d9", "9999999999999999h"] {
+        assert_eq!(kept("2w"), kept("14d"));
+        for wrong in ["", "d", "0d", "-1d", "14", "14y", "99999d9", "9999999999999999h"] {
             assert_eq!(kept(wrong), None, "{wrong}");
         }
     }

@@ -17,4 +17,5 @@
 pub mod files;
 pub mod programs;
 pub mod shutdown;
+pub mod time;
 pub mod yaml;

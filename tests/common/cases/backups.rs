@@ -19,7 +19,14 @@ pub fn backups(cases: &mut Vec<Case>) {
         ("{url: \"file://backups\"}", Refused(no_store)),
         ("{}", Refused("exactly one of url (an object store) and claimName")),
         ("{url: \"az://a\", claimName: b}", Refused("exactly one of url (an object store) and claimName")),
-        ("{url: /backups}", Refused(no_store)),
+        ("{url: /backups}", Accepted),
+        ("{url: \"/my backups/a://b\"}", Accepted),
+        ("{url: \"file:///my backups\"}", Accepted),
+        ("{url: \"S3://backups\"}", Accepted),
+        ("{url: /}", Refused(no_store)),
+        ("{url: backups}", Refused(no_store)),
+        ("{url: ~/backups}", Refused(no_store)),
+        ("{url: \"s3:/backups\"}", Refused(no_store)),
         ("{url: \"s3://\"}", Refused(no_store)),
         ("{url: \"s3:///backups\"}", Refused(no_store)),
         ("{url: \"s3://a b\"}", Refused(no_store)),
@@ -40,25 +47,76 @@ pub fn backups(cases: &mut Vec<Case>) {
     from("at: \"4711\"", Accepted);
     from("at: 2026-12-19T10:00:00Z", Accepted);
     from("at: 2026-12-19T10:00:00.5+01:00", Accepted);
-    for at in ["yesterday", "2026-12-19", "2026-12-19T10:00:00"] {
+    for at in [
+        "latest",
+        "@1798270395",
+        "2026-12-19 10:00Z",
+        "2026-12-19 10:00 UTC",
+        "2026-12-19 10:00:00 +0800",
+        "2026-12-19T10:00:00+0800",
+        "2026-12-19 10:00:00.5 America/Argentina/Buenos_Aires",
+    ] {
+        from(&format!("at: \"{at}\""), Accepted);
+    }
+    for at in [
+        "",
+        "yesterday",
+        "2026-12-19",
+        "2026-12-19T10:00:00",
+        "10:00",
+        "2026-12-19 10:00 CST",
+        "-1h",
+        "1h ago",
+    ] {
         from(&format!("at: \"{at}\""), Refused("with a time zone"));
     }
+    for timeline in ["cdf818194e3a8c32", "cdf8-2", "cdf8-10", "1234", "12e4"] {
+        from(&format!("timeline: \"{timeline}\""), Accepted);
+    }
+    for timeline in ["", "latest", "CDF8", "0cdf8", "cdf8-", "cdf8-1", "cdf8-02", "+1", "cdf818194e3a8c321"] {
+        from(&format!("timeline: \"{timeline}\""), Refused("as `quorate backup list` shows it"));
+    }
+    from("timeline: 1234", Malformed("write it in quotes"));
     let mut policy = |fields: &str, verdict| {
         create(&format!("backup: {{store: {{claimName: a}}, {fields}}}"), verdict);
     };
     policy("keep: 14d", Malformed("spec.backup.schedule: required field is missing"));
-    for schedule in ["* * * * *", "0 3 * * *", "*/15 0,12 1-7 JAN-jun MON", "0  3 L * 5#2"] {
+    for schedule in [
+        "* * * * *",
+        "0 3 * * *",
+        "*/15 0,12 1-7 JAN-jun MON",
+        "0  3 L * 5#2",
+        "0 3 ? * *",
+        "@daily",
+        "@annually",
+        "CRON_TZ=Europe/Berlin 0 3 * * *",
+        "TZ=Etc/GMT+8  @hourly",
+    ] {
         policy(&format!("schedule: \"{schedule}\""), Accepted);
     }
-    for schedule in
-        ["", "daily", "@daily", "0 3 * *", "0 3 * * * *", " 0 3 * * *", "0 3 * * * ", "0\\t3 * * *"]
-    {
+    for schedule in [
+        "",
+        "daily",
+        "@reboot",
+        "@every 1h",
+        "TZ=UTC",
+        "TZ= @daily",
+        "0 3 * * * UTC",
+        "0 3 * *",
+        "0 3 * * * *",
+        " 0 3 * * *",
+        "0 3 * * * ",
+        "0\\t3 * * *",
+    ] {
         policy(&format!("schedule: \"{schedule}\""), Refused("five fields"));
     }
-    for keep in ["1h", "36h", "14d", "99999d"] {
+    for keep in ["1h", "36h", "14d", "2w", "99999d"] {
         policy(&format!("schedule: \"0 3 * * *\", keep: {keep}"), Accepted);
     }
-    for keep in ["0d", "014d", "14", "d", "2w", "-1d", "1.5d", "100000d"] {
-        policy(&format!("schedule: \"0 3 * * *\", keep: \"{keep}\""), Refused("a number of hours or days"));
+    for keep in ["0d", "014d", "14", "d", "2y", "-1d", "1.5d", "100000d"] {
+        policy(
+            &format!("schedule: \"0 3 * * *\", keep: \"{keep}\""),
+            Refused("a number of hours, days or weeks"),
+        );
     }
 }

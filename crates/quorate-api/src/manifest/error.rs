@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_util::yaml::{self, Position, Shape};
 
 use super::{API_VERSION, KIND, node_at};
+use crate::{rules, user_rules};
 
 /// The reason why a text is not a valid cluster manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -106,6 +107,13 @@ pub(super) fn from_yaml(error: yaml::Error, document: &str) -> ManifestError {
         let object = error.at.map(|at| object_at(&nodes, at)).unwrap_or_default();
         field = if object.is_empty() { missing.to_owned() } else { format!("{object}.{missing}") };
         message = format!("required field is missing{}", hint(&field));
+    } else if message.starts_with("duplicate key") && ["apiVersion", "kind"].contains(&field.as_str()) {
+        message =
+            format!("duplicate key {field}; if another document begins here, put a line with --- before it");
+    } else if message.starts_with("expected a string: write it in quotes")
+        && let Some(Shape::Plain(text)) = node.map(|node| &node.shape)
+    {
+        message = not_a_string(&field, text).unwrap_or(message);
     } else if let Some(node) = node
         && let Some(rest) = message.strip_prefix("this is")
         && let Shape::Plain(text) | Shape::Text(text) = &node.shape
@@ -117,6 +125,27 @@ pub(super) fn from_yaml(error: yaml::Error, document: &str) -> ManifestError {
         at = Some(node.at);
     }
     ManifestError::Invalid { at, field, message }
+}
+
+/// Describes a number or a boolean in a string field, for the fields where advice to quote it is not enough.
+fn not_a_string(field: &str, text: &str) -> Option<String> {
+    let words: &[&str] = match field {
+        "spec.backup.keep" => return Some(format!("{text} has no unit: {}", rules::RETENTION_FORMAT)),
+        "spec.backup.schedule" => {
+            return Some(format!("{text} is not a schedule: {}", rules::SCHEDULE_FORMAT));
+        }
+        "spec.bootstrap.from.timeline" => {
+            return Some(format!("YAML reads this timeline as a number: write it in quotes, \"{text}\""));
+        }
+        "spec.auth.mode" => &user_rules::MODES,
+        "spec.tls.peer.mode" | "spec.tls.client.mode" => &rules::TLS_MODES,
+        "spec.deletionPolicy" => &rules::DELETION_POLICIES,
+        "spec.imagePullPolicy" => &rules::PULL_POLICIES,
+        "spec.storage.resizePolicy" => &rules::RESIZE_POLICIES,
+        _ if field.starts_with("spec.maintenance.") => &rules::MAINTENANCE_MODES,
+        _ => return None,
+    };
+    Some(format!("{text} is not a valid value: use {}", rules::or(words)))
 }
 
 /// Returns the path of the object that starts at `at`, or of the object that contains the key at `at`.

@@ -3,6 +3,7 @@
 mod edit;
 mod error;
 pub mod hosts;
+mod kinds;
 mod users;
 
 use serde::Deserialize;
@@ -28,11 +29,12 @@ pub struct Manifest {
     pub users: UserSpecs,
 }
 
-/// Reads the EtcdCluster and the EtcdUsers of a manifest. Documents of other kinds are ignored.
+/// Reads the EtcdCluster and the EtcdUsers of a manifest. Documents of other API groups are ignored.
 ///
 /// # Errors
 /// Returns an error if the text is not YAML, does not have exactly one EtcdCluster, has a value of the wrong
-/// type, has an unknown or duplicate field, or has an invalid EtcdUser. Positions are relative to `text`.
+/// type, has an unknown or duplicate field, has an invalid EtcdUser, or has a Quorate document of an unknown
+/// kind. Positions are relative to `text`.
 pub fn read(text: &str) -> Result<Manifest, ManifestError> {
     let (manifest, _) = read_document(text)?;
     Ok(manifest)
@@ -50,6 +52,21 @@ pub fn position(text: &str, field: &str) -> Option<yaml::Position> {
             || field.strip_prefix(&path).is_some_and(|rest| rest.starts_with(['.', '[']))
     };
     nodes.iter().filter(around).max_by_key(|node| node.path.len()).map(|node| node.at)
+}
+
+/// Returns a warning for each value of a valid manifest that was probably left empty by mistake.
+pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
+    const AT: &str = "spec.bootstrap.from.at";
+    let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
+    let document = from.filter(|from| from.at.is_none()).and_then(|_| cluster_document(text).ok());
+    let nodes = document.and_then(|document| yaml::outline(&document).ok()).unwrap_or_default();
+    let warning = |node: &Node| {
+        format!(
+            "{}: {AT} is empty, so the latest data is restored; set a time, a revision or latest",
+            node.key
+        )
+    };
+    nodes.iter().filter(|node| node.dotted() == AT).map(warning).collect()
 }
 
 /// Like [`read`], but also returns the EtcdCluster document.
@@ -72,6 +89,7 @@ fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
     let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
     let spec = whole.spec.ok_or(ManifestError::NoSpec)?;
     let users = users::read(text, &name)?;
+    kinds::check(text)?;
     Ok((Manifest { name, namespace: metadata.namespace, spec, users }, document))
 }
 

@@ -115,6 +115,30 @@ fn errors_name_the_field_and_its_position() {
             "line 5, column 1: size is not a field of an EtcdCluster: correct or remove it; valid fields are apiVersion, kind, metadata, spec",
         ),
         (other("a: 1\na: 2\n"), "duplicate key a"),
+        (
+            spec("{size: 3}") + SMALLEST,
+            "line 5, column 1: apiVersion: duplicate key apiVersion; if another document begins here, put a line with ---",
+        ),
+        (
+            spec("\n  backup:\n    schedule: */5 * * * *"),
+            "line 6, column 15: a value that begins with * must be in quotes",
+        ),
+        (spec("\n  backup:\n    schedule: * * * * *"), "a value that begins with * must be in quotes"),
+        (spec("\n  backup:\n    schedule: @daily"), "a value that begins with @ must be in quotes"),
+        (
+            spec("{size: 3, backup: {keep: 14}}"),
+            "spec.backup.keep: 14 has no unit: use a number of hours, days or weeks",
+        ),
+        (
+            spec("{size: 3, auth: {mode: true}}"),
+            "spec.auth.mode: true is not a valid value: use Enabled or Disabled",
+        ),
+        (
+            spec("{size: 3, maintenance: {defragment: off}}"),
+            "off is not a valid value: use Automatic or Never",
+        ),
+        (spec("{size: 3, bootstrap: {from: {timeline: 12e4}}}"), "as a number: write it in quotes, \"12e4\""),
+        (spec("{size: 3, bootstrap: {from: {timeline: 1234}}}"), "as a number: write it in quotes, \"1234\""),
     ];
     let wrong: Vec<_> = table
         .iter()
@@ -123,6 +147,30 @@ fn errors_name_the_field_and_its_position() {
         .map(|(text, expected, message)| format!("{text}\n  expected {expected}\n  found    {message}"))
         .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_quorate_document_needs_a_known_kind() {
+    let with = |header: &str| format!("{SMALLEST}spec: {{size: 3}}\n---\n{header}\nmetadata: {{name: a}}\n");
+    let ours = |kind: &str| with(&format!("apiVersion: {API_VERSION}\n{kind}"));
+    for (text, expected) in [
+        (ours("Kind: EtcdUser"), "line 7, column 1: kind: found the key Kind, which must be in lowercase"),
+        (
+            ours("kind: EtcdUsr"),
+            "line 7, column 1: kind: unknown kind EtcdUsr; use kind: EtcdCluster, EtcdUser",
+        ),
+        (ours("kind: User"), "unknown kind User"),
+        (ours("kind: Hosts"), "unknown kind Hosts"),
+        (ours("kind:"), "kind: required field is missing"),
+        (ours("knid: EtcdUser"), "line 6, column 1: kind: required field is missing"),
+        (with("ApiVersion: quorate.dev/v1alpha1\nKind: EtcdUser"), "found the key Kind"),
+        (with("kind: EtcdUsr"), "unknown kind EtcdUsr"),
+    ] {
+        assert!(refused(&text).contains(expected), "{text}{}", refused(&text));
+    }
+    for text in [ours("kind: EtcdBackup"), with("apiVersion: etcd.example.org/v1\nkind: EtcdRestore")] {
+        assert!(read(&text).is_ok(), "{text}");
+    }
 }
 
 #[test]

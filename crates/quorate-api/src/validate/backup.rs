@@ -1,6 +1,6 @@
 //! Validation of `spec.backup` and `spec.bootstrap.from`.
 
-use jiff::Timestamp;
+use quorate_util::time::RestorePoint;
 
 use super::{Problem, Problems};
 use crate::{BackupPolicy, BackupSource, BackupStore, rules};
@@ -9,33 +9,40 @@ const ROOT: &str = "spec.bootstrap.from";
 
 pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
     check_store("spec.backup", &policy.store, problems);
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "*,/?#-".contains(c);
     let schedule = &policy.schedule;
-    let fields: Vec<_> = schedule.split(' ').filter(|field| !field.is_empty()).collect();
-    let trimmed = !schedule.starts_with(' ') && !schedule.ends_with(' ');
-    if schedule.len() > rules::SCHEDULE_LENGTH
-        || fields.len() != 5
-        || !trimmed
-        || !fields.iter().all(|field| field.chars().all(allowed))
-    {
+    if !is_schedule(schedule) {
         problems.add(
             "spec.backup.schedule",
-            format!(
-                "{schedule:?} is not a cron schedule: use five fields (minute, hour, day of month, month and \
-                 day of week), such as 0 3 * * *"
-            ),
+            format!("{schedule:?} is not a cron schedule: {}", rules::SCHEDULE_FORMAT),
         );
     }
     if let Some(keep) = policy.keep.as_deref().filter(|keep| !is_retention(keep)) {
         problems.add(
             "spec.backup.keep",
-            format!("{keep:?} is not a retention period: use a number of hours or days, such as 36h or 14d"),
+            format!("{keep:?} is not a retention period: {}", rules::RETENTION_FORMAT),
         );
     }
 }
 
+fn is_schedule(text: &str) -> bool {
+    let is_word = |word: &str, punctuation: &str| {
+        !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+    };
+    let is_zone = |word: &&str| {
+        let name = word.strip_prefix("CRON_TZ=").or_else(|| word.strip_prefix("TZ="));
+        name.is_some_and(|name| is_word(name, "_/+-"))
+    };
+    let mut words = text.split(' ').filter(|word| !word.is_empty()).peekable();
+    words.next_if(is_zone);
+    let has_times = match words.collect::<Vec<_>>().as_slice() {
+        [name] => rules::SCHEDULE_MACROS.contains(name),
+        fields => fields.len() == 5 && fields.iter().all(|field| is_word(field, "*,/?#-")),
+    };
+    has_times && text.len() <= rules::SCHEDULE_LENGTH && text.trim_matches(' ') == text
+}
+
 fn is_retention(text: &str) -> bool {
-    let number = text.strip_suffix(['h', 'd']).unwrap_or_default();
+    let number = text.strip_suffix(['h', 'd', 'w']).unwrap_or_default();
     (1..=5).contains(&number.len()) && !number.starts_with('0') && number.chars().all(|c| c.is_ascii_digit())
 }
 
@@ -50,20 +57,36 @@ pub(super) fn check(source: &BackupSource, problems: &mut Problems) {
             ),
         );
     }
-    if let Some(at) = source.at.as_deref().filter(|at| !is_restore_point(at)) {
+    if let Some(at) = &source.at {
+        problems.take(&format!("{ROOT}.at"), check_restore_point(at));
+    }
+    if let Some(timeline) = source.timeline.as_deref().filter(|timeline| !is_timeline(timeline)) {
         problems.add(
-            format!("{ROOT}.at"),
-            format!(
-                "{at:?} is not a point in time: use a revision, or a time with a time zone such as \
-                 2026-12-19T10:04:59Z"
-            ),
+            format!("{ROOT}.timeline"),
+            format!("{timeline:?} is not a timeline: {}", rules::TIMELINE_FORMAT),
         );
     }
 }
 
-fn is_restore_point(at: &str) -> bool {
-    let revision = at.chars().all(|c| c.is_ascii_digit()) && at.parse::<i64>().is_ok();
-    at.len() <= rules::TIME_LENGTH && (revision || at.parse::<Timestamp>().is_ok())
+fn check_restore_point(at: &str) -> Result<(), String> {
+    match at.parse()? {
+        RestorePoint::Ago(_) => Err(format!(
+            "{at:?} is a relative time, which changes each time the manifest is read: use a revision, or a time \
+             with a time zone, such as 2026-12-19T10:04:59Z"
+        )),
+        _ if at.len() > rules::TIME_LENGTH => {
+            Err(format!("a point in time must be at most {} characters", rules::TIME_LENGTH))
+        }
+        RestorePoint::Latest | RestorePoint::Revision(_) | RestorePoint::Time(_) => Ok(()),
+    }
+}
+
+/// Returns whether `text` is a cluster ID as etcd prints it, with an optional number of at least 2.
+fn is_timeline(text: &str) -> bool {
+    let (id, number) = text.split_once('-').unwrap_or((text, "2"));
+    let is_number = |parsed: u32| (2..1_000_000_000).contains(&parsed) && parsed.to_string() == number;
+    u64::from_str_radix(id, 16).is_ok_and(|parsed| format!("{parsed:x}") == id)
+        && number.parse().is_ok_and(is_number)
 }
 
 /// Validates a backup source that is not part of a spec. Problems are reported under `spec.bootstrap.from`.
@@ -79,11 +102,17 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
             .add(format!("{root}.store"), "set exactly one of url (an object store) and claimName (a PVC)");
     }
     if let Some(url) = store.url.as_deref().filter(|url| !is_store(url)) {
+        let cause = match url.split_once("://") {
+            Some((scheme, _)) if scheme.eq_ignore_ascii_case("file") => "; a directory needs three slashes",
+            Some(_) if url.contains(' ') => "; remove the space",
+            None if !url.contains(':') => "; a directory must be an absolute path",
+            _ => "",
+        };
         problems.add(
             format!("{root}.store.url"),
             format!(
                 "{url:?} is not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
-                 az://CONTAINER/PREFIX or file:///DIRECTORY"
+                 az://CONTAINER/PREFIX or file:///DIRECTORY{cause}"
             ),
         );
     }
@@ -98,10 +127,13 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
 }
 
 fn is_store(url: &str) -> bool {
-    let rest = ["s3://", "gs://", "az://", "file:///"].iter().find_map(|scheme| url.strip_prefix(scheme));
-    url.len() <= rules::URL_LENGTH
-        && !url.contains(' ')
-        && rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
+    let (scheme, rest) = url.split_once("://").filter(|_| !url.starts_with('/')).unwrap_or(("file", url));
+    let name = match scheme.to_ascii_lowercase().as_str() {
+        "s3" | "gs" | "az" if !rest.contains(' ') => Some(rest),
+        "file" => rest.strip_prefix('/'),
+        _ => None,
+    };
+    url.len() <= rules::URL_LENGTH && name.is_some_and(|name| !name.is_empty() && !name.starts_with('/'))
 }
 
 fn is_cluster_reference(name: &str) -> bool {

@@ -44,6 +44,16 @@ pub(super) fn cause(text: &str) -> Option<Error> {
     })
 }
 
+/// Returns the cause of an error at `at` if the value there begins with a character that YAML reserves, as
+/// schedules and wildcard names do.
+pub(super) fn unquoted(text: &str, at: Position) -> Option<Error> {
+    let line = text.lines().nth(usize::try_from(at.line.checked_sub(1)?).ok()?)?;
+    let mut value = line.chars().skip(usize::try_from(at.column.checked_sub(1)?).ok()?);
+    let first = value.next().filter(|first| "*@".contains(*first))?;
+    let is_alias = first == '*' && value.next().is_some_and(|c| c.is_alphanumeric() || c == '_');
+    (!is_alias).then(|| error(at, &format!("a value that begins with {first} must be in quotes")))
+}
+
 fn error(at: Position, message: &str) -> Error {
     Error { at: Some(at), message: message.to_owned(), missing: None }
 }

@@ -59,8 +59,10 @@ impl std::error::Error for Error {}
 /// # Errors
 /// Returns an error if the text is not YAML, has a duplicate key or several documents, or does not match `T`.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
-    serde_saphyr::from_str_with_options(text, options())
-        .map_err(|error| lookalikes::cause(text).unwrap_or_else(|| Error::from_parse_error(&error)))
+    serde_saphyr::from_str_with_options(text, options()).map_err(|error| {
+        let error = Error::from_parse_error(&error);
+        lookalikes::cause(text).or_else(|| lookalikes::unquoted(text, error.at?)).unwrap_or(error)
+    })
 }
 
 /// Parses a single user-written document, and also returns the paths of the fields that `T` does not have.
