@@ -90,10 +90,47 @@ fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     let message = || up.status().condition("Degraded").unwrap().message.clone();
     up.wait("the largest prefixes", LIMIT, |_| message().contains("largest prefixes: \"/most/\" 1"));
     assert!(!message().contains("secret"), "{}", message());
+    let ready = up.status().condition("Ready").unwrap().clone();
+    assert_eq!((&*ready.status, &*ready.reason), ("False", "AlarmActive"));
     with_client(&up, async |mut client| {
         let deleted = client.delete("/most/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
         assert!(deleted.deleted() > 50);
         client.compact(deleted.header().unwrap().revision(), None).await.unwrap();
+    });
+    wait_for_writes(&up);
+}
+
+#[test]
+fn a_larger_quota_ends_the_alarm() {
+    let up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, etcd: {{{SMALL}}}"));
+    fill(&up, |n| n.to_string());
+    up.apply("etcd: {quotaBackendBytes: 67108864}", "");
+    wait_for_writes(&up);
+}
+
+crate::test_each_version!(a_stalled_snapshot_does_not_keep_the_database_full);
+
+fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
+    let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
+    let fields = format!("tls: {{client: {{mode: Disabled}}}}, etcd: {{{SMALL}, {retention}}}");
+    let up = start(minor, &format!("maintenance: {{makeSpace: Never}}, {fields}"));
+    fill(&up, |_| "same".into());
+    let sender = up.status().members.remove(0);
+    let endpoint = Endpoint { client_url: sender.client_url, peer_url: String::new(), metrics_url: None };
+    // The runtime runs only within `block_on`, so nothing reads the stream afterwards.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let _stalled = runtime.block_on(async {
+        let member = MemberClient::new(endpoint, Http::new(), None);
+        assert_eq!(member.sends_snapshot().await, Ok(false));
+        let snapshot = member.snapshot().await.unwrap();
+        assert_eq!(member.sends_snapshot().await, Ok(true));
+        snapshot
+    });
+    up.apply(&fields, "");
+    let waiting = format!("waiting for {} to finish sending a snapshot", sender.name);
+    up.wait("the other members to be defragmented", LIMIT, |status| {
+        status.ready_members == 3
+            && status.operation.as_ref().is_some_and(|one| one.reason.contains(&waiting))
     });
     wait_for_writes(&up);
 }

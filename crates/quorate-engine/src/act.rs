@@ -132,6 +132,11 @@ pub(super) async fn run_step<P: Platform>(
 /// Disarms the alarms of removed members. An alarm outlives its member and keeps blocking all writes.
 async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepError> {
     let Membership::Known(list) = &world.membership else { return Ok(()) };
+    // A restore that is switching discards the whole cluster, with its alarms and the member that would be asked.
+    let restored = world.successor.as_ref().and_then(|next| next.member.as_ref()?.report.as_ref());
+    if restored.is_some_and(|report| report.ready) {
+        return Ok(());
+    }
     let client = client_for(clients, world, None)?;
     match disarm(client, |member_id, _| {
         member_id != MemberId(0) && list.iter().all(|member| member.id != member_id)

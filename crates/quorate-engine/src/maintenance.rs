@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_etcd::{Call, Failure, MemberClient};
 use quorate_plan::{
     ClusterId, Incarnation, MemberName, World, comparison, elapsed,
-    maintenance::{Findings, Sample, Syncs},
+    maintenance::{Findings, Sample, Syncs, is_due},
 };
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, info, warn};
@@ -29,6 +29,8 @@ pub(super) struct Maintenance {
     scanned: Option<Instant>,
     sampled: Option<Instant>,
     syncs: BTreeMap<MemberName, Syncs>,
+    /// When each member that is due for a defragmentation was first seen sending a snapshot.
+    sending: BTreeMap<MemberName, Timestamp>,
 }
 
 impl Maintenance {
@@ -73,6 +75,22 @@ impl Maintenance {
         world.findings = self.findings.clone();
         if self.findings.defragmenting.is_none() {
             world.findings.defragmenting = Box::pin(inherited_defragmentation(world, clients)).await;
+        }
+        Box::pin(self.postpone_senders(world, clients)).await;
+    }
+
+    /// Postpones the defragmentation of the members that are sending a snapshot, for this reconcile pass.
+    async fn postpone_senders(&mut self, world: &mut World, clients: &Clients) {
+        let (before, now) = (std::mem::take(&mut self.sending), Timestamp::now());
+        for member in world.incarnations.iter().filter(|member| is_due(world, member, now)) {
+            let Some(client) = clients.get(&member.name) else { continue };
+            let since = before.get(&member.name).copied();
+            if client.sends_snapshot().await.unwrap_or(since.is_some()) {
+                self.sending.insert(member.name.clone(), since.unwrap_or(now));
+            }
+        }
+        for (name, since) in &self.sending {
+            world.findings.postpone(name.clone(), *since);
         }
     }
 

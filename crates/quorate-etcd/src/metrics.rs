@@ -2,7 +2,27 @@
 
 use std::borrow::Cow;
 
-use quorate_plan::{ClusterId, MemberId, Report};
+use quorate_plan::{ClusterId, MemberId, Report, Side};
+
+use super::{Call, Failure, MemberClient};
+
+impl MemberClient {
+    /// Returns whether the member is sending a snapshot to a client.
+    ///
+    /// # Errors
+    /// Fails if the metrics are unavailable.
+    pub async fn sends_snapshot(&self) -> Result<bool, Failure> {
+        let (call, endpoint) = (Call::Metrics, self.endpoint());
+        let base_url = endpoint.metrics_url.as_ref().unwrap_or(&endpoint.client_url);
+        let url = format!("{}/metrics", base_url.trim_end_matches('/'));
+        self.observed(call, async {
+            let result = self.inner.http.get_as(Side::Client, &url, call.deadline()).await;
+            let reply = result.map_err(|fault| Failure::of_http(call, &url, &fault))?;
+            Ok(Metrics::read(&reply.body).sends_snapshot())
+        })
+        .await
+    }
+}
 
 /// Metrics in the Prometheus text format, with one `name{label="value"} number` on each line.
 pub(super) struct Metrics<'a>(Cow<'a, str>);
@@ -25,6 +45,12 @@ impl<'a> Metrics<'a> {
             .filter(|(labels, _)| labels.contains(label))
             .filter_map(|(_, value)| value.parse::<f64>().ok())
             .sum()
+    }
+
+    /// Returns whether a Snapshot call has started and not ended.
+    fn sends_snapshot(&self) -> bool {
+        let calls = |name| self.sum(name, r#"grpc_method="Snapshot""#);
+        calls("grpc_server_started_total") > calls("grpc_server_handled_total")
     }
 
     /// Returns the value of the first label of an info metric.

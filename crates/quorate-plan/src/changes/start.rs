@@ -81,6 +81,7 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 /// never started.
 pub fn obstacle(member: &Incarnation) -> Option<String> {
     match &member.process {
+        Process::Blocked { why, .. } if is_progress(why) => Some(format!("{} is {why}", member.name)),
         Process::Blocked { why, .. } => Some(format!("{} cannot start: {why}", member.name)),
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
@@ -92,8 +93,16 @@ pub fn cause(member: &Incarnation) -> Option<String> {
         Process::Running { .. } | Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
         Process::Exited { failures, last_words, .. } => Some(exited(*failures, last_words)),
+        Process::Blocked { why, .. } if is_progress(why) => Some(format!("it is {why}")),
         Process::Blocked { why, .. } => Some(format!("it cannot start: {why}")),
     }
+}
+
+/// Returns whether the guard reports the progress of a restore, such as `fetching (40 %): s3://…`.
+fn is_progress(why: &str) -> bool {
+    let rest = why.trim_start_matches(|c: char| c.is_ascii_lowercase());
+    why.strip_suffix(rest).is_some_and(|word| word.ends_with("ing"))
+        && (rest.starts_with(": ") || rest.starts_with(" ("))
 }
 
 fn exited(failures: u32, log: &str) -> String {

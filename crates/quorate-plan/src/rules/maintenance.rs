@@ -6,23 +6,18 @@ use std::time::Duration;
 use crate::{
     changes::{
         departure::{self, Purpose},
+        recreate,
         roll::lagging,
     },
     decision::{Decision, Operation, OperationKind},
-    maintenance::quota,
+    maintenance::{free, is_fragmented, is_near_quota, may_make_space},
     step::Step,
     view::{Seat, View},
     world::{Incarnation, Report, waited},
 };
 
-/// The minimum database file size for defragmentation, in bytes. This is OpenShift's threshold.
-const MIN_FILE_SIZE: i64 = 100_000_000;
-/// The minimum percentage of free space for defragmentation. This is OpenShift's threshold.
-const MIN_FREE_PERCENT: i64 = 45;
-/// The minimum percentage of free space for another defragmentation while NOSPACE is raised.
-const MIN_FREE_PERCENT_WHEN_FULL: i64 = 5;
-/// The minimum interval between routine defragmentations of a member, and before retrying a failed one.
-const PAUSE: Duration = Duration::from_secs(600);
+/// How long a snapshot may delay the end of a NOSPACE alarm. A backup that is interrupted is tried again.
+const SNAPSHOT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Waits for a running defragmentation. A second request would make the member start over.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
@@ -59,33 +54,44 @@ pub fn make_space(view: &View<'_>) -> Option<Decision> {
         );
         return Some(act(Step::Compact { revision }, reason));
     }
-    next(view, |member, report| {
-        let may_help = match world.findings.defragmented.get(&member.name) {
-            // etcd counts pages as free only after a later write, and writes are blocked, so defragment
-            // regardless.
-            None => true,
-            Some((_, Some(_failure))) => is_past_cooldown(view, member),
-            Some((_, None)) => free(report) >= MIN_FREE_PERCENT_WHEN_FULL,
-        };
-        is_near_quota(member, report) && may_help
-    })
+    next(view, |member, report| may_make_space(world, member, report, view.now))
+        .or_else(|| end_snapshot(view))
+}
+
+/// Handles snapshots that are the only remaining reason why writes are rejected. etcd has no call to cancel a
+/// snapshot, so a member that does not finish in time is restarted.
+fn end_snapshot(view: &View<'_>) -> Option<Decision> {
+    let full = members(view).filter(|(_, member, report)| is_near_quota(member, report));
+    let postponed =
+        full.map(|(seat, member, _)| Some((seat, member, view.world.findings.postponed(&member.name)?)));
+    let (seat, member, since) =
+        postponed.collect::<Option<Vec<_>>>()?.into_iter().min_by_key(|(.., since)| *since)?;
+    // If no defragmentation has freed space yet, the interruption may achieve nothing.
+    let helps = members(view).any(|(_, other, report)| !is_near_quota(other, report));
+    if !helps || waited(since, view.now) < SNAPSHOT_GRACE_PERIOD || recreate::loses_data(member) {
+        let reason =
+            format!("waiting for {} to finish sending a snapshot before it is defragmented", member.name);
+        return Some(Decision::wait(Operation::on_cluster(OperationKind::MakeSpace), reason));
+    }
+    let why = format!(
+        "restarting {} to end a snapshot that keeps the NOSPACE alarm from being cleared",
+        member.name
+    );
+    Some(departure::decide(view, seat, Purpose::Change, &why))
 }
 
 /// Defragments the next member that has enough free space to reclaim.
 pub fn defragment(view: &View<'_>) -> Option<Decision> {
-    let allowed = view.world.desired.maintenance.defragment;
-    next(view, |member, report| {
-        allowed
-            && report.db_size >= MIN_FILE_SIZE
-            && free(report) >= MIN_FREE_PERCENT
-            && is_past_cooldown(view, member)
-    })
+    next(view, |member, report| is_fragmented(view.world, member, report, view.now))
 }
 
 fn next(view: &View<'_>, due: impl Fn(&Incarnation, &Report) -> bool) -> Option<Decision> {
     let leader = view.leader();
-    let (seat, member, report) =
-        members(view).filter(|(_, member, report)| due(member, report)).min_by_key(|(seat, member, _)| {
+    let (seat, member, report) = members(view)
+        .filter(|(_, member, report)| {
+            due(member, report) && view.world.findings.postponed(&member.name).is_none()
+        })
+        .min_by_key(|(seat, member, _)| {
             (!seat.is_drained(), leader == Some(seat.listed.id), member.created)
         })?;
     if let Some(reason) = lagging(view) {
@@ -102,18 +108,4 @@ fn next(view: &View<'_>, due: impl Fn(&Incarnation, &Report) -> bool) -> Option<
 
 fn members<'v>(view: &'v View<'v>) -> impl Iterator<Item = (&'v Seat<'v>, &'v Incarnation, &'v Report)> {
     view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?, seat.incarnation?.report.as_ref()?)))
-}
-
-/// Returns the percentage of the database file that is not in use.
-fn free(report: &Report) -> i64 {
-    ((report.db_size - report.db_size_in_use) * 100).checked_div(report.db_size).unwrap_or_default()
-}
-
-/// Returns whether the database file has reached 90% of the member's quota.
-fn is_near_quota(member: &Incarnation, report: &Report) -> bool {
-    quota(&member.options).is_some_and(|quota| report.db_size >= quota / 10 * 9)
-}
-
-fn is_past_cooldown(view: &View<'_>, member: &Incarnation) -> bool {
-    view.world.findings.defragmented.get(&member.name).is_none_or(|(at, _)| waited(*at, view.now) >= PAUSE)
 }

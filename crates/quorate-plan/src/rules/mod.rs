@@ -445,6 +445,7 @@ pub fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
 }
 
 fn paused(world: &World) -> Option<Decision> {
-    let reason = "the cluster is paused: no changes are made while spec.paused is true";
+    let reason =
+        "the cluster is paused: no changes are made while spec.paused is true; remove it to continue";
     world.desired.paused.then(|| Decision::wait(None, reason))
 }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{founding::found, start},
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
     restore::{self, Next},
     step::Step,
     view::View,
@@ -49,10 +49,20 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     }
 }
 
-/// Reports the progress of the restore if no other rule applies.
+/// Reports the progress of the restore if no other rule acts. `quorate restore` reads the guard's message from
+/// the reason, so another wait must not hide it.
 pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
-    let member = view.world.successor.as_ref()?.member.as_ref()?;
-    matches!(decision, Decision::Settled).then(|| waiting(view.world, member))
+    let restore = waiting(view.world, view.world.successor.as_ref()?.member.as_ref()?);
+    match decision {
+        Decision::Settled => Some(restore),
+        // The other operation stays, because it decides which members remain drained.
+        Decision::Wait { operation: other, reason, again } => Some(Decision::Wait {
+            operation: other.clone().or_else(|| Some(operation())),
+            reason: format!("{reason}; {}", restore.reason()),
+            again: RECHECK_INTERVAL.min(*again),
+        }),
+        Decision::Act { .. } => None,
+    }
 }
 
 fn waiting(world: &World, member: &Incarnation) -> Decision {

@@ -39,6 +39,7 @@ const NEW: Duration = Duration::from_secs(10);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
 
+/// Returns the conditions. `kubectl get` shows the reason of the first one, which is Ready if that is present.
 pub(super) fn all(
     view: &View<'_>,
     confirmed: bool,
@@ -55,8 +56,15 @@ pub(super) fn all(
                 "spec.asleep is true: all members are stopped and keep their data",
             )
         };
-        let asleep = [Ready, Available, Progressing, Degraded, QuorumLost, Asleep].map(fact);
-        return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
+        let asleep = [Available, Progressing, Degraded, QuorumLost, Asleep].map(fact);
+        // kstatus, which Helm and Flux use, waits for as long as a Ready condition is present and not True. So
+        // Ready is present only while there is something to wait for.
+        let not_applied = &view.world.desired.not_applied;
+        let ready = match not_applied.is_empty() {
+            true => view.world.successor.is_some().then(|| fact(Ready)),
+            false => Some(Fact::new(Ready, false, Reason::NotApplied, not_applied.join("; "))),
+        };
+        return ready.into_iter().chain(asleep).chain([certificates(view), paused(view)]).collect();
     }
     if view.world.is_abandoned() {
         let fact = |kind| {
@@ -125,6 +133,10 @@ fn ready(
     let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
     if available.status == Some(false) {
         return Fact::new(Ready, false, available.reason, available.message.clone());
+    }
+    if view.world.is_full() && degraded.reason != Reason::DataDiverged {
+        let message = "the NOSPACE alarm is raised, so etcd rejects writes; see the Degraded condition";
+        return Fact::new(Ready, false, Reason::AlarmActive, message);
     }
     if applied.status == Some(false) {
         return Fact::new(Ready, false, applied.reason, applied.message.clone());

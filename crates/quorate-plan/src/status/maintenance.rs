@@ -39,7 +39,9 @@ pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
     }
     for member in &world.incarnations {
         let name = &member.name;
-        if let Some((_, Some(why))) = findings.defragmented.get(name) {
+        if let Some((_, Some(why))) = findings.defragmented.get(name)
+            && findings.postponed(name).is_none()
+        {
             risks.push((Reason::DefragmentFailed, format!("failed to defragment {name}: {why}")));
         }
         if findings.slow_disks.contains(name) {

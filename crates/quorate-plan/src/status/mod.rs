@@ -4,6 +4,7 @@
 
 mod auth;
 pub mod backups;
+mod blind;
 mod conditions;
 mod fact;
 mod join;
@@ -15,7 +16,10 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::typed::{ConditionType, Reason, Role};
+pub use self::{
+    blind::blind,
+    typed::{ConditionType, Reason, Role},
+};
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Process, Report, Side, World,
     backups::VerifiedBackup,
@@ -50,7 +54,8 @@ pub struct ClusterStatus {
     pub version: Option<String>,
     /// The number of members.
     pub size: i64,
-    /// The number of ready members and the number of desired members, such as `3/3`.
+    /// The number of ready members and the number of desired members, such as `3/3`. It is `?/3` while the
+    /// cluster cannot be observed.
     pub ready: String,
     /// The number of ready members.
     pub ready_members: i64,
@@ -88,7 +93,7 @@ pub struct ClusterStatus {
     pub operation: Option<OperationStatus>,
     /// The conditions Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and
     /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep and Joined are present only when they
-    /// apply.
+    /// apply. Ready is absent while the cluster is asleep as its spec requests.
     pub conditions: Vec<Condition>,
     /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,
@@ -341,22 +346,6 @@ pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
     Some(voters)
 }
 
-/// Returns the status for a cluster that could not be observed: the previous status, with conditions that
-/// report the error `why`.
-pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> ClusterStatus {
-    let mut status = previous.cloned().unwrap_or_default();
-    status.operation = None;
-    let generation = status.observed_generation;
-    for fact in conditions::blind(why) {
-        let condition = fact.into_condition(generation, previous, now);
-        match status.conditions.iter_mut().find(|known| known.kind == condition.kind) {
-            Some(known) => *known = condition,
-            None => status.conditions.push(condition),
-        }
-    }
-    status
-}
-
 /// Formats a time with the one-second resolution of Kubernetes timestamps.
 pub(super) fn format_time(time: Timestamp) -> String {
     format!("{time:.0}")
@@ -478,30 +467,5 @@ mod tests {
         ] {
             assert_eq!(amount(bytes), text, "{bytes}");
         }
-    }
-
-    #[test]
-    fn a_failed_observation_keeps_the_previous_status_and_reports_the_error() {
-        let healthy = Condition {
-            kind: "Degraded".into(),
-            status: "False".into(),
-            reason: "AsExpected".into(),
-            message: String::new(),
-            last_transition_time: format_time(Timestamp::UNIX_EPOCH),
-            observed_generation: Some(3),
-        };
-        let last = ClusterStatus {
-            observed_generation: Some(3),
-            leader: Some("demo-x".into()),
-            conditions: vec![healthy],
-            ..ClusterStatus::default()
-        };
-        let now = blind(Some(&last), "record.yaml is damaged", Timestamp::from_second(9).unwrap());
-        assert_eq!(now.leader, last.leader);
-        let degraded = now.condition("Degraded").unwrap();
-        assert_eq!((&*degraded.status, &*degraded.reason), ("True", "NotObserved"));
-        assert_eq!(degraded.message, "cannot reconcile the cluster: record.yaml is damaged");
-        assert_eq!(degraded.last_transition_time, "1970-01-01T00:00:09Z");
-        assert!(!now.is("Ready"));
     }
 }

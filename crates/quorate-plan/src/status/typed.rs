@@ -74,6 +74,17 @@ impl ClusterStatus {
     pub fn reason(&self, kind: ConditionType) -> Option<Reason> {
         self.get(kind)?.reason()
     }
+
+    /// Returns whether the cluster is ready, or would be without a NOSPACE alarm that only an administrator can
+    /// clear. A command that waits for a change of the members need not wait for that.
+    pub fn members_are_ready(&self) -> bool {
+        let only_full = self.reason(ConditionType::Ready) == Some(Reason::AlarmActive)
+            && self.reason(ConditionType::Progressing) == Some(Reason::Settled)
+            && self.holds(ConditionType::Available)
+            && self.holds(ConditionType::SpecApplied)
+            && self.ready_members == self.size;
+        self.holds(ConditionType::Ready) || only_full
+    }
 }
 
 impl Condition {

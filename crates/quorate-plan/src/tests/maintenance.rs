@@ -54,6 +54,37 @@ fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
 }
 
 #[test]
+fn a_member_that_sends_a_snapshot_is_not_defragmented() {
+    let sends = |seconds| move |world: &mut World| world.findings.postpone(name(2), ago(seconds));
+    let shrunk = |one: &mut crate::Incarnation| one.report.as_mut().unwrap().db_size = MB;
+    let last = || full(2100).change(1, shrunk).change(3, shrunk);
+    check([
+        ("another goes first", sized(100, 55).with(sends(1)), "Drain 3"),
+        ("it was drained already", done(sized(100, 55).drained(2), &[1, 3]).with(sends(1)), "Undrain 2"),
+        ("a routine one can wait", done(sized(100, 55), &[1, 3]).with(sends(7200)), "settled"),
+        ("full, and another goes first", full(2100).with(sends(7200)), "Drain 3"),
+        ("full of live keys", done(full(2100), &[1, 3]).with(sends(7200)), "settled"),
+        ("it may finish soon", last().with(sends(1)), "wait"),
+        ("it alone blocks writes", last().with(sends(60)), "Drain 2"),
+        ("so it is restarted", last().drained(2).with(sends(60)), "Stop 2"),
+        ("unless that loses its data", last().change(2, |one| one.ephemeral = true).with(sends(60)), "wait"),
+    ]);
+    assert_eq!(sized(100, 55).with(sends(1)).status().condition("AtRisk"), None);
+}
+
+#[test]
+fn a_cluster_that_rejects_writes_is_not_ready() {
+    let stuck = done(full(2100), &[1, 2, 3]);
+    for world in [full(1900), full(2100), full(1900).with(never), stuck.clone()] {
+        let ready = world.condition("Ready");
+        assert_eq!((&*ready.status, &*ready.reason), ("False", "AlarmActive"));
+        assert!(world.status().is("Available"), "reads and deletes still work");
+    }
+    assert!(stuck.status().members_are_ready());
+    assert!(!stuck.change(3, unready).status().members_are_ready());
+}
+
+#[test]
 fn space_is_made_within_the_retention() {
     let later = |failure: Option<&'static str>| {
         move |world: &mut World| {
@@ -186,6 +217,10 @@ fn a_cluster_that_sleeps_is_not_repaired() {
     let stopped = asleep(3).dead(1).dead(2).dead(3).no_quorum();
     let status = stopped.status();
     assert!(status.is("Asleep") && !status.is("Degraded") && !status.is("QuorumLost"));
+    // kstatus would wait for a Ready condition, and kubectl shows the first reason.
+    assert_eq!((status.condition("Ready"), &*status.conditions[0].reason), (None, "Asleep"));
+    let refused = stopped.clone().with(|world| world.desired.not_applied = vec!["no".into()]);
+    assert_eq!(refused.condition("Ready").reason, "NotApplied");
     check([
         ("all go", asleep(5), "Stop 2, Stop 3, Stop 1"),
         ("half done", asleep(3).dead(2), "Stop 3, Stop 1"),

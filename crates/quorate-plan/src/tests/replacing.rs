@@ -120,3 +120,31 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
     ]);
     asked(cluster(3, 3), next(false)).waits_for("to load the restored data");
 }
+
+#[test]
+fn the_message_of_a_restoring_guard_is_reported_in_full() {
+    let failure = format!("cannot restore the backup: {}; retrying", "a long explanation ".repeat(40));
+    for (why, expected) in [
+        ("restoring: s3://a/b", "data: it is restoring: s3://a/b".to_owned()),
+        ("fetching (40 %): s3://a/b", "data: it is fetching (40 %): s3://a/b".to_owned()),
+        (&failure, format!("data: it cannot start: {failure}")),
+    ] {
+        let process = Process::Blocked { why: why.into(), at: ago(5) };
+        for world in [cluster(3, 3), cluster(3, 3).no_quorum(), cluster(3, 3).change(2, unready)] {
+            let member = next(false).map(|member| Incarnation { process: process.clone(), ..member });
+            let reason = asked(world, member).status().operation.unwrap().reason;
+            assert!(reason.ends_with(&expected), "{reason}");
+        }
+    }
+}
+
+#[test]
+fn a_deleted_claim_is_not_called_an_empty_directory() {
+    let deleted = |member: &mut Incarnation| {
+        wiped(member);
+        member.process = Process::Blocked { why: "its PVC no longer exists".into(), at: ago(5) };
+    };
+    let lost =
+        cluster(3, 3).no_quorum().change(1, deleted).change(2, deleted).condition("QuorumLost").message;
+    assert!(lost.contains("(its PVC no longer exists)") && !lost.contains("is empty"), "{lost}");
+}

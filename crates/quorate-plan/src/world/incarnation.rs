@@ -246,7 +246,14 @@ impl Incarnation {
             Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => true,
         };
         if started && !present && settled {
-            return Some("its data directory is empty although it was started before".into());
+            return Some(match &self.process {
+                // Without a volume, there is no directory that could be empty.
+                Process::Blocked { why, .. } if why.contains("its PVC") || why.starts_with("its volume") => {
+                    why.clone()
+                }
+                Process::Running { .. } => "its data directory or its volume was deleted".into(),
+                _ => "its data directory is empty although it was started before".into(),
+            });
         }
         evidence::of_corruption(self.keeps_ending()?)
     }

@@ -1,0 +1,63 @@
+//! The status of a cluster that could not be observed.
+
+use jiff::Timestamp;
+
+use super::{ClusterStatus, ConditionType, conditions};
+
+/// Returns the status for a cluster that could not be observed: the previous status, with conditions that
+/// report the error `why`. No member counts as ready, because none is known to be.
+pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> ClusterStatus {
+    let mut status = previous.cloned().unwrap_or_default();
+    status.operation = None;
+    status.ready = status.ready.split_once('/').map(|(_, wanted)| format!("?/{wanted}")).unwrap_or_default();
+    status.ready_members = 0;
+    for member in &mut status.members {
+        member.ready = false;
+        member.message = Some("its state is unknown, because the cluster cannot be observed".into());
+    }
+    let generation = status.observed_generation;
+    for fact in conditions::blind(why) {
+        let condition = fact.into_condition(generation, previous, now);
+        match status.conditions.iter_mut().find(|known| known.kind == condition.kind) {
+            Some(known) => *known = condition,
+            None => status.conditions.push(condition),
+        }
+    }
+    status.conditions.sort_by_key(|condition| condition.kind() != Some(ConditionType::Ready));
+    status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::{Condition, MemberStatus, format_time};
+
+    #[test]
+    fn a_failed_observation_keeps_the_previous_status_and_reports_the_error() {
+        let healthy = Condition {
+            kind: "Degraded".into(),
+            status: "False".into(),
+            reason: "AsExpected".into(),
+            message: String::new(),
+            last_transition_time: format_time(Timestamp::UNIX_EPOCH),
+            observed_generation: Some(3),
+        };
+        let last = ClusterStatus {
+            observed_generation: Some(3),
+            leader: Some("demo-x".into()),
+            ready: "1/3".into(),
+            ready_members: 1,
+            members: vec![MemberStatus { ready: true, ..MemberStatus::default() }],
+            conditions: vec![healthy],
+            ..ClusterStatus::default()
+        };
+        let now = blind(Some(&last), "record.yaml is damaged", Timestamp::from_second(9).unwrap());
+        assert_eq!(now.leader, last.leader);
+        let degraded = now.condition("Degraded").unwrap();
+        assert_eq!((&*degraded.status, &*degraded.reason), ("True", "NotObserved"));
+        assert_eq!(degraded.message, "cannot reconcile the cluster: record.yaml is damaged");
+        assert_eq!(degraded.last_transition_time, "1970-01-01T00:00:09Z");
+        assert_eq!((&*now.conditions[0].kind, now.is("Ready")), ("Ready", false));
+        assert_eq!((&*now.ready, now.ready_members, now.members[0].ready), ("?/3", 0, false));
+    }
+}
