@@ -10,7 +10,7 @@ Only the permissions that the operator uses. tests/e2e_rights compares them with
   verbs: [patch]
 - apiGroups: [quorate.dev]
   resources: [etcdbackups]
-  verbs: [list, watch, create, delete]
+  verbs: [list, watch, create, patch, delete]
 - apiGroups: [quorate.dev]
   resources: [etcdbackups/status]
   verbs: [patch]

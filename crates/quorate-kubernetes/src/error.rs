@@ -157,12 +157,13 @@ pub enum RenderError {
         /// The problem and its location in the template.
         why: String,
     },
-    /// The member's etcd version has no readiness endpoint, so its Pod would never become ready.
+    /// The member's Pod would never become ready: its etcd version has no readiness endpoint, or its restore
+    /// request is invalid.
     #[error("cannot create {object}: {why}")]
     NeverReady {
         /// The object being rendered.
         object: String,
-        /// Names the member's version and the lowest supported version.
+        /// The cause and its remedy.
         why: String,
     },
     /// A value cannot be serialized as JSON. This cannot happen to values read from an API server.

@@ -42,12 +42,27 @@ pub const JOIN_REQUEST: &str = "quorate.dev/join-request";
 pub const REPLACE_DATA: &str = "quorate.dev/replace-data";
 /// On an EtcdCluster: why the operator refused and removed the last [`REPLACE_DATA`] request.
 pub const REPLACE_DATA_REFUSED: &str = "quorate.dev/replace-data-refused";
+/// Annotation on an EtcdMember that restores in place: the ID of the etcd cluster whose data it replaces.
+pub const REPLACES: &str = "quorate.dev/replaces";
+/// Annotation on an EtcdCluster that was restored: the etcd cluster ID, a slash, and the message of the `Restored`
+/// condition. It is written together with [`FORMED`].
+pub const RESTORED: &str = "quorate.dev/restored";
+/// Annotation on an EtcdCluster: any change of its value requests a check of the backup store.
+pub const CHECK_BACKUPS: &str = "quorate.dev/check-backups";
+/// Annotation on an EtcdCluster with `spec.backup`: the operator's image, from which the Pods that the `quorate`
+/// command creates copy the binary.
+pub const OPERATOR_IMAGE: &str = "quorate.dev/operator-image";
+/// Annotation on a finished EtcdBackup: its name, a slash, and its status as JSON. Tools such as Velero restore an
+/// object without its status.
+pub const RESULT: &str = "quorate.dev/result";
+/// Annotation on a scheduled EtcdBackup that is a retry: the number of consecutive failures before it.
+pub const RETRY: &str = "quorate.dev/retry";
 /// Label on a PVC whose data was replaced: the name of the EtcdCluster. The PVC's member labels are removed.
 pub const FORMER_DATA_OF: &str = "quorate.dev/former-data-of";
 /// Annotation on an EtcdMember: its replacement was requested.
 pub const REPLACE: &str = "quorate.dev/replace-requested";
-/// Label on a backup Pod: the name of the EtcdCluster. The Pod has no member labels, because Services and
-/// PodDisruptionBudgets select Pods by them.
+/// Label on a Pod that takes, checks or lists backups: the name of the EtcdCluster. The Pod has no member labels,
+/// because Services and PodDisruptionBudgets select Pods by them.
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";
 /// Label on a change log recorder Pod: the name of the EtcdCluster.
 pub const RECORDS: &str = "quorate.dev/records";

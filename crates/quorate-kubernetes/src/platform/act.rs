@@ -13,6 +13,7 @@ use quorate_plan::{
     join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
+use tracing::warn;
 
 use super::{cluster::KubernetesPlatform, desired::desired, formed};
 use crate::{
@@ -31,7 +32,11 @@ impl Platform for KubernetesPlatform {
     type Error = KubernetesError;
 
     async fn ensure(&self) -> Result<Vec<String>, KubernetesError> {
-        if self.objects.cluster()?.spec.paused { Ok(Vec::new()) } else { self.ensure_objects().await }
+        if self.objects.cluster()?.spec.paused {
+            return Ok(Vec::new());
+        }
+        Box::pin(self.withdraw_refused_restore()).await?;
+        self.ensure_objects().await
     }
 
     async fn observe(&self) -> Result<Observed, KubernetesError> {
@@ -53,7 +58,10 @@ impl Platform for KubernetesPlatform {
         admission: Option<&Admission>,
     ) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        let member = render::member_spec(&cluster, name, serial, recipe, admission.cloned());
+        let mut member = render::member_spec(&cluster, name, serial, recipe, admission.cloned());
+        if let Some(id) = formed::formed(&cluster).filter(|_| member.spec.restores.is_some()) {
+            member.annotations_mut().insert(labels::REPLACES.to_owned(), id.to_string());
+        }
         Ok(self.objects.writer.make_member(&member).await?)
     }
 
@@ -221,6 +229,11 @@ impl Platform for KubernetesPlatform {
         let cluster = self.objects.cluster()?;
         let formed = formed::annotation(&self.objects.uid, cluster_id);
         let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
+        annotations.insert(super::velero::evidence::ORIGIN, Some(super::velero::evidence::origin(&cluster)));
+        // The first backup needs the lineage in this message, so the cluster ID is never recorded without it.
+        if let Some(message) = self.restored_message().await? {
+            annotations.insert(labels::RESTORED, Some(format!("{cluster_id}/{message}")));
+        }
         // The request to replace the data is fulfilled, so the same write removes it.
         if render::data_request(&cluster).is_some() {
             annotations.insert(labels::REPLACE_DATA, None);
@@ -230,11 +243,7 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
-        let annotations =
-            json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: refusal.to_string() });
-        let change = json!({ "metadata": { "annotations": annotations } });
-        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+        self.withdraw_request(&refusal.to_string()).await
     }
 
     async fn record_join(&self, join: &Join) -> Result<(), KubernetesError> {
@@ -290,6 +299,41 @@ impl Platform for KubernetesPlatform {
 }
 
 impl KubernetesPlatform {
+    /// Removes the request to replace the data, and records why.
+    async fn withdraw_request(&self, why: &str) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let annotations = json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: why });
+        let change = json!({ "metadata": { "annotations": annotations } });
+        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+    }
+
+    /// Withdraws a restore that was refused, so that it does not take effect when the store changes later. Its member
+    /// is discarded first. After a crash in between, a new member is refused again.
+    async fn withdraw_refused_restore(&self) -> Result<(), KubernetesError> {
+        let Some((name, why)) = self.refused.lock().take() else { return Ok(()) };
+        let cluster = self.objects.cluster()?;
+        // The request may have been replaced since the observation.
+        if !self.objects.member(&name).is_some_and(|member| render::succeeds(&member.object, &cluster)) {
+            return Ok(());
+        }
+        warn!(reason = why, "withdrawing a restore request");
+        self.discard(&name).await?;
+        self.withdraw_request(&why).await
+    }
+
+    /// Returns the guard's description of the restored data, if the only member was created for a restore.
+    async fn restored_message(&self) -> Result<Option<String>, KubernetesError> {
+        let members = self.objects.members();
+        let [member] = members.as_slice() else { return Ok(None) };
+        if member.object.spec.restores.is_none() {
+            return Ok(None);
+        }
+        let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
+        let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
+        let (guard, _) = self.shared.guards.ask(&pod).await.ok_or_else(stale)?;
+        Ok(guard.restored)
+    }
+
     async fn change_authorities(&self, side: Side, entries: Entries) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
         self.enqueue_members(self.shared.certificates(&cluster).change_authorities(side, entries).await)

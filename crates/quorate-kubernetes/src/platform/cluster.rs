@@ -79,6 +79,8 @@ pub struct KubernetesPlatform {
     pub(super) password: Mutex<Option<Option<Password>>>,
     pub(super) in_place: InPlaceUpdates,
     pub(super) requests: CertificateRequests,
+    /// The member whose restore was last observed to be refused, and the reason. The next pass withdraws the request.
+    pub(super) refused: Mutex<Option<(MemberName, String)>>,
 }
 
 impl KubernetesPlatform {
@@ -96,6 +98,7 @@ impl KubernetesPlatform {
             password: Mutex::default(),
             in_place: InPlaceUpdates::default(),
             requests: CertificateRequests::default(),
+            refused: Mutex::default(),
         }
     }
 

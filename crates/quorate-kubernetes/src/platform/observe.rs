@@ -5,8 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures::future::join_all;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
+use quorate_backup::pod::REFUSED;
 use quorate_engine::Observed;
-use quorate_plan::{Incarnation, MemberName, PeerDomain, Record, Scheme, Successor};
+use quorate_plan::{Incarnation, MemberName, PeerDomain, Process, Record, Scheme, Successor};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -68,6 +69,7 @@ impl KubernetesPlatform {
             observations.iter().filter_map(|member| Some((name(member), member.endpoint.clone()?))).collect();
         let snapshots = observations.iter().flat_map(|member| member.snapshots.clone()).collect();
         let restored = observations.iter().find_map(|member| member.restored.clone());
+        let restored = restored.or_else(|| recorded_restore(&cluster));
         let ready_by_kubelet = observations.iter().filter(|member| member.ready).map(name).collect();
         let first_starts = observations.iter().filter(|member| member.first_start).map(name).collect();
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
@@ -93,6 +95,16 @@ impl KubernetesPlatform {
             );
         }
         let successor = successor(&cluster, &members, &mut incarnations);
+        // Without previous members there is no cluster to go back to, so the request stays.
+        let refused = successor.as_ref().filter(|_| !incarnations.is_empty()).and_then(refusal);
+        if refused.is_some() && !cluster.spec.paused {
+            self.changed.notify_one();
+        }
+        *self.refused.lock() = refused;
+        let key = Key::new(&self.objects.namespace, &self.objects.name);
+        let backups = self.shared.backups.lock().get(&key).cloned();
+        // The backup controller learns of a new cluster ID only from the status.
+        let backups = backups.map(|backups| backups.checked(record.cluster_id, None));
         self.record_data_loss(&mut incarnations);
         incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
         Ok(Observed {
@@ -107,12 +119,7 @@ impl KubernetesPlatform {
             snapshots,
             orphaned_volumes: orphaned.into_iter().collect(),
             successor,
-            backups: self
-                .shared
-                .backups
-                .lock()
-                .get(&Key::new(&self.objects.namespace, &self.objects.name))
-                .cloned(),
+            backups,
             hosts: Vec::new(),
             restored,
             domain: Some(domain),
@@ -149,10 +156,42 @@ fn successor(
     Some(Successor { member, waits_for_volume })
 }
 
+/// Returns the successor's member and its message if its restore cannot succeed as requested.
+fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
+    let member = successor.member.as_ref()?;
+    let Process::Blocked { why, .. } = &member.process else { return None };
+    Some((member.name.clone(), why.get(why.find(REFUSED)?..)?.to_owned()))
+}
+
+/// Returns the description of the restore that the current etcd cluster came from.
+fn recorded_restore(cluster: &EtcdCluster) -> Option<String> {
+    let (id, message) = cluster.annotations().get(labels::RESTORED)?.split_once('/')?;
+    (id == formed(cluster)?.to_string()).then(|| message.to_owned())
+}
+
 /// Returns the highest member serial that has been assigned.
 fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], claims: &[Arc<ClaimView>]) -> u64 {
     let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse().ok());
     let of_members = members.iter().map(|member| member.object.spec.serial.cast_unsigned());
     let of_claims = claims.iter().filter_map(|claim| claim.serial);
     of_members.chain(of_claims).chain(written).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_recorded_restore_describes_only_its_own_cluster_id() {
+        let shown = |formed: &str| {
+            let annotations = json!({ labels::FORMED: formed, labels::RESTORED: "1a/restored: s3://a/b" });
+            let metadata = json!({ "name": "demo", "uid": "u", "annotations": annotations });
+            let cluster = json!({ "metadata": metadata, "spec": { "size": 3 } });
+            recorded_restore(&serde_json::from_value(cluster).unwrap())
+        };
+        assert_eq!(shown("u/1a").as_deref(), Some("restored: s3://a/b"));
+        assert_eq!((shown("u/2b"), shown("")), (None, None));
+    }
 }

@@ -1,12 +1,16 @@
-//! Renders backup Pods, the change log recorder's Pod and scheduled EtcdBackups.
+//! Renders scheduled EtcdBackups, and the Pods that take, record, check and list backups.
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, BackupStore, EtcdBackup, EtcdCluster, EtcdMember};
-use quorate_backup::pod;
+use quorate_backup::{pod, timeline::Lineage};
 use quorate_member::guard::protocol::{CLIENT_PORT, POD_FOLDER};
-use quorate_plan::{Scheme, transport::Listen};
+use quorate_plan::{
+    ClusterId, Scheme,
+    status::{ClusterStatus, ConditionType},
+    transport::Listen,
+};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -14,7 +18,7 @@ use super::{
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
-    restore::store_volumes,
+    restore::{store_volumes, unmounted},
     secret::client_urls,
     template,
 };
@@ -27,19 +31,45 @@ use crate::{
 const WORK: &str = "work";
 /// The default path of the etcd binary in its image.
 const ETCD: &str = "/usr/local/bin/etcd";
-/// The Pod spec fields that backup and recorder Pods inherit from the members' Pod template.
-const SHARED: [&str; 4] = ["imagePullSecrets", "nodeSelector", "securityContext", "tolerations"];
+/// The Pod spec fields that these Pods inherit from the members' Pod template. They also inherit the node affinity.
+const SHARED: [&str; 6] = [
+    "imagePullSecrets",
+    "nodeSelector",
+    "priorityClassName",
+    "securityContext",
+    "serviceAccountName",
+    "tolerations",
+];
+/// The disk space in MiB that a Pod needs besides the data: Quorate's binary, and the WAL of the test restore.
+const OVERHEAD_MIB: i64 = 256;
+/// The time after which Kubernetes ends a Pod that only reads the store, even if its creator is gone.
+const READ_DEADLINE_SECONDS: u32 = 600;
 
-/// Renders the Pod that takes a backup from one of `members`. Returns `None` if there are no members.
+/// Renders the Pod that takes a backup from one of `members`, whichever etcd cluster they belong to. Returns `None`
+/// if there are no members.
 ///
 /// # Errors
-/// Fails if `podTemplate` is not a valid Pod template.
+/// See [`backup_pod_with_status`].
 pub fn backup_pod(
     backup: &EtcdBackup,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Result<Pod, RenderError>> {
-    let spec = &backup.spec;
+    backup_pod_with_status(backup, None, members, around)
+}
+
+/// Renders the Pod that takes a backup of the etcd cluster that `status` describes. Returns `None` if there are no
+/// members.
+///
+/// # Errors
+/// Fails if `podTemplate` is not a valid Pod template, or if the store is a directory without a volume.
+pub fn backup_pod_with_status(
+    backup: &EtcdBackup,
+    status: Option<&ClusterStatus>,
+    members: &[&EtcdMember],
+    around: &Surroundings,
+) -> Option<Result<Pod, RenderError>> {
+    let (spec, template) = (&backup.spec, backup.spec.pod_template.as_ref());
     let peers = peer_domain(&spec.cluster, &around.namespace, &around.cluster_domain);
     let mut arguments = vec!["pod".to_owned()];
     arguments.extend(members.iter().filter_map(|member| {
@@ -56,29 +86,34 @@ pub fn backup_pod(
         },
         "spec": {"restartPolicy": "Never"},
     });
-    let common = base_pod(arguments, &spec.store, members, around)?;
-    Some(merged(common, spec.pod_template.as_ref(), &own, format!("Pod {}", backup.name_any())))
+    let mut pod = writing_pod(arguments, &spec.store, status, members, around)?;
+    prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
+    request_scratch_space(&mut pod, status.filter(|_| !spec.skip_verification), template);
+    Some(merged(pod, &spec.store, template, &own, format!("Pod {}", backup.name_any())))
 }
 
 /// Renders the Pod that records a cluster's change log between backups. Returns `None` if there are no
 /// members. The recorder connects through the client Service, so it does not depend on any single member.
 ///
 /// # Errors
-/// Fails if `podTemplate` is not a valid Pod template.
+/// See [`backup_pod_with_status`].
 pub fn recorder(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Result<Pod, RenderError>> {
-    let name = cluster.name_any();
+    let (name, status, template) =
+        (cluster.name_any(), cluster.status.as_ref(), policy.pod_template.as_ref());
     let plain = members.iter().all(|member| member.spec.transport.client.listen.has(Scheme::Http));
     let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
     let service =
         format!("{}.{}.svc.{}", labels::client_service(&name), around.namespace, around.cluster_domain);
     let arguments = vec!["record".to_owned(), format!("--member={scheme}://{service}:{CLIENT_PORT}")];
-    let common = base_pod(arguments, &policy.store, members, around)?;
-    let made_from = meta::fingerprint(&(&common, &policy.pod_template));
+    let mut pod = writing_pod(arguments, &policy.store, status, members, around)?;
+    let made_from = meta::fingerprint(&(&pod, template));
+    // Not part of the fingerprint, so that a growing database does not restart the recorder.
+    request_scratch_space(&mut pod, status, template);
     let own = json!({
         "metadata": {
             // With a generated name, a replacement need not wait for a Pod on a lost node to disappear.
@@ -90,11 +125,78 @@ pub fn recorder(
         },
         "spec": {"restartPolicy": "Always"},
     });
-    Some(merged(common, policy.pod_template.as_ref(), &own, format!("the recorder of {name}")))
+    Some(merged(pod, &policy.store, template, &own, format!("the recorder of {name}")))
+}
+
+/// The work of a Pod that only reads a backup store.
+#[derive(Debug, Clone, Copy)]
+pub enum StoreTask<'t> {
+    /// Writes a [`StoreCheck`](quorate_plan::backups::StoreCheck) to the termination message.
+    Check {
+        /// The ID of the etcd cluster.
+        cluster_id: ClusterId,
+        /// The location of the newest backup that the store should have.
+        expected: Option<&'t str>,
+    },
+    /// Prints the backups and timelines.
+    List {
+        /// The cluster to list, as `NAMESPACE/NAME`. Defaults to the cluster of the members.
+        of: Option<&'t str>,
+    },
+}
+
+/// Renders a Pod that reads a backup store. It takes its image and its placement from `members`, which need not
+/// run. Returns `None` if there are no members.
+///
+/// # Errors
+/// See [`backup_pod_with_status`].
+pub fn store_pod(
+    task: StoreTask<'_>,
+    store: &BackupStore,
+    template: Option<&Value>,
+    members: &[&EtcdMember],
+    around: &Surroundings,
+) -> Option<Result<Pod, RenderError>> {
+    let member = newest(members)?;
+    let (cluster, address) = (&member.spec.cluster, store.address(pod::VOLUME));
+    let own_name = format!("{}/{cluster}", around.namespace);
+    let (verb, flags) = match task {
+        StoreTask::Check { cluster_id, expected } => {
+            let mut flags = vec![
+                format!("--of={own_name}"),
+                format!("--to={address}"),
+                format!("--cluster-id={cluster_id}"),
+            ];
+            flags.extend(expected.map(|place| format!("--expected={place}")));
+            ("check", flags)
+        }
+        StoreTask::List { of } => {
+            ("list", vec![format!("--from={address}"), format!("--of={}", of.unwrap_or(&own_name))])
+        }
+    };
+    let arguments = [verb.to_owned()].into_iter().chain(flags).collect();
+    let mut pod = base_pod(arguments, store_volumes(store, true), member, around);
+    prefer_recorder_node(&mut pod, store, cluster);
+    let owner = meta::waits::<EtcdCluster>(cluster.clone(), member.spec.cluster_uid.clone());
+    let own = json!({
+        "metadata": {
+            "generateName": format!("{cluster}-{verb}-"),
+            "labels": {labels::BACKUP_OF: cluster},
+            "ownerReferences": [OwnerReference { block_owner_deletion: Some(false), ..owner }],
+        },
+        "spec": {"restartPolicy": "Never", "activeDeadlineSeconds": READ_DEADLINE_SECONDS},
+    });
+    Some(merged(pod, store, template, &own, format!("the {verb} Pod of {cluster}")))
 }
 
 /// Merges the user's template into `pod`, followed by `own`, the fields that a template cannot override.
-fn merged(mut pod: Value, wanted: Option<&Value>, own: &Value, object: String) -> Result<Pod, RenderError> {
+fn merged(
+    mut pod: Value,
+    store: &BackupStore,
+    wanted: Option<&Value>,
+    own: &Value,
+    object: String,
+) -> Result<Pod, RenderError> {
     let unfit = |why| RenderError::Template { template: Template::Backup, object: object.clone(), why };
     if let Some(wanted) = wanted {
         template::check(wanted).map_err(unfit)?;
@@ -107,57 +209,77 @@ fn merged(mut pod: Value, wanted: Option<&Value>, own: &Value, object: String) -
             json!({"labels": part("/metadata/labels"), "annotations": part("/metadata/annotations")});
         merge::merge(&mut pod, &json!({"metadata": metadata, "spec": part("/spec")}));
     }
+    if let Some(why) = unmounted(store, wanted, labels::BACKUP_CONTAINER) {
+        return Err(unfit(why));
+    }
     merge::merge(&mut pod, own);
     serde_json::from_value(pod).map_err(|error| unfit(error.to_string()))
 }
 
-/// Renders a Pod that runs `quorate backup` in the etcd image, which has the binaries that verify a backup.
-fn base_pod(
-    arguments: Vec<String>,
+/// Returns the member with the newest etcd, which during an upgrade can read the data of both versions.
+fn newest<'m>(members: &[&'m EtcdMember]) -> Option<&'m EtcdMember> {
+    members.iter().copied().max_by_key(|member| (member.spec.version, member.spec.serial))
+}
+
+/// Renders a Pod that connects to the members and writes to the store.
+fn writing_pod(
+    mut arguments: Vec<String>,
     store: &BackupStore,
+    status: Option<&ClusterStatus>,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Value> {
-    // During an upgrade, the newer etcd can read the data of both versions.
-    let member = members.iter().max_by_key(|member| (member.spec.version, member.spec.serial))?;
-    let (namespace, cluster) = (&around.namespace, &member.spec.cluster);
-    let command =
-        [format!("{POD_FOLDER}/quorate"), "backup".to_owned()].into_iter().chain(arguments).chain([
-            format!("--of={namespace}/{cluster}"),
-            format!("--to={}", store.address(pod::VOLUME)),
-            format!("--etcd={}", program(member).unwrap_or(ETCD)),
-        ]);
-    let command: Vec<_> = command.map(|word| literal(&word)).collect();
-    let mut volumes = vec![binary_volume(), json!({"name": WORK, "emptyDir": {}})];
-    let mut mounts = vec![
-        json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER}),
-        json!({"name": WORK, "mountPath": pod::WORK}),
-    ];
-    let under_tls = members.iter().any(|member| member.spec.transport.client.listen != Listen::Plain);
-    let more = under_tls
-        .then(|| client_certificates(cluster))
-        .into_iter()
-        .chain([login(cluster)])
-        .chain(store_volumes(store, false));
-    for (volume, mount) in more {
-        volumes.push(volume);
-        mounts.push(mount);
+    let member = newest(members)?;
+    let cluster = &member.spec.cluster;
+    arguments.extend([
+        format!("--of={}/{cluster}", around.namespace),
+        format!("--to={}", store.address(pod::VOLUME)),
+        format!("--etcd={}", program(member).unwrap_or(ETCD)),
+    ]);
+    if let Some(status) = status {
+        arguments.extend(status.cluster_id.as_ref().map(|id| format!("--cluster-id={id}")));
+        let restored = status.get(ConditionType::Restored);
+        arguments.extend(restored.into_iter().flat_map(|restored| Lineage::of(&restored.message).flags()));
     }
+    let under_tls = members.iter().any(|member| member.spec.transport.client.listen != Listen::Plain);
+    let mut volumes: Vec<_> = under_tls.then(|| client_certificates(cluster)).into_iter().collect();
+    volumes.push(login(cluster));
+    volumes.extend(store_volumes(store, false));
+    Some(base_pod(arguments, volumes, member, around))
+}
+
+/// Renders a Pod that runs `quorate backup` in the etcd image, which has the binaries that verify a backup. `more`
+/// holds further volumes with their mounts.
+fn base_pod(
+    arguments: Vec<String>,
+    more: Vec<(Value, Value)>,
+    member: &EtcdMember,
+    around: &Surroundings,
+) -> Value {
+    let command = [format!("{POD_FOLDER}/quorate"), "backup".to_owned()].into_iter().chain(arguments);
+    let command: Vec<_> = command.map(|word| literal(&word)).collect();
+    let always = [
+        (binary_volume(), json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER})),
+        (json!({"name": WORK, "emptyDir": {}}), json!({"name": WORK, "mountPath": pod::WORK})),
+    ];
+    let (volumes, mounts): (Vec<_>, Vec<_>) = always.into_iter().chain(more).unzip();
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
-            "namespace": namespace,
+            "namespace": around.namespace,
             "labels": {
                 labels::APP_NAME: "etcd-backup",
-                labels::APP_INSTANCE: cluster,
-                labels::APP_MANAGED_BY: "quorate",
+                labels::APP_INSTANCE: member.spec.cluster,
+                labels::APP_MANAGED_BY: labels::MANAGER,
             },
         },
         "spec": {
             "nodeSelector": {"kubernetes.io/os": "linux"},
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
+            // The recorder needs this time to write its buffer.
+            "terminationGracePeriodSeconds": 30,
             "securityContext": pod_security_context(),
             "initContainers": [guard(member, around)],
             "containers": [{
@@ -174,14 +296,50 @@ fn base_pod(
         },
     });
     merge::merge(&mut pod, &json!({"spec": shared(member.spec.pod_template.as_ref())}));
-    Some(pod)
+    pod
 }
 
-/// Returns the [`SHARED`] fields of the members' Pod template.
+/// Returns the inherited fields of the members' Pod template. Pod affinities are left out, because a rule that
+/// keeps the members apart could leave no node for another Pod.
 fn shared(template: Option<&Value>) -> Map<String, Value> {
     let spec = template.and_then(|template| template.get("spec"));
     let part = |name: &&str| Some(((*name).to_owned(), spec?.get(*name)?.clone()));
-    SHARED.iter().filter_map(part).collect()
+    let nodes = spec.and_then(|spec| spec.pointer("/affinity/nodeAffinity"));
+    let affinity = nodes.map(|nodes| ("affinity".to_owned(), json!({"nodeAffinity": nodes})));
+    SHARED.iter().filter_map(part).chain(affinity).collect()
+}
+
+/// Prefers the recorder's node if the store is a PVC, which only one node may be able to mount.
+fn prefer_recorder_node(pod: &mut Value, store: &BackupStore, cluster: &str) {
+    if store.claim_name.is_some() {
+        let term = json!({
+            "labelSelector": {"matchLabels": {labels::RECORDS: cluster}},
+            "topologyKey": "kubernetes.io/hostname",
+        });
+        let preferred = json!({
+            "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}],
+        });
+        merge::merge(pod, &json!({"spec": {"affinity": {"podAffinity": preferred}}}));
+    }
+}
+
+/// Requests the disk space for a verification, which is twice the database, unless the template provides for it.
+///
+/// A small database gets no request. It fits into the defaults of platforms that limit the space, and some nodes
+/// offer no `ephemeral-storage` at all.
+fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, template: Option<&Value>) {
+    let container = template::container(template, "containers", labels::BACKUP_CONTAINER);
+    let sets = |kind: &str| {
+        container.is_some_and(|one| one.pointer(&format!("/resources/{kind}/ephemeral-storage")).is_some())
+    };
+    if sets("requests") || sets("limits") || template::container(template, "volumes", WORK).is_some() {
+        return;
+    }
+    let largest = status.and_then(|status| status.members.iter().filter_map(|member| member.db_size).max());
+    let Some(mib) = largest.map(|bytes| bytes >> 20).filter(|mib| *mib >= OVERHEAD_MIB) else { return };
+    let resources = json!({"requests": {"ephemeral-storage": format!("{}Mi", 2 * mib + OVERHEAD_MIB)}});
+    let container = json!({"name": labels::BACKUP_CONTAINER, "resources": resources});
+    merge::merge(pod, &json!({"spec": {"containers": [container]}}));
 }
 
 /// Returns the volume and the mount for the client certificate.
@@ -211,5 +369,6 @@ pub fn scheduled_backup(cluster: &EtcdCluster, policy: &BackupPolicy, due: Times
     let mut backup = EtcdBackup::new(&format!("{name}-{}", due.strftime("%Y%m%d-%H%M")), spec);
     backup.metadata = meta::of_cluster(backup.name_any(), cluster);
     backup.labels_mut().insert(labels::SCHEDULED.to_owned(), "true".to_owned());
+    meta::mark(&mut backup.metadata, meta::fingerprint(&backup.spec));
     backup
 }

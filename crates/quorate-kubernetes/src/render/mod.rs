@@ -21,7 +21,7 @@ mod secret;
 mod service;
 mod template;
 
-pub use backup::{backup_pod, recorder, scheduled_backup};
+pub use backup::{StoreTask, backup_pod, backup_pod_with_status, recorder, scheduled_backup, store_pod};
 pub use budget::budget;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, names_of_all};
 pub use claim::{claim, claim_metadata, claims_go_with, transport_annotation};
@@ -54,8 +54,8 @@ pub struct Surroundings {
     pub member_image: String,
 }
 
-/// Returns a message for each part of a spec that is not applied: invalid templates, reserved fields and an
-/// unusable backup schedule. Everything else is applied, except for what [`quorate_member::unfit`] reports.
+/// Returns a message for each part of a spec that is not applied: invalid templates, reserved fields, and an
+/// unusable backup schedule or store. Everything else is applied, except for what [`quorate_member::unfit`] reports.
 pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let client = spec.services.as_ref().and_then(|services| services.client.as_ref());
     let message = |template: Template, why: String| format!("{template} is not applied: {why}");
@@ -74,7 +74,11 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     });
     let schedule =
         spec.backup.as_ref().and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
-    pods.chain(services).chain(variables).chain(schedule).collect()
+    let store = spec.backup.as_ref().and_then(|policy| {
+        restore::unmounted(&policy.store, policy.pod_template.as_ref(), labels::BACKUP_CONTAINER)
+    });
+    let store = store.map(|why| format!("spec.backup.store is not applied: {why}"));
+    pods.chain(services).chain(variables).chain(schedule).chain(store).collect()
 }
 
 /// Returns a warning for each setting that is applied but can cause an outage later.

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
+use quorate_backup::{pod::SELECTION, timeline::Selection};
 use quorate_member::guard::protocol::{
     ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, POD_FOLDER, VOLUME, authorities_file,
     certificate_file, key_file,
@@ -43,16 +44,18 @@ const USER: i64 = 65532;
 ///
 /// # Errors
 /// Fails if `podTemplate` is not a valid Pod template, or if a new member has an etcd version that never
-/// reports readiness.
+/// reports readiness or an invalid restore request.
 pub fn pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Pod, RenderError> {
     let object = format!("Pod {}", member.name_any());
     // A member that was started has data and votes even while unready, so it still gets a Pod.
     if let Some(why) = member.spec.version.never_ready().filter(|_| !started) {
         return Err(RenderError::NeverReady { object, why });
     }
+    let selection = if started { Ok(None) } else { restore::selection(member) };
+    let selection = selection.map_err(|why| RenderError::NeverReady { object: object.clone(), why })?;
     let unwritable =
         |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
-    let mut pod = base_pod(member, started, around).map_err(unwritable)?;
+    let mut pod = base_pod(member, started, selection, around).map_err(unwritable)?;
     if let Some(wanted) = &member.spec.pod_template {
         let unfit = |why| RenderError::Template { template: Template::Pod, object: object.clone(), why };
         template::check(wanted).map_err(unfit)?;
@@ -109,7 +112,12 @@ pub fn pod_fingerprint(member: &EtcdMember) -> String {
 }
 
 /// Renders the Pod before the user's template is merged into it.
-fn base_pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Value, serde_json::Error> {
+fn base_pod(
+    member: &EtcdMember,
+    started: bool,
+    selection: Option<Selection>,
+    around: &Surroundings,
+) -> Result<Value, serde_json::Error> {
     let name = member.name_any();
     let cluster = &member.spec.cluster;
     Ok(json!({
@@ -134,7 +142,7 @@ fn base_pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result
             "affinity": affinity(cluster),
             "topologySpreadConstraints": spread(cluster),
             "initContainers": [guard(member, around)],
-            "containers": [etcd(member, started, around)?],
+            "containers": [etcd(member, started, selection, around)?],
             "volumes": volumes(member, started),
         },
     }))
@@ -172,7 +180,12 @@ pub(super) fn guard(member: &EtcdMember, around: &Surroundings) -> Value {
     })
 }
 
-fn etcd(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Value, serde_json::Error> {
+fn etcd(
+    member: &EtcdMember,
+    started: bool,
+    selection: Option<Selection>,
+    around: &Surroundings,
+) -> Result<Value, serde_json::Error> {
     let peers = peer_domain(&member.spec.cluster, &around.namespace, &around.cluster_domain);
     let Sides { peer: Channel { listen: peer, .. }, client: Channel { listen: client, .. } } =
         &member.spec.transport;
@@ -192,7 +205,7 @@ fn etcd(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Val
         "name": labels::CONTAINER,
         "image": member.spec.image,
         "command": command(member),
-        "env": variables(member, &assignment(member, started, peers))?,
+        "env": variables(member, &assignment(member, started, peers), selection)?,
         "ports": ports,
         // Low enough for many small clusters on one node. Production clusters override this in the template.
         "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
@@ -238,11 +251,18 @@ pub fn told_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<Stri
     etcd.command.iter().flatten().find_map(|word| word.strip_prefix(CLIENT_LISTEN)).map(str::to_owned)
 }
 
-fn variables(member: &EtcdMember, assignment: &Assignment) -> Result<Vec<Value>, serde_json::Error> {
+fn variables(
+    member: &EtcdMember,
+    assignment: &Assignment,
+    selection: Option<Selection>,
+) -> Result<Vec<Value>, serde_json::Error> {
     let mut all = vec![
         json!({"name": ASSIGNMENT, "value": literal(&serde_json::to_string(assignment)?)}),
         json!({"name": POD_IP, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.podIP"}}}),
     ];
+    if let Some(selection) = selection {
+        all.push(json!({"name": SELECTION, "value": serde_json::to_string(&selection)?}));
+    }
     let extra = &member.spec.options.extra_env;
     let etcdctl = etcdctl(member);
     let missing = etcdctl.into_iter().filter(|(name, _)| !extra.contains_key(*name));

@@ -1,11 +1,22 @@
 //! Determines which backup a cluster's first member restores, and renders the volumes of a backup store.
 
+use std::path::{Component, Path};
+
+use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore, DataRequest, EtcdCluster, EtcdMember};
-use quorate_backup::{self as backup, pod};
+use quorate_backup::{
+    self as backup,
+    layout::Until,
+    pod,
+    timeline::{Selection, TimelineId},
+};
 use serde_json::{Value, json};
 
-use super::names::{BACKUPS, CERTIFICATES_MODE, STORE};
+use super::{
+    names::{BACKUPS, CERTIFICATES_MODE, STORE},
+    template,
+};
 use crate::labels;
 
 /// Parses the request to replace a cluster's data ([`labels::REPLACE_DATA`]), if there is one.
@@ -41,6 +52,33 @@ pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value,
     claim.into_iter().chain(settings).collect()
 }
 
+/// Returns why a store that names a directory cannot be used: `template` mounts no persistent volume there in
+/// `container`. Returns `None` for every other store.
+pub(super) fn unmounted(store: &BackupStore, template: Option<&Value>, container: &str) -> Option<String> {
+    let address = store.url.as_ref().map(|_| store.address(pod::VOLUME))?;
+    let directory = match address.split_once("://") {
+        Some((scheme, path)) => scheme.eq_ignore_ascii_case("file").then_some(Path::new(path))?,
+        None => Path::new(&address),
+    };
+    let persists = |mount: &&Value| {
+        let name = mount.get("name").and_then(Value::as_str).unwrap_or_default();
+        let volume = template::container(template, "volumes", name);
+        volume.is_some_and(|volume| ["emptyDir", "ephemeral"].iter().all(|kind| volume.get(kind).is_none()))
+    };
+    let mounts =
+        template::container(template, "containers", container).and_then(|one| one.get("volumeMounts"));
+    let mut paths = (mounts.and_then(Value::as_array).into_iter().flatten())
+        .filter(persists)
+        .filter_map(|mount| mount.get("mountPath")?.as_str());
+    let escapes = directory.components().any(|part| part == Component::ParentDir);
+    (escapes || !paths.any(|path| directory.starts_with(path))).then(|| {
+        format!(
+            "{address} is a directory inside the Pod, and would be lost with it; use claimName or an object store, \
+             or mount a persistent volume there in container {container} of the Pod template"
+        )
+    })
+}
+
 /// Returns the restore source for the guard of a member that starts from a backup.
 pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
     let source = member.spec.restores.as_ref()?;
@@ -48,7 +86,42 @@ pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
         own: format!("{}/{}", member.namespace().unwrap_or_default(), member.spec.cluster),
         url: source.store.address(pod::VOLUME),
         cluster: source.cluster.clone(),
-        at: source.at.as_ref().and_then(|at| at.parse().ok()),
+        // `selection` refuses an invalid point. No backup has revision 0, whereas `None` would mean the latest data.
+        at: target(member, source).unwrap_or(Some(Until::Revision(0))),
         seen: member.spec.seen_revision,
     })
+}
+
+/// Parses `at`. A relative time counts from the member's creation, so that every Pod restores the same point.
+fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<Until>, String> {
+    let created = member.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
+    source.at.as_deref().map_or(Ok(None), |at| backup::target::parse(at, created))
+}
+
+/// Returns the choice among timelines for the guard of a member that starts from a backup.
+///
+/// # Errors
+/// Fails with a message that starts with [`pod::REFUSED`] if the request is invalid.
+pub(super) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String> {
+    let Some(source) = &member.spec.restores else { return Ok(None) };
+    let refused = |field: &str, why: String| format!("{}invalid {field}: {why}", pod::REFUSED);
+    let parse = |field: &str, text: Option<&String>| {
+        text.map(|text| text.parse::<TimelineId>()).transpose().map_err(|why| refused(field, why))
+    };
+    target(member, source).map_err(|why| refused("at", why))?;
+    let replaced = parse(labels::REPLACES, member.annotations().get(labels::REPLACES))?;
+    // A restore in place must never replace the data with nothing.
+    let optional = source.optional && replaced.is_none();
+    // Such a directory is always empty, so the cluster would start empty after a disaster.
+    let template = member.spec.pod_template.as_ref();
+    if let Some(why) = unmounted(&source.store, template, labels::CONTAINER).filter(|_| optional) {
+        return Err(refused("store", why));
+    }
+    Ok(Some(Selection {
+        timeline: parse("timeline", source.timeline.as_ref())?,
+        replaces: replaced.map(|id| id.cluster_id),
+        nearest: source.nearest,
+        optional,
+        version: Some(member.spec.version),
+    }))
 }

@@ -1,4 +1,4 @@
-//! Requests for EtcdBackups, backup Pods and recorder Pods.
+//! Requests for EtcdBackups, and for the Pods that work with backups.
 
 use std::fmt::Debug;
 
@@ -12,10 +12,14 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::{ApiWriter, OfMember, Result};
-use crate::{cache::partial_types::Pod, error::failed, labels::RECORDS};
+use crate::{
+    cache::{partial_types::Pod, store::Identity},
+    error::failed,
+    labels::{RECORDS, RESULT},
+};
 
 impl ApiWriter {
-    /// Creates a backup or recorder Pod. These Pods are not watched, so the result is not cached.
+    /// Creates a Pod that works with backups. The result is not added to the cache of member Pods.
     pub async fn make_backup_pod(&self, pod: &v1::Pod) -> Result<Pod> {
         match self.create::<Pod, _>(pod).await {
             Err(refusal) => match Pod::otherwise(pod, &refusal) {
@@ -62,6 +66,12 @@ impl ApiWriter {
         let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());
         let patched = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
         patched.map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
+    }
+
+    /// Sets the annotation [`RESULT`] of an EtcdBackup, and returns the updated object.
+    pub(crate) async fn write_backup_result(&self, backup: &EtcdBackup, result: &str) -> Result<EtcdBackup> {
+        let change = json!({ "metadata": { "annotations": { RESULT: result } } });
+        self.patch(&Identity::of(&backup.metadata), change).await
     }
 
     /// Lists the recorder Pods in one namespace, or in all namespaces.

@@ -1,8 +1,14 @@
 //! The backup controller. It runs a Pod for each EtcdBackup (`pod`) and implements each cluster's
 //! `spec.backup` (`policy`).
 
+mod caches;
+mod check;
 mod pod;
 mod policy;
+mod progress;
+mod recorder;
 pub mod run;
 mod schedule;
 mod status;
+
+pub use self::progress::{PodProgress, progress};

@@ -1,99 +1,160 @@
 //! Reconciles one EtcdBackup: creates its Pod and reports the Pod's progress in the status.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use jiff::Timestamp;
-use kube::ResourceExt;
-use quorate_api::EtcdBackup;
+use kube::{Resource, ResourceExt};
+use quorate_api::{EtcdBackup, EtcdBackupStatus};
 use quorate_plan::status::ConditionType;
 use tracing::info;
 
-use super::status::{Stage, of_pod, start_timed_out, status};
+use super::{
+    caches::{Caches, is_managed, is_owned_by, published_id},
+    status::{Stage, annotated_result, end, of_pod, result_annotation, start_timed_out, status, with_health},
+};
 use crate::{
-    cache::{
-        cached::{BackupView, MemberView},
-        store::{Key, Store},
-    },
+    cache::{cached::BackupView, store::Key},
     controllers::reconcile::Requeue,
     error::CallError,
-    platform::cluster::Shared,
-    render,
+    events::{EventDraft, EventSender, Kind},
+    labels, render,
 };
 
-/// How often an unfinished backup is reconciled. Its Pod lacks the cluster label, so no watch reports it.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a backup without a Pod is reconciled. No watch reports what it is waiting for.
+const WAIT_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a backup with a Pod is reconciled without an event, so that a Pod that never starts times out.
+const POD_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Returns whether a backup is unfinished and not being deleted.
-fn is_unfinished(backup: &EtcdBackup) -> bool {
-    backup.metadata.deletion_timestamp.is_none()
-        && backup.status.as_ref().is_none_or(|status| !status.is_over())
+/// Reconciles a backup. A finished backup never runs again.
+pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&EventSender>) -> Requeue {
+    let found = caches.backups.get(&key.namespace, &key.name).and_then(|view| view.object.clone());
+    let Some(backup) = found.as_deref().filter(|backup| backup.metadata.deletion_timestamp.is_none()) else {
+        return Ok(None);
+    };
+    let (before, writer) = (backup.status.clone().unwrap_or_default(), &caches.shared.writer);
+    let annotated = annotated_result(backup);
+    let finished = Some(before.clone()).filter(EtcdBackupStatus::is_over).or_else(|| annotated.clone());
+    let (now, stage) = match finished {
+        Some(finished) => (finished, None),
+        None => {
+            let stage = advance(backup, &before, caches).await?;
+            (status(&stage, &before, Timestamp::now()), Some(stage))
+        }
+    };
+    let now = with_health(now, backup.metadata.generation);
+    if now != before {
+        caches.backups.learn(BackupView::of(Ok(writer.write_backup_status(backup, &now).await?)));
+    }
+    if let Some((events, event)) = events.zip(stage.as_ref().and_then(|_| event(&before, &now))) {
+        events.send(&backup.object_ref(&()), event);
+    }
+    if now.is_over() && annotated.is_none() {
+        let annotated = writer.write_backup_result(backup, &result_annotation(backup, &now)).await?;
+        caches.backups.learn(BackupView::of(Ok(annotated)));
+    }
+    Ok(match stage {
+        None | Some(Stage::Ended(_)) => None,
+        Some(Stage::Waits(_)) => Some(WAIT_INTERVAL),
+        Some(Stage::Starts(_) | Stage::Runs) => Some(POD_INTERVAL),
+    })
 }
 
-/// Reconciles a backup, unless it is finished.
-pub(super) async fn reconcile(key: Key, backups: &Store<BackupView>, shared: &Shared) -> Requeue {
-    let found = backups.get(&key.namespace, &key.name).and_then(|view| view.object.clone());
-    let Some(backup) = found.as_deref().filter(|backup| is_unfinished(backup)) else { return Ok(None) };
-    let before = backup.status.clone().unwrap_or_default();
-    let Key { namespace, name } = &key;
-    let pod = shared.writer.pod(namespace, name).await?;
-    let mut stage = match &pod {
-        None => create_pod(backup, shared).await?,
-        Some(pod) if pod.owner_references().iter().any(|owner| Some(&owner.uid) == backup.uid().as_ref()) => {
-            of_pod(pod)
+/// Returns the Event for a change of the status: the backup has to wait, has started or has finished.
+fn event(before: &EtcdBackupStatus, now: &EtcdBackupStatus) -> Option<EventDraft> {
+    let shown = end(now).or(now.conditions.first())?;
+    if shown.reason == "Starting" || before.conditions.first().is_some_and(|old| old.reason == shown.reason) {
+        return None;
+    }
+    let kind = if now.is("Failed") || shown.reason == "Waiting" { Kind::Warning } else { Kind::Normal };
+    let note = now.place.iter().chain([&shown.message]).map(String::as_str).collect::<Vec<_>>().join(": ");
+    Some(EventDraft { kind, reason: shown.reason.clone(), note, action: "Backup".to_owned() })
+}
+
+/// Creates the Pod of an unfinished backup if necessary, and returns the stage that it has reached.
+async fn advance(
+    backup: &EtcdBackup,
+    before: &EtcdBackupStatus,
+    caches: &Caches<'_>,
+) -> Result<Stage, CallError> {
+    let (writer, name) = (&caches.shared.writer, backup.name_any());
+    // The cache would miss a Pod of somebody else that has this name.
+    let pod = writer.pod(&backup.namespace().unwrap_or_default(), &name).await?;
+    let stage = match &pod {
+        None => create_pod(backup, caches).await?,
+        Some(pod) if is_owned_by(pod, backup) => of_pod(pod),
+        // The Pod is left from an earlier EtcdBackup with this name, or was restored without its owner.
+        Some(pod) if is_managed(pod) && pod.labels().contains_key(labels::BACKUP_OF) => {
+            if pod.metadata.deletion_timestamp.is_none() {
+                writer.delete_of_backups(pod).await?;
+            }
+            Stage::Waits(format!("an earlier Pod {name} is being deleted"))
         }
         Some(_) => Stage::Ended(Err(format!(
             "Pod {name} already exists and does not belong to this EtcdBackup; create an EtcdBackup with \
              another name"
         ))),
     };
-    if let Some(why) = start_timed_out(&stage, &before, Timestamp::now()) {
-        if let Some(pod) = &pod {
-            shared.writer.delete_of_backups(pod).await?;
-        }
-        stage = Stage::Ended(Err(why));
+    let Some(why) = start_timed_out(&stage, before, Timestamp::now()) else { return Ok(stage) };
+    if let Some(pod) = &pod {
+        writer.delete_of_backups(pod).await?;
     }
-    let now = status(&stage, &before, Timestamp::now());
-    if now != before {
-        backups.learn(BackupView::of(Ok(shared.writer.write_backup_status(backup, &now).await?)));
-    }
-    Ok((!now.is_over()).then_some(POLL_INTERVAL))
+    Ok(Stage::Ended(Err(why)))
 }
 
-async fn create_pod(backup: &EtcdBackup, shared: &Shared) -> Result<Stage, CallError> {
-    let (namespace, name) = (backup.namespace().unwrap_or_default(), &backup.spec.cluster);
-    let Some(cluster) = shared.writer.stores.clusters.get(&namespace, name) else {
+async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, CallError> {
+    let (namespace, name, shared) =
+        (backup.namespace().unwrap_or_default(), &backup.spec.cluster, caches.shared);
+    let Some(view) = shared.writer.stores.clusters.get(&namespace, name) else {
         return Ok(Stage::Waits(format!("EtcdCluster {name} not found in namespace {namespace}")));
     };
-    let status = cluster.object.as_ref().ok().and_then(|cluster| cluster.status.as_ref());
-    let available = status.is_some_and(|status| status.holds(ConditionType::Available));
-    let members = voters(shared, &namespace, name);
-    let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-    let pod =
-        match render::backup_pod(backup, &members, &shared.surroundings(&namespace)).filter(|_| available) {
-            Some(Ok(pod)) => pod,
-            Some(Err(error)) => return Ok(Stage::Ended(Err(error.to_string()))),
-            None => return Ok(Stage::Waits(format!("EtcdCluster {name} is not available"))),
-        };
+    let rendered = view.object.as_ref().ok().and_then(|cluster| {
+        published_id(cluster)?;
+        let status = cluster.status.as_ref().filter(|status| status.holds(ConditionType::Available))?;
+        let members = caches.voters(cluster);
+        let members: Vec<_> = members.iter().map(|member| &member.object).collect();
+        render::backup_pod_with_status(backup, Some(status), &members, &shared.surroundings(&namespace))
+    });
+    let pod = match rendered {
+        Some(Ok(pod)) => pod,
+        Some(Err(error)) => return Ok(Stage::Ended(Err(error.to_string()))),
+        None => return Ok(Stage::Waits(format!("EtcdCluster {name} is not available"))),
+    };
     match shared.writer.make_backup_pod(&pod).await {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
             Ok(of_pod(&pod))
         }
-        // For example, a ResourceQuota is exhausted.
-        Err(error) if error.refused() => Ok(Stage::Waits(error.to_string())),
+        // For example, a ResourceQuota is exhausted or requires limits.
+        Err(error) if error.refused() => Ok(Stage::Waits(format!(
+            "{error}; to change the Pod, set spec.backup.podTemplate of the EtcdCluster for scheduled backups, or \
+             spec.podTemplate of the EtcdBackup"
+        ))),
         Err(error) => Err(error),
     }
 }
 
-/// Returns the voters that hold the cluster's current data. A member that is being restored with replacement
-/// data is excluded.
-pub(super) fn voters(shared: &Shared, namespace: &str, name: &str) -> Vec<Arc<MemberView>> {
-    let stores = &shared.writer.stores;
-    let cluster = stores.clusters.get(namespace, name).and_then(|view| view.object.clone().ok());
-    let succeeds = |member: &MemberView| {
-        cluster.as_ref().is_some_and(|cluster| render::succeeds(&member.object, cluster))
-    };
-    let mut members = stores.members_of(namespace, name);
-    members.retain(|member| member.votes() && !member.identity.deleting && !succeeds(member));
-    members
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_has_an_event_when_it_waits_runs_and_ends() {
+        let waits = |why: &str| Stage::Waits(why.into());
+        let stages = [
+            waits("a"),
+            waits("b"),
+            Stage::Starts("c".into()),
+            Stage::Runs,
+            Stage::Runs,
+            Stage::Ended(Err("d".into())),
+        ];
+        let (mut before, mut events) = (EtcdBackupStatus::default(), Vec::new());
+        for stage in &stages {
+            let now = with_health(status(stage, &before, Timestamp::UNIX_EPOCH), None);
+            events
+                .extend(event(&before, &now).map(|event| format!("{} {}", event.kind.name(), event.reason)));
+            before = now;
+        }
+        assert_eq!(events, ["Warning Waiting", "Normal Running", "Warning Failed"]);
+    }
 }

@@ -1,95 +1,114 @@
-//! Implements `spec.backup`: creates scheduled EtcdBackups and runs the change log recorder Pod. The state of
-//! both is stored in [`Shared::backups`] for the cluster's status.
+//! Implements `spec.backup`: creates scheduled EtcdBackups, runs the change log recorder and checks the store. The
+//! results are stored in [`Shared::backups`](crate::platform::cluster::Shared::backups) for the cluster's status.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
-use quorate_plan::{backups::Recording, status::ConditionType};
+use quorate_plan::{
+    ClusterId,
+    backups::{Backups, Recording},
+    status::ConditionType,
+};
 use tracing::info;
 
 use super::{
-    pod::voters,
-    schedule::{due, expired, is_scheduled},
-    status::{has_ended, of_backups, of_recorder},
+    caches::{Caches, is_managed, is_owned_by, published_id},
+    check::{Causes, Checks, Subject, same_location},
+    progress::progress,
+    recorder,
+    schedule::{expired, next, superseded},
+    status::{is_scheduled, last_ended, newest, of_backups, verified},
 };
 use crate::{
-    cache::{
-        cached::BackupView,
-        partial_types::Pod,
-        store::{Key, Store},
-    },
+    cache::store::{Identity, Key},
     controllers::{queue::WorkQueue, reconcile::Requeue},
     error::CallError,
-    labels::FINGERPRINT,
-    platform::cluster::Shared,
-    render,
+    labels,
+    render::{self, StoreTask},
 };
 
-/// Reconciles backup policies. The unit of work is the scope of a watch, which is one namespace or all
-/// namespaces, so that a single request lists the recorder Pods of all its clusters.
+/// The age at which a Pod that reads the store is deleted, because whoever created it is gone: an earlier operator
+/// process, or a `quorate` command.
+const ABANDONED_AFTER: Duration = Duration::from_secs(600);
+
+/// Reconciles the backup policies of clusters.
 pub(super) struct Policies<'p> {
-    shared: &'p Shared,
+    caches: &'p Caches<'p>,
     queue: &'p WorkQueue,
-    backups: &'p Store<BackupView>,
-    /// Whether a recorder Pod may exist in each scope. If none exists or is needed, the list request is
-    /// skipped.
-    any_recorder: Mutex<BTreeMap<Key, bool>>,
+    /// The store checks of each cluster that has a policy.
+    checks: Mutex<BTreeMap<Key, Checks>>,
 }
 
 impl<'p> Policies<'p> {
-    pub(super) fn new(shared: &'p Shared, queue: &'p WorkQueue, backups: &'p Store<BackupView>) -> Self {
-        Self { shared, queue, backups, any_recorder: Mutex::default() }
+    pub(super) fn new(caches: &'p Caches<'p>, queue: &'p WorkQueue) -> Self {
+        Self { caches, queue, checks: Mutex::default() }
     }
 
-    /// Returns the key of the scope that covers one namespace, or all namespaces.
-    pub(super) fn scope(namespace: Option<&str>) -> Key {
-        Key::new(namespace.unwrap_or_default(), "*")
+    /// Returns the clusters that may need work without an event, and drops the state of deleted clusters.
+    pub(super) fn to_resync(&self) -> Vec<Key> {
+        let Caches { shared, recorders, workers, .. } = self.caches;
+        shared.backups.lock().retain(|key, _| self.cluster(key).is_some());
+        self.checks.lock().retain(|key, _| self.cluster(key).is_some());
+        let mut keys = shared.writer.stores.clusters.keys();
+        keys.retain(|key| {
+            let idle = shared.backups.lock().get(key).is_some_and(|known| *known == Backups::default());
+            let no_pods =
+                [recorders, workers].iter().all(|pods| pods.of_cluster(&key.namespace, &key.name).is_empty());
+            self.cluster(key).is_some_and(|cluster| cluster.spec.backup.is_some() || !idle || !no_pods)
+        });
+        keys
     }
 
-    /// Returns the scopes that were reconciled before. A scope is first reconciled when its EtcdBackups are
-    /// listed, because until then it is unknown which backups are due.
-    pub(super) fn listed(&self) -> Vec<Key> {
-        self.any_recorder.lock().keys().cloned().collect()
+    /// Returns a cluster unless it is being deleted or cannot be parsed.
+    fn cluster(&self, key: &Key) -> Option<Arc<EtcdCluster>> {
+        let view = self.caches.shared.writer.stores.clusters.get(&key.namespace, &key.name)?;
+        view.object.as_ref().ok().filter(|_| !view.identity.deleting).cloned()
     }
 
-    /// Reconciles the policy of every cluster in a scope.
-    pub(super) async fn reconcile(&self, scope: Key) -> Requeue {
-        let namespace = Some(scope.namespace.as_str()).filter(|name| !name.is_empty());
-        let clusters = self.clusters(namespace);
-        let desired = clusters.iter().any(|(_, cluster)| continuous(cluster).is_some());
-        let any_recorder = *self.any_recorder.lock().entry(scope.clone()).or_insert(true);
-        let recorders =
-            if desired || any_recorder { self.shared.writer.recorders(namespace).await? } else { Vec::new() };
-        self.any_recorder.lock().insert(scope, desired || !recorders.is_empty());
-        for (key, cluster) in clusters {
-            let own = self.backups.of_cluster(&key.namespace, &key.name);
-            let own: Vec<_> = own.iter().filter_map(|backup| backup.object.clone()).collect();
-            let mut known = of_backups(&own);
-            if let Err(error) = self.schedule(&cluster, own).await {
-                known.failure = Some(error.to_string());
+    /// Reconciles the policy of one cluster.
+    pub(super) async fn reconcile(&self, key: Key) -> Requeue {
+        let Some(cluster) = self.cluster(&key) else { return Ok(None) };
+        let all = self.caches.backups_of(&key);
+        let mut known = of_backups(&all, Timestamp::now());
+        if let Err(error) = self.schedule(&cluster, all.clone()).await {
+            known.failure = Some(error.to_string());
+        }
+        let recording = recorder::reconcile(self.caches, &key, &cluster).await;
+        known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
+        let before = self.checks.lock().get(&key).cloned();
+        let finished = before.as_ref().and_then(Checks::pod).map(str::to_owned);
+        let checks = match &cluster.spec.backup {
+            Some(policy) => {
+                // A backup in another store says nothing about what this store can restore.
+                let here = all.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
+                known.newest = newest(here.filter_map(|backup| verified(backup)));
+                self.check(&key, &cluster, policy, &all, &known, before).await
             }
-            let recording = self.record(&key, &cluster, &recorders).await;
-            known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
-            if self.shared.backups.lock().insert(key.clone(), known.clone()).unwrap_or_default() != known {
-                self.queue.wake(&key);
+            None => None,
+        };
+        let running = checks.as_ref().and_then(Checks::pod).map(str::to_owned);
+        match checks {
+            Some(checks) => {
+                known = checks.merge(known);
+                self.checks.lock().insert(key.clone(), checks);
             }
+            None => drop(self.checks.lock().remove(&key)),
+        }
+        if self.caches.shared.backups.lock().insert(key.clone(), known.clone()).unwrap_or_default() != known {
+            self.queue.wake(&key);
+        }
+        if !cluster.spec.paused {
+            self.delete_unused_pods(&key, &cluster, finished.filter(|name| Some(name) != running.as_ref()))
+                .await?;
+            self.publish_image(&cluster).await?;
         }
         Ok(None)
     }
 
-    /// Returns the clusters in scope that can be parsed, and drops the backup state of deleted clusters.
-    fn clusters(&self, namespace: Option<&str>) -> Vec<(Key, Arc<EtcdCluster>)> {
-        let store = &self.shared.writer.stores.clusters;
-        let get = |key: &Key| store.get(&key.namespace, &key.name).filter(|view| !view.identity.deleting);
-        self.shared.backups.lock().retain(|key, _| get(key).is_some());
-        let keys = store.keys().into_iter().filter(|key| namespace.is_none_or(|only| only == key.namespace));
-        keys.filter_map(|key| get(&key)?.object.clone().ok().map(|cluster| (key, cluster))).collect()
-    }
-
-    /// Creates an EtcdBackup if one is due, and deletes old scheduled EtcdBackups.
+    /// Creates an EtcdBackup if one is due, and deletes the scheduled EtcdBackups that are old or superseded.
     async fn schedule(
         &self,
         cluster: &EtcdCluster,
@@ -100,66 +119,125 @@ impl<'p> Policies<'p> {
         else {
             return Ok(());
         };
+        let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
-        let created = cluster.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-        if let Some(due) = due(policy, &scheduled, created, Timestamp::now()) {
-            self.shared.writer.make_backup(&render::scheduled_backup(cluster, policy, due)).await?;
+        if let Some(backup) = next(cluster, policy, &scheduled, Timestamp::now()) {
+            writer.make_backup(&backup).await?;
         }
-        for backup in expired(&scheduled) {
-            self.shared.writer.delete_of_backups(&*backup).await?;
+        for backup in [expired(&scheduled), superseded(policy, &scheduled)].concat() {
+            writer.delete_of_backups(&*backup).await?;
         }
         Ok(())
     }
 
-    /// Ensures that a cluster has exactly one recorder Pod that matches the spec, or none if the spec asks
-    /// for none, and returns the recorder's state. Changes nothing while the cluster is paused, asleep or
-    /// unavailable.
-    async fn record(
+    /// Advances the checks of a cluster's store. Returns `None` until the cluster has formed.
+    async fn check(
         &self,
         key: &Key,
         cluster: &EtcdCluster,
-        all: &[Pod],
-    ) -> Result<Option<Recording>, CallError> {
-        let owned = |pod: &&Pod| {
-            pod.owner_references().iter().any(|owner| Some(&owner.uid) == cluster.uid().as_ref())
+        policy: &BackupPolicy,
+        all: &[Arc<EtcdBackup>],
+        known: &Backups,
+        before: Option<Checks>,
+    ) -> Option<Checks> {
+        let (cluster_id, status, now) = (published_id(cluster)?, cluster.status.as_ref()?, Timestamp::now());
+        let template = render::fingerprint(&policy.pod_template);
+        let subject = Subject { cluster_id, store: policy.store.clone(), template };
+        let causes = Causes {
+            finished: last_ended(all).map(|(backup, _)| backup.name_any()),
+            request: cluster.annotations().get(labels::CHECK_BACKUPS).cloned(),
+            recording: known.recording == Some(Recording::Works),
+            asleep: status.holds(ConditionType::Asleep),
         };
-        let mut pods: Vec<_> =
-            all.iter().filter(owned).filter(|pod| pod.metadata.deletion_timestamp.is_none()).collect();
-        let state = |pod: Option<&Pod>| {
-            continuous(cluster)
-                .map(|_| pod.map_or(Recording::Starts, |pod| of_recorder(pod, Timestamp::now())))
-        };
-        if cluster.spec.paused
-            || cluster.spec.asleep
-            || !cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::Available))
-        {
-            return Ok(state(pods.pop()));
-        }
-        let desired = continuous(cluster).and_then(|policy| {
-            let members = voters(self.shared, &key.namespace, &key.name);
-            let members: Vec<_> = members.iter().map(|backup| &backup.object).collect();
-            render::recorder(cluster, policy, &members, &self.shared.surroundings(&key.namespace))
+        let mut checks = before.unwrap_or_else(|| {
+            let elsewhere = all.iter().filter(|backup| !same_location(&backup.spec.store, &policy.store));
+            let elsewhere: Vec<_> = elsewhere.filter_map(|backup| Some(verified(backup)?.place)).collect();
+            let failed = status.get(ConditionType::BackedUp).filter(|condition| condition.is_false());
+            let shown = Backups {
+                newest: status.backup.clone().filter(|backup| !elsewhere.contains(&backup.place)),
+                failure: failed.map(|condition| condition.message.clone()),
+                recording: None,
+            };
+            let seed = u64::from_str_radix(&render::fingerprint(&key.to_string()), 16).unwrap_or_default();
+            Checks::resume(subject.clone(), causes.clone(), shown, seed)
         });
-        let desired = match desired.transpose() {
-            Ok(desired) => desired,
-            Err(error) => return Ok(Some(Recording::Fails(error.to_string()))),
-        };
-        let fingerprint = desired.as_ref().and_then(|desired| desired.annotations().get(FINGERPRINT));
-        let fits = |pod: &&Pod| {
-            fingerprint.is_some() && pod.annotations().get(FINGERPRINT) == fingerprint && !has_ended(pod)
-        };
-        let kept = pods.iter().position(fits).map(|at| pods.remove(at));
-        for pod in pods {
-            self.shared.writer.delete_of_backups(pod).await?;
+        if cluster.spec.paused {
+            return Some(checks);
         }
-        if let (Some(desired), None) = (&desired, kept) {
-            let pod = self.shared.writer.make_backup_pod(desired).await?.name_any();
-            info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
+        let pod = checks.pod().and_then(|name| self.caches.workers.get(&key.namespace, name));
+        checks.follow(pod.map(|view| progress(&view.pod)), now);
+        checks.observe(subject, causes, known.newest.as_ref(), now);
+        if let Some(expected) = checks.needs_pod(now) {
+            match self.create_check_pod(cluster, policy, cluster_id, expected.as_deref()).await {
+                Ok(created) => checks.created(created, now),
+                Err(invalid) => checks.finish(Err(invalid), now),
+            }
         }
-        Ok(state(kept))
+        Some(checks)
     }
-}
 
-fn continuous(cluster: &EtcdCluster) -> Option<&BackupPolicy> {
-    cluster.spec.backup.as_ref().filter(|policy| policy.continuous)
+    /// Returns the name of the new Pod, or why none can be created now. Fails if the spec is invalid.
+    async fn create_check_pod(
+        &self,
+        cluster: &EtcdCluster,
+        policy: &BackupPolicy,
+        cluster_id: ClusterId,
+        expected: Option<&str>,
+    ) -> Result<Result<String, String>, String> {
+        let members = self.caches.voters(cluster);
+        let members: Vec<_> = members.iter().map(|member| &member.object).collect();
+        let around = self.caches.shared.surroundings(&cluster.namespace().unwrap_or_default());
+        let task = StoreTask::Check { cluster_id, expected };
+        let Some(pod) =
+            render::store_pod(task, &policy.store, policy.pod_template.as_ref(), &members, &around)
+        else {
+            return Ok(Err("the cluster has no members".to_owned()));
+        };
+        let pod = pod.map_err(|error| error.to_string())?;
+        Ok(self.caches.create_pod(&self.caches.workers, &pod).await.map_err(|error| error.to_string()))
+    }
+
+    /// Deletes the Pod of a `finished` check, abandoned Pods, and Pods that were restored without their owner.
+    async fn delete_unused_pods(
+        &self,
+        key: &Key,
+        cluster: &EtcdCluster,
+        finished: Option<String>,
+    ) -> Result<(), CallError> {
+        let (Caches { recorders, workers, .. }, now) = (self.caches, Timestamp::now());
+        for (store, short_lived) in [(recorders, false), (workers, true)] {
+            for view in
+                store.of_cluster(&key.namespace, &key.name).iter().filter(|view| !view.identity.deleting)
+            {
+                let (pod, name) = (&view.pod, &view.identity.name);
+                let ownerless = is_managed(pod) && pod.owner_references().is_empty();
+                let abandoned =
+                    short_lived && is_owned_by(pod, cluster) && view.is_older_than(ABANDONED_AFTER, now);
+                if ownerless || abandoned {
+                    info!(
+                        cluster = key.name,
+                        namespace = key.namespace,
+                        pod = name,
+                        "deleting a Pod that was left behind"
+                    );
+                }
+                if ownerless || abandoned || finished.as_ref() == Some(name) {
+                    self.caches.delete_pod(store, view).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the annotation [`labels::OPERATOR_IMAGE`] up to date. A sleeping cluster has no Pod that names the image.
+    async fn publish_image(&self, cluster: &EtcdCluster) -> Result<(), CallError> {
+        let (shared, shown) = (self.caches.shared, cluster.annotations().get(labels::OPERATOR_IMAGE));
+        if (cluster.spec.backup.is_none() && shown.is_none()) || shown == Some(&shared.image) {
+            return Ok(());
+        }
+        shared
+            .writer
+            .annotate_cluster(&Identity::of(&cluster.metadata), labels::OPERATOR_IMAGE, &shared.image)
+            .await
+    }
 }

@@ -1,31 +1,41 @@
-//! Watches EtcdBackups, and runs the controllers of backups and of backup policies.
+//! Watches EtcdBackups and the Pods that work with backups, and runs the controllers of backups and of backup
+//! policies.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{
     FutureExt,
-    future::{join_all, pending},
+    future::{join_all, join3, pending},
 };
 use kube::{Client, core::DeserializeGuard};
+use parking_lot::Mutex;
 use quorate_api::EtcdBackup;
 use tokio::{sync::mpsc, time::sleep};
 
-use super::{pod, policy::Policies};
+use super::{
+    caches::{Caches, WorkerView},
+    pod,
+    policy::Policies,
+};
 use crate::{
     cache::{
         cached::BackupView,
-        store::{Key, Store},
+        store::{Identity, Key},
         watch::{Change, follow, scopes},
     },
     controllers::{
         queue::WorkQueue,
         reconcile::{Controller, triggers},
     },
+    events::EventSender,
+    labels::{BACKUP_OF, RECORDS},
     platform::cluster::Shared,
 };
 
-/// How often schedules and recorders are reconciled without an event.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
+/// How often policies are reconciled without an event. This reads only the caches.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// The name of the watch of EtcdBackups. The watches of Pods are named after their labels.
+const BACKUPS: &str = "etcdbackups";
 
 /// The dependencies of the backup controller.
 pub struct BackupController {
@@ -38,32 +48,71 @@ pub struct BackupController {
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty. If the
 /// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying.
 pub async fn run(controller: BackupController, client: Client, namespaces: Vec<String>) {
-    let BackupController { shared, queue } = &controller;
-    let store = &Store::default();
-    let policies = &Policies::new(shared, queue, store);
+    run_with_events(controller, None, client, namespaces).await;
+}
+
+/// Like [`run`], and records the Events of EtcdBackups.
+pub(crate) async fn run_with_events(
+    controller: BackupController,
+    events: Option<EventSender>,
+    client: Client,
+    namespaces: Vec<String>,
+) {
+    let caches = &Caches::new(&controller.shared);
+    let policies = &Policies::new(caches, &controller.queue);
     let (backups_due, backups) = mpsc::unbounded_channel();
-    let (scopes_due, changed_scopes) = mpsc::unbounded_channel();
+    let (clusters_due, clusters) = mpsc::unbounded_channel();
+    // The watches that have completed a list, each with its namespace.
+    let listed = &Mutex::new(BTreeSet::<(&str, Option<String>)>::new());
     let watches = join_all(scopes(&namespaces).into_iter().map(|namespace| {
-        let scope = Policies::scope(namespace.as_deref());
-        let (backups_due, scopes_due) = (&backups_due, &scopes_due);
-        let view = |object: DeserializeGuard<EtcdBackup>| BackupView::of(object.0);
-        follow(client.clone(), namespace, None, view, store, move |change: Change<BackupView>| {
-            for backup in change.identities() {
-                let _ = backups_due.send(backup.key());
+        let (backups_due, clusters_due, scope) = (&backups_due, &clusters_due, namespace.clone());
+        let changed = move |watch: &'static str, complete: bool, objects: &[Identity]| {
+            if complete {
+                listed.lock().insert((watch, scope.clone()));
             }
-            let _ = scopes_due.send(scope.clone());
-        })
+            for object in objects {
+                // The Pod of an EtcdBackup has the same name as the EtcdBackup.
+                if watch != RECORDS {
+                    let _ = backups_due.send(object.key());
+                }
+                if let Some(cluster) = &object.cluster {
+                    let _ = clusters_due.send(Key::new(&object.namespace, cluster));
+                }
+            }
+        };
+        let pods = |label, store| {
+            let changed = changed.clone();
+            let notify = move |change: Change<WorkerView>| {
+                changed(label, matches!(change, Change::Listed(_)), change.identities());
+            };
+            follow(client.clone(), namespace.clone(), Some(label), WorkerView::of, store, notify)
+        };
+        let (recorders, workers) = (pods(RECORDS, &caches.recorders), pods(BACKUP_OF, &caches.workers));
+        let view = |object: DeserializeGuard<EtcdBackup>| BackupView::of(object.0);
+        let notify = move |change: Change<BackupView>| {
+            changed(BACKUPS, matches!(change, Change::Listed(_)), change.identities());
+        };
+        join3(follow(client.clone(), namespace, None, view, &caches.backups, notify), recorders, workers)
     }));
     let backups = triggers(backups, pending);
-    let changed_scopes = triggers(changed_scopes, || async move {
+    let clusters = triggers(clusters, || async move {
         sleep(RESYNC_INTERVAL).await;
-        policies.listed()
+        policies.to_resync()
     });
-    let backup = |key: Key| pod::reconcile(key, store, shared).boxed();
-    let policy = |scope: Key| policies.reconcile(scope).boxed();
+    let backup = |key: Key| pod::reconcile(key, caches, events.as_ref()).boxed();
+    let policy = |key: Key| {
+        // Until everything is listed, it is unknown which backups are due and which Pods exist.
+        let has = |watch| {
+            [None, Some(key.namespace.clone())]
+                .into_iter()
+                .any(|scope| listed.lock().contains(&(watch, scope)))
+        };
+        let ready = [BACKUPS, RECORDS, BACKUP_OF].into_iter().all(has);
+        async move { if ready { policies.reconcile(key).await } else { Ok(None) } }.boxed()
+    };
     tokio::select! {
         _ = watches => {}
         () = Controller::new("backups").run(backups, &backup) => {}
-        () = Controller::new("backup policies").run(changed_scopes, &policy) => {}
+        () = Controller::new("backup policies").run(clusters, &policy) => {}
     }
 }

@@ -4,38 +4,59 @@ use std::{cmp::Reverse, sync::Arc};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{BackupPolicy, EtcdBackup};
+use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::schedule::{self, Due};
 
-use crate::labels;
+use super::status::{last_ended, unstarted};
+use crate::{labels, render};
 
 /// How many completed scheduled EtcdBackups are kept, and how many failed ones.
 const HISTORY: usize = 3;
 
-/// Returns whether an EtcdBackup was created by a cluster's schedule.
-pub fn is_scheduled(backup: &EtcdBackup) -> bool {
-    backup.labels().contains_key(labels::SCHEDULED)
-}
-
-/// Returns the scheduled time of the backup that is due, if any. This is the first scheduled time after the
-/// newest EtcdBackup was created, or after the cluster was created if there is no EtcdBackup. Returns `None`
-/// while a backup is unfinished.
-pub fn due(
+/// Returns the EtcdBackup to create now, if any: the next scheduled one, or else the retry of a failed one. `made`
+/// holds the scheduled EtcdBackups. Returns `None` while one of them is unfinished.
+pub fn next(
+    cluster: &EtcdCluster,
     policy: &BackupPolicy,
     made: &[Arc<EtcdBackup>],
-    created: Timestamp,
     now: Timestamp,
-) -> Option<Timestamp> {
-    let over = |backup: &EtcdBackup| backup.status.as_ref().is_some_and(|status| status.is_over());
-    if !made.iter().all(|backup| over(backup)) {
+) -> Option<EtcdBackup> {
+    if !made.iter().all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over())) {
         return None;
     }
-    let last =
-        made.iter().filter_map(|backup| backup.metadata.creation_timestamp.as_ref()).map(|time| time.0).max();
-    match schedule::due(&policy.schedule, last.unwrap_or(created), now) {
-        Due::Since(time) => Some(time),
-        Due::At(_) | Due::Never => None,
+    let last = made.iter().filter_map(|backup| backup.creation_timestamp()).map(|time| time.0).max();
+    let created = cluster.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
+    if let Due::Since(time) = schedule::due(&policy.schedule, last.unwrap_or(created), now) {
+        return Some(render::scheduled_backup(cluster, policy, time));
     }
+    let (failed, end) = last_ended(made).filter(|(_, end)| end.kind == "Failed")?;
+    let earlier = failed.annotations().get(labels::RETRY).and_then(|count| count.parse::<u32>().ok());
+    let failures = earlier.unwrap_or_default().saturating_add(1);
+    let ended: Timestamp = end.last_transition_time.parse().ok()?;
+    // A corrected spec is tried at once, even if the retries are used up.
+    let due = match is_outdated(failed, policy) {
+        true => ended,
+        false => ended.checked_add(schedule::retry_delay(failures)?).ok()?,
+    };
+    (due <= now).then(|| {
+        let mut retry = render::scheduled_backup(cluster, policy, due);
+        retry.metadata.name = Some(format!("{}-retry{failures}", retry.name_any()));
+        retry.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
+        retry
+    })
+}
+
+/// Returns whether `spec.backup` has changed since a backup was created from it. The specs are not compared, because
+/// an admission webhook may change that of the EtcdBackup.
+fn is_outdated(backup: &EtcdBackup, policy: &BackupPolicy) -> bool {
+    let desired = render::fingerprint(&policy.backup_of(backup.spec.cluster.clone()));
+    backup.annotations().get(labels::FINGERPRINT).is_some_and(|made_from| *made_from != desired)
+}
+
+/// Returns the backups that have not started and whose spec is outdated. Once they are deleted, they are due again.
+pub fn superseded(policy: &BackupPolicy, made: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
+    let waits = |backup: &EtcdBackup| backup.status.as_ref().and_then(unstarted).is_some();
+    made.iter().filter(|backup| waits(backup) && is_outdated(backup, policy)).cloned().collect()
 }
 
 /// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit.
@@ -72,20 +93,72 @@ mod tests {
         Arc::new(serde_json::from_value(backup).unwrap())
     }
 
+    fn policy(schedule: &str, url: &str) -> BackupPolicy {
+        serde_json::from_value(json!({ "store": { "url": url }, "schedule": schedule })).unwrap()
+    }
+
+    fn next_at(policy: &BackupPolicy, made: &[Arc<EtcdBackup>], now: Timestamp) -> Option<EtcdBackup> {
+        let metadata = json!({ "name": "demo", "creationTimestamp": "2026-12-20T01:00:00Z" });
+        let cluster = serde_json::from_value(json!({ "metadata": metadata, "spec": { "size": 3 } })).unwrap();
+        next(&cluster, policy, made, now)
+    }
+
+    /// Returns `backup` as it is after it was created at `time` and has reached `condition`.
+    fn reached(mut backup: EtcdBackup, time: Timestamp, condition: &str) -> Arc<EtcdBackup> {
+        let like = made(&time.to_string(), condition);
+        backup.metadata.creation_timestamp.clone_from(&like.metadata.creation_timestamp);
+        backup.status.clone_from(&like.status);
+        Arc::new(backup)
+    }
+
     #[test]
     fn a_backup_is_due_once_at_each_time() {
-        let policy = |schedule: &str| -> BackupPolicy {
-            serde_json::from_value(json!({ "store": {}, "schedule": schedule })).unwrap()
-        };
-        let (created, now) = (at("2026-12-20T01:00:00Z"), at("2026-12-20T03:00:10Z"));
-        let nightly = policy("0 3 * * *");
-        let due = |made: &[Arc<EtcdBackup>], now| due(&nightly, made, created, now);
+        let (nightly, now) = (policy("0 3 * * *", "s3://a"), at("2026-12-20T03:00:10Z"));
+        let due =
+            |made: &[Arc<EtcdBackup>], now| next_at(&nightly, made, now).map(|backup| backup.name_any());
         assert_eq!(due(&[], at("2026-12-20T02:59:59Z")), None);
-        assert_eq!(due(&[], now), Some(at("2026-12-20T03:00:00Z")));
+        assert_eq!(due(&[], now).unwrap(), "demo-20261220-0300");
         assert_eq!(due(&[made("2026-12-20T03:00:05Z", "Complete")], now), None);
-        assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Failed")], now), Some(at("2026-12-19T03:00:00Z")));
+        assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Failed")], now).unwrap(), "demo-20261219-0300");
         assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Running")], now), None, "a backup is unfinished");
-        assert_eq!(super::due(&policy("0 25 * * *"), &[], created, now), None);
+        assert_eq!(next_at(&policy("0 25 * * *", "s3://a"), &[], now), None);
+    }
+
+    #[test]
+    fn a_failed_backup_is_retried_a_few_times_and_again_when_the_spec_changes() {
+        let (nightly, start) = (policy("0 3 * * *", "s3://a"), at("2026-12-20T03:00:00Z"));
+        let (mut all, mut seconds) = (Vec::new(), Vec::new());
+        for second in (0..10_000).step_by(15) {
+            let now = start + jiff::SignedDuration::from_secs(second);
+            if let Some(backup) = next_at(&nightly, &all, now) {
+                all.push(reached(backup, now, "Failed"));
+                seconds.push(second);
+            }
+            let expired = expired(&all);
+            all.retain(|backup| !expired.contains(backup));
+        }
+        assert_eq!(seconds, [0, 15, 75, 375, 1275, 4875]);
+        let (corrected, noon) = (policy("0 3 * * *", "s3://b"), at("2026-12-20T12:00:00Z"));
+        let retry = next_at(&corrected, &all, noon).unwrap();
+        assert_eq!(
+            (retry.name_any().as_str(), &retry.spec.store),
+            ("demo-20261220-0421-retry6", &corrected.store)
+        );
+        all.push(reached(retry, noon, "Complete"));
+        assert_eq!(next_at(&corrected, &all, at("2026-12-20T23:00:00Z")), None);
+    }
+
+    #[test]
+    fn a_backup_that_has_not_started_is_superseded_by_a_corrected_spec() {
+        let (old, new, now) =
+            (policy("0 3 * * *", "s3://a"), policy("0 3 * * *", "s3://b"), at("2026-12-20T03:00:00Z"));
+        let count = |policy, reason: &str| {
+            let mut backup =
+                Arc::unwrap_or_clone(reached(next_at(&old, &[], now).unwrap(), now, "Reconciling"));
+            backup.status.as_mut().unwrap().conditions[0].reason = reason.into();
+            superseded(policy, &[Arc::new(backup)]).len()
+        };
+        assert_eq!([count(&new, "Waiting"), count(&new, "Running"), count(&old, "Waiting")], [1, 0, 0]);
     }
 
     #[test]

@@ -12,11 +12,11 @@ use quorate_plan::{
     status::{Condition, amount},
 };
 
-use crate::{
-    cache::partial_types::{ContainerStatus, Pod, Terminated},
-    labels,
-};
+use super::progress::{PodProgress, container, exit_message, progress};
+use crate::{cache::partial_types::Pod, labels};
 
+/// A scheduled backup that has not started within this time is reported in the cluster's status.
+const START_WARNING: Duration = Duration::from_secs(60);
 /// A backup that has not started within this time fails, so that it does not block the next scheduled backup.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -35,44 +35,51 @@ pub enum Stage {
 
 /// Returns the stage that a backup or recorder Pod has reached.
 pub fn of_pod(pod: &Pod) -> Stage {
-    let all = &pod.status.container_statuses;
-    let container = container(pod);
-    if let Some(end) = container.and_then(|one| one.state.terminated.as_ref()) {
-        return Stage::Ended(serde_json::from_str(&end.message).map(Box::new).map_err(|_| exit_message(end)));
+    match progress(pod) {
+        PodProgress::Starts(why) => Stage::Starts(why),
+        PodProgress::Runs => Stage::Runs,
+        PodProgress::Exited { message, .. } => {
+            Stage::Ended(serde_json::from_str(&message).map(Box::new).map_err(|_| message))
+        }
+        PodProgress::Lost(why) => Stage::Ended(Err(why)),
     }
-    let reported = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
-    if has_ended(pod) {
-        return Stage::Ended(Err(
-            reported().unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned())
-        ));
-    }
-    if container.is_some_and(|one| one.state.running.is_some()) {
-        // On a lost node the Pod would appear to run forever and block the schedule.
-        let deleted = pod.metadata.deletion_timestamp.is_some();
-        return if deleted {
-            Stage::Ended(Err("the Pod was deleted or evicted".into()))
-        } else {
-            Stage::Runs
-        };
-    }
-    let waiting = |one: &ContainerStatus| one.state.waiting.clone().filter(|one| !one.message.is_empty());
-    let stuck = pod.status.init_container_statuses.iter().chain(all).find_map(waiting);
-    let stuck = stuck.map(|one| format!("{}: {}", one.reason, one.message));
-    let unscheduled =
-        pod.status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status == "False");
-    let unscheduled = unscheduled.map(|one| format!("the Pod cannot be scheduled: {}", one.message));
-    Stage::Starts(stuck.or(unscheduled).or_else(reported).unwrap_or_else(|| {
-        "the Pod is starting; if this persists, check that its Secrets and PVC exist".to_owned()
-    }))
 }
 
-/// Returns whether a Pod is in a terminal phase.
-pub fn has_ended(pod: &Pod) -> bool {
-    ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
+/// Returns whether an EtcdBackup was created by a cluster's schedule.
+pub fn is_scheduled(backup: &EtcdBackup) -> bool {
+    backup.labels().contains_key(labels::SCHEDULED)
 }
 
-fn container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.container_statuses.iter().find(|one| one.name == labels::BACKUP_CONTAINER)
+/// Returns the condition that ended a backup, which is `Complete` or `Failed`.
+pub fn end(status: &EtcdBackupStatus) -> Option<&Condition> {
+    status.conditions.iter().find(|one| one.is_true() && ["Complete", "Failed"].contains(&one.kind.as_str()))
+}
+
+/// Returns the first condition of a backup whose Pod is not running yet.
+pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
+    status.conditions.first().filter(|first| ["Waiting", "Starting"].contains(&first.reason.as_str()))
+}
+
+/// Returns the backup that finished last, and the condition that ended it.
+pub fn last_ended(all: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
+    let ends = all.iter().filter_map(|one| Some((&**one, end(one.status.as_ref()?)?)));
+    ends.max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
+}
+
+/// Returns the value of the annotation [`labels::RESULT`] for a finished backup.
+pub fn result_annotation(backup: &EtcdBackup, status: &EtcdBackupStatus) -> String {
+    // The conditions after `Complete` and `Failed` are derived from those two.
+    let conditions = status.conditions.iter().take(2).cloned().collect();
+    let result = EtcdBackupStatus { conditions, observed_generation: None, ..status.clone() };
+    format!("{}/{}", backup.name_any(), serde_json::to_string(&result).unwrap_or_default())
+}
+
+/// Returns the result in the annotation [`labels::RESULT`]. A copy under another name is a new backup, and has none.
+pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
+    let (name, result) = backup.annotations().get(labels::RESULT)?.split_once('/')?;
+    serde_json::from_str(result)
+        .ok()
+        .filter(|result: &EtcdBackupStatus| name == backup.name_any() && result.is_over())
 }
 
 /// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
@@ -100,37 +107,46 @@ pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
     }
 }
 
-/// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if the last backup to
-/// finish failed.
-pub fn of_backups(all: &[Arc<EtcdBackup>]) -> Backups {
-    let shown = || all.iter().filter_map(|one| Some((one, one.status.as_ref()?)));
-    let verified = shown().filter(|(_, status)| status.verified).filter_map(|(_, status)| {
-        let (place, time) = (status.place.clone()?, status.time.clone()?);
-        Some(VerifiedBackup {
-            place,
-            revision: status.revision?,
-            bytes: status.bytes?,
-            time,
-            restorable: None,
-        })
+/// Returns the verified backup that an EtcdBackup has produced.
+pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
+    let status = backup.status.as_ref().filter(|status| status.verified)?;
+    let (place, time) = (status.place.clone()?, status.time.clone()?);
+    Some(VerifiedBackup { place, revision: status.revision?, bytes: status.bytes?, time, restorable: None })
+}
+
+/// Returns the most recent of some backups.
+pub fn newest(backups: impl IntoIterator<Item = VerifiedBackup>) -> Option<VerifiedBackup> {
+    backups.into_iter().max_by(|one, other| (&one.time, &one.place).cmp(&(&other.time, &other.place)))
+}
+
+/// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if a scheduled backup cannot
+/// start or the last backup to finish failed.
+pub fn of_backups(all: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
+    let stuck = all.iter().filter(|one| is_scheduled(one)).find_map(|one| {
+        let first = unstarted(one.status.as_ref()?)?;
+        (elapsed(first.last_transition_time.parse().ok()?, now) > START_WARNING)
+            .then(|| format!("EtcdBackup {} cannot start: {}", one.name_any(), first.message))
     });
-    let ends =
-        shown().filter_map(|(one, status)| Some((one, status.conditions.iter().find(|end| end.is_true())?)));
-    let failed = ends
-        .max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
-        .filter(|(_, end)| end.kind == "Failed");
+    let failed = last_ended(all).filter(|(_, end)| end.kind == "Failed");
     Backups {
-        newest: verified.max_by(|one, other| one.time.cmp(&other.time)),
-        failure: failed.map(|(one, end)| format!("EtcdBackup {}: {}", one.name_any(), end.message)),
+        newest: newest(all.iter().filter_map(|one| verified(one))),
+        failure: stuck.or(failed.map(|(one, end)| format!("EtcdBackup {}: {}", one.name_any(), end.message))),
         recording: None,
     }
 }
 
-fn exit_message(end: &Terminated) -> String {
-    match end.message.trim() {
-        "" => format!("the container exited with code {} ({}) and no message", end.exit_code, end.reason),
-        text => text.trim_start_matches("error: ").to_owned(),
+/// Adds what kstatus reads, and with it Helm and Flux: the observed generation, and the conditions `Ready`, `Stalled`
+/// and `Reconciling`. They follow from `Complete` and `Failed`.
+pub fn with_health(mut status: EtcdBackupStatus, generation: Option<i64>) -> EtcdBackupStatus {
+    status.conditions.truncate(2);
+    if let [complete, failed] = status.conditions.as_slice() {
+        let named = |kind: &str, like: &Condition| Condition { kind: kind.to_owned(), ..like.clone() };
+        let mut reconciling = named("Reconciling", end(&status).unwrap_or(complete));
+        reconciling.status = if status.is_over() { "False" } else { "True" }.to_owned();
+        let derived = [named("Ready", complete), named("Stalled", failed), reconciling];
+        status.conditions.extend(derived);
     }
+    EtcdBackupStatus { observed_generation: generation, ..status }
 }
 
 /// Returns the EtcdBackup status for a stage. A condition's transition time changes only with its status.
@@ -177,6 +193,7 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
     };
     let bytes = manifest.and_then(|one| i64::try_from(one.size).ok());
     EtcdBackupStatus {
+        observed_generation: None,
         conditions: vec![condition("Complete", complete), condition("Failed", failed)],
         place: outcome.map(|outcome| outcome.place.clone()),
         revision: manifest.map(|one| one.revision),
@@ -216,6 +233,56 @@ mod tests {
         assert_eq!(start_timed_out(&starts, &before, at(500)), None);
         assert!(start_timed_out(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
         assert_eq!(start_timed_out(&Stage::Runs, &before, at(70_000)), None);
+    }
+
+    fn backup(name: &str, stage: &Stage) -> EtcdBackup {
+        let backup = json!({
+            "metadata": { "name": name, "labels": { labels::SCHEDULED: "true" } },
+            "spec": { "cluster": "demo", "store": { "url": "s3://a" } },
+            "status": with_health(status(stage, &EtcdBackupStatus::default(), at(0)), Some(3)),
+        });
+        serde_json::from_value(backup).unwrap()
+    }
+
+    #[test]
+    fn a_scheduled_backup_that_cannot_start_is_reported() {
+        let failure = |stage: Stage, now| of_backups(&[Arc::new(backup("a", &stage))], at(now)).failure;
+        assert_eq!(failure(Stage::Waits("no quota".into()), 30), None);
+        assert_eq!(
+            failure(Stage::Waits("no quota".into()), 70).unwrap(),
+            "EtcdBackup a cannot start: no quota"
+        );
+        assert_eq!(failure(Stage::Runs, 70), None);
+    }
+
+    #[test]
+    fn kstatus_conditions_follow_the_stage() {
+        let holding = |stage: Stage| {
+            let status = backup("a", &stage).status.unwrap();
+            assert_eq!(
+                (status.conditions[0].kind.as_str(), status.observed_generation),
+                ("Complete", Some(3))
+            );
+            assert_eq!(with_health(status.clone(), Some(3)), status);
+            status.conditions.into_iter().filter(Condition::is_true).map(|one| one.kind).collect::<Vec<_>>()
+        };
+        assert_eq!(holding(Stage::Waits("no cluster".into())), ["Reconciling"]);
+        assert_eq!(holding(Stage::Ended(Err("no bucket".into()))), ["Failed", "Stalled"]);
+        let mut complete = status(&Stage::Runs, &EtcdBackupStatus::default(), at(0));
+        complete.conditions[0].status = "True".into();
+        let complete = with_health(complete, None);
+        assert!(complete.is("Ready") && !complete.is("Stalled") && !complete.is("Reconciling"));
+    }
+
+    #[test]
+    fn a_result_survives_the_loss_of_the_status_but_not_a_copy_under_another_name() {
+        let mut restored = backup("a", &Stage::Ended(Err("no s3://a/b".into())));
+        let finished = restored.status.take().unwrap();
+        let annotation = result_annotation(&restored, &finished);
+        restored.annotations_mut().insert(labels::RESULT.into(), annotation);
+        assert_eq!(with_health(annotated_result(&restored).unwrap(), Some(3)), finished);
+        restored.metadata.name = Some("b".into());
+        assert_eq!(annotated_result(&restored), None);
     }
 
     #[test]

@@ -1,0 +1,347 @@
+//! Decides when a cluster's backup store is checked, and keeps the result. Does no I/O.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_api::BackupStore;
+use quorate_backup::schedule::retry_delay;
+use quorate_plan::{
+    ClusterId,
+    backups::{Backups, StoreCheck, VerifiedBackup},
+    elapsed,
+};
+
+use super::{progress::PodProgress, status::newest};
+
+/// The time between two checks without another cause, in seconds.
+const INTERVAL: i64 = 15 * 60;
+/// The time after which a check without a result is a problem.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// The time between two attempts to create the Pod.
+const CREATE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What is checked, and with which Pod. A change cancels a check in progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Subject {
+    pub cluster_id: ClusterId,
+    pub store: BackupStore,
+    /// The fingerprint of the Pod template.
+    pub template: String,
+}
+
+/// The facts whose change calls for a check. A fact that becomes `None` does not.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Causes {
+    /// The name of the EtcdBackup that finished last.
+    pub finished: Option<String>,
+    /// The value of the annotation that requests a check.
+    pub request: Option<String>,
+    /// Whether the recorder is healthy.
+    pub recording: bool,
+    pub asleep: bool,
+}
+
+impl Causes {
+    fn has_news_since(&self, old: &Self) -> bool {
+        let changed = |new: &Option<String>, old: &Option<String>| new.is_some() && new != old;
+        changed(&self.finished, &old.finished)
+            || changed(&self.request, &old.request)
+            || (self.recording && !old.recording)
+            || (self.asleep && !old.asleep)
+    }
+}
+
+/// A check in progress.
+#[derive(Debug, Clone)]
+struct Attempt {
+    began: Timestamp,
+    expected: Option<VerifiedBackup>,
+    /// The time of the last attempt to create the Pod, and the Pod's name or the error.
+    pod: Option<(Timestamp, Result<String, String>)>,
+}
+
+/// The checks of one cluster.
+#[derive(Debug, Clone)]
+pub struct Checks {
+    subject: Subject,
+    /// The cluster's position within [`INTERVAL`], which spreads the checks of many clusters.
+    offset: i64,
+    causes: Causes,
+    /// The backup that the last check looked for. It stays here if the store has lost it.
+    expected: Option<VerifiedBackup>,
+    result: Option<StoreCheck>,
+    /// The number of consecutive checks that found a problem.
+    problems: u32,
+    due: Timestamp,
+    attempt: Option<Attempt>,
+}
+
+/// Returns whether two stores are at the same location, whichever Secrets they use.
+pub fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
+    one.claim_name == other.claim_name
+        && one.address("").trim_end_matches('/') == other.address("").trim_end_matches('/')
+}
+
+impl Checks {
+    /// Continues from `shown`, the backup and the failure in the published status, so that an operator restart
+    /// neither hides a loss nor checks all clusters at once. `seed` is any number that differs between clusters.
+    pub fn resume(subject: Subject, causes: Causes, shown: Backups, seed: u64) -> Self {
+        let offset = (seed % INTERVAL.cast_unsigned()).cast_signed();
+        let found = shown.newest.filter(|backup| backup.is_of(subject.cluster_id));
+        let expected = found.clone().map(|backup| VerifiedBackup { restorable: None, ..backup });
+        let range =
+            found.as_ref().and_then(|backup| backup.restorable.as_ref()).filter(|_| shown.failure.is_none());
+        let checked = range.and_then(|range| range.checked.parse().ok());
+        let due = checked.map_or(Timestamp::UNIX_EPOCH, |checked| next_slot(checked, offset));
+        let result =
+            Some(StoreCheck { expected: place(expected.as_ref()), newest: found, problem: shown.failure });
+        Self { subject, offset, causes, expected, result, problems: 0, due, attempt: None }
+    }
+
+    /// Takes note of the cluster's current state, and begins a check if one is due. `taken` is the newest backup
+    /// that an EtcdBackup has written to the store.
+    pub fn observe(
+        &mut self,
+        subject: Subject,
+        causes: Causes,
+        taken: Option<&VerifiedBackup>,
+        now: Timestamp,
+    ) {
+        if subject != self.subject {
+            if subject.cluster_id != self.subject.cluster_id
+                || !same_location(&subject.store, &self.subject.store)
+            {
+                (self.expected, self.result) = (None, None);
+            }
+            (self.subject, self.attempt, self.problems, self.due) = (subject, None, 0, now);
+        }
+        // A cause that arises during a check calls for another check after it.
+        if self.attempt.is_some() {
+            return;
+        }
+        let (known, news) = (self.known(taken), causes.has_news_since(&self.causes));
+        self.causes = causes;
+        if news || now >= self.due || known != self.expected {
+            let found = self.result.as_ref().and_then(|result| result.newest.clone());
+            let found = found.map(|backup| VerifiedBackup { restorable: None, ..backup });
+            let expected = self.known(newest(known.into_iter().chain(found)).as_ref());
+            self.attempt = Some(Attempt { began: now, expected, pod: None });
+        }
+    }
+
+    /// Returns the name of the Pod of the check in progress.
+    pub fn pod(&self) -> Option<&str> {
+        self.attempt.as_ref()?.pod.as_ref()?.1.as_deref().ok()
+    }
+
+    /// Returns the location for the Pod to expect, if a Pod is to be created now.
+    pub fn needs_pod(&self, now: Timestamp) -> Option<Option<String>> {
+        let attempt = self.attempt.as_ref()?;
+        let waits =
+            |(tried, pod): &(Timestamp, Result<_, _>)| pod.is_ok() || elapsed(*tried, now) < CREATE_INTERVAL;
+        (!attempt.pod.as_ref().is_some_and(waits)).then(|| place(attempt.expected.as_ref()))
+    }
+
+    /// Records the name of the Pod that was created, or the reason that none was.
+    pub fn created(&mut self, pod: Result<String, String>, now: Timestamp) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.pod = Some((now, pod));
+        }
+    }
+
+    /// Ends the check in progress if its Pod has a result or the time is up. `progress` is `None` without a Pod.
+    pub fn follow(&mut self, progress: Option<PodProgress>, now: Timestamp) {
+        let Some(attempt) = &mut self.attempt else { return };
+        let waiting = match (progress, &mut attempt.pod) {
+            (Some(PodProgress::Exited { message, .. }), _) => {
+                return self.finish(serde_json::from_str(&message).map_err(|_| message), now);
+            }
+            (Some(PodProgress::Lost(why)), _) => return self.finish(Err(why), now),
+            (Some(PodProgress::Starts(why)), _) => why,
+            (Some(PodProgress::Runs), _) => "the Pod is still running".to_owned(),
+            // The error replaces the name of a Pod that is gone, so that another one is created.
+            (None, Some((_, pod))) => {
+                let why = pod.clone().err().unwrap_or_else(|| "the Pod was deleted".to_owned());
+                *pod = Err(why.clone());
+                why
+            }
+            (None, None) => return,
+        };
+        if elapsed(attempt.began, now) > TIMEOUT {
+            self.finish(Err(format!("no result within {} minutes: {waiting}", TIMEOUT.as_secs() / 60)), now);
+        }
+    }
+
+    /// Ends the check in progress with its result, or with the reason that there is none.
+    pub fn finish(&mut self, result: Result<StoreCheck, String>, now: Timestamp) {
+        let Some(Attempt { expected, .. }) = self.attempt.take() else { return };
+        let result = result.unwrap_or_else(|why| StoreCheck {
+            problem: Some(format!("cannot check the backup store: {why}")),
+            ..StoreCheck::default()
+        });
+        self.problems = if result.problem.is_some() { self.problems.saturating_add(1) } else { 0 };
+        // A problem is checked again sooner, so that a brief one has cleared before an alert fires.
+        let retry = retry_delay(self.problems).and_then(|delay| now.checked_add(delay).ok());
+        self.due = retry.unwrap_or(Timestamp::MAX).min(next_slot(now, self.offset));
+        self.result = Some(StoreCheck { expected: place(expected.as_ref()), ..result });
+        self.expected = expected;
+    }
+
+    /// Adds the result of the last check to what the EtcdBackups show.
+    pub fn merge(&self, backups: Backups) -> Backups {
+        let newest = self.known(backups.newest.as_ref());
+        Backups { newest, ..backups }.checked(Some(self.subject.cluster_id), self.result.as_ref())
+    }
+
+    /// Returns the newer of `other` and the backup that the last check looked for.
+    fn known(&self, other: Option<&VerifiedBackup>) -> Option<VerifiedBackup> {
+        let all = other.into_iter().chain(&self.expected);
+        newest(all.filter(|backup| backup.is_of(self.subject.cluster_id)).cloned())
+    }
+}
+
+fn place(backup: Option<&VerifiedBackup>) -> Option<String> {
+    backup.map(|backup| backup.place.clone())
+}
+
+/// Returns the cluster's first regular time for a check after `after`.
+fn next_slot(after: Timestamp, offset: i64) -> Timestamp {
+    let wait = INTERVAL - (after.as_second() - offset).rem_euclid(INTERVAL);
+    after.checked_add(SignedDuration::from_secs(wait)).unwrap_or(after)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_plan::backups::Restorable;
+
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn subject(id: u64, url: &str) -> Subject {
+        let store = BackupStore { url: Some(url.into()), ..BackupStore::default() };
+        Subject { cluster_id: ClusterId(id), store, template: String::new() }
+    }
+
+    fn backup(time: &str) -> VerifiedBackup {
+        VerifiedBackup {
+            place: format!("s3://a/ns/demo/1/{time}"),
+            time: time.into(),
+            ..VerifiedBackup::default()
+        }
+    }
+
+    fn found(time: &str, checked: i64) -> StoreCheck {
+        let range = Restorable { checked: at(checked).to_string(), ..Restorable::default() };
+        StoreCheck {
+            newest: Some(VerifiedBackup { restorable: Some(range), ..backup(time) }),
+            ..StoreCheck::default()
+        }
+    }
+
+    fn resumed(shown: Backups) -> Checks {
+        Checks::resume(subject(1, "s3://a"), Causes::default(), shown, 100)
+    }
+
+    /// Returns whether a check begins without a new cause.
+    fn begins(checks: &mut Checks, now: i64) -> bool {
+        checks.observe(subject(1, "s3://a"), Causes::default(), None, at(now));
+        checks.needs_pod(at(now)).is_some()
+    }
+
+    /// Returns checks that found the backup `t1` at second 10.
+    fn green() -> Checks {
+        let mut checks = resumed(Backups::default());
+        assert!(begins(&mut checks, 0), "no check has run");
+        checks.created(Ok("pod".into()), at(0));
+        let message = serde_json::to_string(&found("t1", 10)).unwrap();
+        checks.follow(Some(PodProgress::Exited { code: 0, message }), at(10));
+        checks
+    }
+
+    fn shown(checks: &Checks) -> Backups {
+        checks.merge(Backups::default())
+    }
+
+    #[test]
+    fn a_check_runs_in_its_slot_and_for_each_cause() {
+        for mut checks in [green(), resumed(shown(&green()))] {
+            assert_eq!((checks.pod(), shown(&checks).newest), (None, found("t1", 10).newest));
+            assert!(!begins(&mut checks, 99) && begins(&mut checks, 100));
+            checks.finish(Ok(found("t1", 105)), at(105));
+            assert!(!begins(&mut checks, 999) && begins(&mut checks, 1000));
+        }
+        let (same, none) = (|| subject(1, "s3://a"), Causes::default);
+        for (subject, causes, taken, expected) in [
+            (same(), Causes { finished: Some("a".into()), ..none() }, None, Some("t1")),
+            (same(), Causes { request: Some("now".into()), ..none() }, None, Some("t1")),
+            (same(), Causes { recording: true, ..none() }, None, Some("t1")),
+            (same(), Causes { asleep: true, ..none() }, None, Some("t1")),
+            (same(), none(), Some(backup("t2")), Some("t2")),
+            (Subject { template: "other".into(), ..same() }, none(), None, Some("t1")),
+            (subject(2, "s3://a"), none(), Some(backup("t2")), None),
+            (subject(1, "s3://b"), none(), None, None),
+        ] {
+            let mut checks = green();
+            checks.observe(subject.clone(), causes.clone(), taken.as_ref(), at(20));
+            assert_eq!(checks.needs_pod(at(20)), Some(expected.map(|time| backup(time).place)), "{causes:?}");
+            assert_eq!(shown(&checks).newest.is_some(), expected.is_some());
+            checks.finish(Ok(StoreCheck::default()), at(25));
+            checks.observe(subject, causes, taken.as_ref(), at(30));
+            assert_eq!(checks.needs_pod(at(30)), None, "one cause results in one check");
+        }
+    }
+
+    #[test]
+    fn a_loss_stays_reported_across_a_restart_until_there_is_a_newer_backup() {
+        let mut checks = green();
+        assert!(begins(&mut checks, 100));
+        checks
+            .finish(Ok(StoreCheck { problem: Some("it is gone".into()), ..StoreCheck::default() }), at(105));
+        let lost =
+            Backups { newest: Some(backup("t1")), failure: Some("it is gone".into()), recording: None };
+        assert_eq!(shown(&checks), lost);
+        assert!(!begins(&mut checks, 119) && begins(&mut checks, 120));
+
+        let mut restarted = resumed(lost.clone());
+        assert!(begins(&mut restarted, 130));
+        assert_eq!((restarted.needs_pod(at(130)), shown(&restarted)), (Some(Some(backup("t1").place)), lost));
+        assert_eq!(
+            restarted.merge(Backups { newest: Some(backup("t2")), ..Backups::default() }).failure,
+            None
+        );
+    }
+
+    #[test]
+    fn a_problem_is_shown_even_if_the_check_found_a_newer_backup() {
+        let mut checks = green();
+        assert!(begins(&mut checks, 100));
+        checks.finish(Ok(StoreCheck { problem: Some("a gap".into()), ..found("t2", 105) }), at(105));
+        assert_eq!(shown(&checks).failure.as_deref(), Some("a gap"));
+        assert!(begins(&mut checks, 120));
+        assert_eq!(shown(&checks).failure.as_deref(), Some("a gap"));
+    }
+
+    #[test]
+    fn a_check_without_a_result_leaves_no_range() {
+        for (pod, progress, why) in [
+            (Err("no quota"), None, "no quota"),
+            (Ok("pod"), None, "was deleted"),
+            (Ok("pod"), Some(PodProgress::Starts("no Secret".into())), "no Secret"),
+            (Ok("pod"), Some(PodProgress::Runs), "still running"),
+        ] {
+            let mut checks = green();
+            assert!(begins(&mut checks, 100));
+            checks.created(pod.map(str::to_owned).map_err(str::to_owned), at(100));
+            checks.follow(progress.clone(), at(110));
+            assert_eq!((checks.needs_pod(at(110)), shown(&checks).failure), (None, None));
+            assert_eq!(checks.needs_pod(at(140)).is_some(), progress.is_none());
+            checks.follow(progress, at(401));
+            let Backups { newest, failure, .. } = shown(&checks);
+            assert_eq!((newest, checks.pod()), (Some(backup("t1")), None));
+            assert!(failure.unwrap().ends_with(why), "{why}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Reads the progress of a Pod that works with backups.
+
+use crate::{
+    cache::partial_types::{ContainerStatus, Pod, Terminated},
+    labels,
+};
+
+/// The progress of the container [`labels::BACKUP_CONTAINER`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PodProgress {
+    /// The container is not running yet, for the given reason.
+    Starts(String),
+    /// The container is running.
+    Runs,
+    /// The container has exited.
+    Exited {
+        /// The exit code.
+        code: i32,
+        /// The termination message, or a description of the exit if there is none.
+        message: String,
+    },
+    /// The Pod ended before the container reported a result, for the given reason.
+    Lost(String),
+}
+
+/// Returns the progress of a Pod that takes, records, checks or lists backups.
+pub fn progress(pod: &Pod) -> PodProgress {
+    let container = container(pod);
+    if let Some(end) = container.and_then(|one| one.state.terminated.as_ref()) {
+        return PodProgress::Exited { code: end.exit_code, message: exit_message(end) };
+    }
+    let reported = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
+    if has_ended(pod) {
+        return PodProgress::Lost(
+            reported().unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned()),
+        );
+    }
+    if container.is_some_and(|one| one.state.running.is_some()) {
+        // On a lost node the Pod would appear to run forever and block the schedule.
+        return match pod.metadata.deletion_timestamp {
+            Some(_) => PodProgress::Lost("the Pod was deleted or evicted".into()),
+            None => PodProgress::Runs,
+        };
+    }
+    let waiting = |one: &ContainerStatus| one.state.waiting.clone().filter(|one| !one.message.is_empty());
+    let stuck =
+        pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses).find_map(waiting);
+    let stuck = stuck.map(|one| format!("{}: {}", one.reason, one.message));
+    let unscheduled =
+        pod.status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status == "False");
+    let unscheduled = unscheduled.map(|one| format!("the Pod cannot be scheduled: {}", one.message));
+    PodProgress::Starts(stuck.or(unscheduled).or_else(reported).unwrap_or_else(|| {
+        "the Pod is starting; if this persists, check that its Secrets and PVC exist".to_owned()
+    }))
+}
+
+/// Returns whether a Pod is in a terminal phase.
+pub(super) fn has_ended(pod: &Pod) -> bool {
+    ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
+}
+
+pub(super) fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.container_statuses.iter().find(|one| one.name == labels::BACKUP_CONTAINER)
+}
+
+pub(super) fn exit_message(end: &Terminated) -> String {
+    match end.message.trim() {
+        "" => format!("the container exited with code {} ({}) and no message", end.exit_code, end.reason),
+        text => text.trim_start_matches("error: ").trim_start_matches("quorate: ").to_owned(),
+    }
+}

@@ -1,0 +1,164 @@
+//! The Pods that work with backups, and the Pod of a member that restores one.
+
+use jiff::Timestamp;
+use quorate::{
+    api::{EtcdCluster, EtcdMember},
+    backup::{
+        pod::{REFUSED, SELECTION},
+        timeline::Selection,
+    },
+    kubernetes::{
+        labels,
+        render::{self, StoreTask},
+    },
+    plan::ClusterId,
+};
+use serde_json::{Value, json};
+
+use super::{cluster, member, named, surroundings};
+
+/// Returns a cluster with `spec.backup`, which was restored in place and has a database of `bytes`.
+fn restored(backup: &str, bytes: i64) -> EtcdCluster {
+    let mut cluster = cluster(&format!("{{size: 3, backup: {{schedule: '0 3 * * *', {backup}}}}}"));
+    let message = "restored: s3://a/b. parent: timeline ab at revision 7. replaces: timeline ab";
+    let restored = json!({"type": "Restored", "status": "True", "reason": "", "message": message, "lastTransitionTime": ""});
+    let status =
+        json!({"clusterId": "cd", "members": [{"name": "a", "dbSize": bytes}], "conditions": [restored]});
+    cluster.status = Some(serde_json::from_value(status).unwrap());
+    cluster
+}
+
+/// Renders the backup Pod, the recorder and the check Pod.
+fn pods(cluster: &EtcdCluster, member: &EtcdMember) -> [Result<Value, String>; 3] {
+    let (policy, members, around) = (cluster.spec.backup.as_ref().unwrap(), [member], surroundings());
+    let backup = render::scheduled_backup(cluster, policy, Timestamp::UNIX_EPOCH);
+    let check = StoreTask::Check { cluster_id: ClusterId(0xcd), expected: Some("s3://a/b") };
+    [
+        render::backup_pod_with_status(&backup, cluster.status.as_ref(), &members, &around),
+        render::recorder(cluster, policy, &members, &around),
+        render::store_pod(check, &policy.store, policy.pod_template.as_ref(), &members, &around),
+    ]
+    .map(|pod| pod.unwrap().map(|pod| json!(pod)).map_err(|error| error.to_string()))
+}
+
+fn container(pod: &Value) -> &Value {
+    &pod["spec"]["containers"][0]
+}
+
+#[test]
+fn the_pods_name_their_cluster_and_its_lineage() {
+    let cluster = restored("store: {url: s3://a, secretName: keys}", 0);
+    let [backup, recorder, check] = pods(&cluster, &member("{size: 3}")).map(Result::unwrap);
+    for pod in [backup, recorder] {
+        let command = container(&pod)["command"].to_string();
+        assert!(command.ends_with(r#""--cluster-id=cd","--parent=ab@7","--replaces=ab"]"#), "{command}");
+    }
+    let flags = ["check", "--of=tests/demo", "--to=s3://a", "--cluster-id=cd", "--expected=s3://a/b"];
+    assert_eq!(container(&check)["command"].as_array().unwrap()[2..], flags);
+    let secrets: Vec<_> = check["spec"]["volumes"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|one| one["secret"]["secretName"].as_str())
+        .collect();
+    assert_eq!(secrets, ["keys"], "a check needs no access to the members");
+}
+
+#[test]
+fn the_pods_inherit_the_identity_and_the_nodes_of_the_members() {
+    let affinity = "{nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: []}}, \
+                    podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: a}]}}";
+    let template =
+        format!("{{spec: {{serviceAccountName: etcd, priorityClassName: high, affinity: {affinity}}}}}");
+    let member = member(&format!("{{size: 3, podTemplate: {template}}}"));
+    for pod in pods(&restored("store: {claimName: a}", 0), &member) {
+        let spec = &pod.unwrap()["spec"];
+        assert_eq!(
+            (&spec["serviceAccountName"], &spec["priorityClassName"]),
+            (&json!("etcd"), &json!("high"))
+        );
+        assert!(
+            spec["affinity"]["nodeAffinity"].is_object() && spec["affinity"]["podAntiAffinity"].is_null()
+        );
+    }
+}
+
+#[test]
+fn a_large_database_gets_scratch_space_without_restarting_the_recorder() {
+    let rendered =
+        |backup: &str, bytes| pods(&restored(backup, bytes), &member("{size: 3}")).map(Result::unwrap);
+    let requests = |pods: &[Value; 3]| {
+        json!(pods.each_ref().map(|pod| &container(pod)["resources"]["requests"]["ephemeral-storage"]))
+    };
+    let (small, large) =
+        (rendered("store: {url: s3://a}", 1 << 20), rendered("store: {url: s3://a}", 1 << 30));
+    assert_eq!(
+        (requests(&small), requests(&large)),
+        (json!([null, null, null]), json!(["2304Mi", "2304Mi", null]))
+    );
+    assert_eq!(small[1]["metadata"]["annotations"], large[1]["metadata"]["annotations"]);
+    let limited = "store: {url: s3://a}, \
+                   podTemplate: {spec: {containers: [{name: backup, resources: {limits: {ephemeral-storage: 2Gi}}}]}}";
+    assert_eq!(
+        requests(&rendered(limited, 1 << 30)),
+        requests(&small),
+        "a request must not exceed the limit"
+    );
+}
+
+#[test]
+fn a_directory_is_a_store_only_on_a_persistent_volume() {
+    for (url, volume, fits) in [
+        ("file:///mnt/nfs/etcd", "nfs: {server: a, path: /}", true),
+        ("file:///mnt/nfs/etcd", "emptyDir: {}", false),
+        ("file:///mnt/nfs2", "nfs: {server: a, path: /}", false),
+        ("file:///mnt/nfs/../../work", "nfs: {server: a, path: /}", false),
+        ("file:///work/backups", "nfs: {server: a, path: /}", false),
+        ("s3://a", "emptyDir: {}", true),
+    ] {
+        let mounts = "containers: [{name: backup, volumeMounts: [{name: v, mountPath: /mnt/nfs}]}]";
+        let template = format!("{{spec: {{{mounts}, volumes: [{{name: v, {volume}}}]}}}}");
+        let cluster = restored(&format!("store: {{url: '{url}'}}, podTemplate: {template}"), 0);
+        assert_eq!(render::not_applied(&cluster.spec).is_empty(), fits, "{url} on {volume}");
+        assert!(
+            pods(&cluster, &member("{size: 3}")).iter().all(|pod| pod.is_ok() == fits),
+            "{url} on {volume}"
+        );
+    }
+}
+
+fn restoring(mut from: Value) -> EtcdMember {
+    from.as_object_mut().unwrap().entry("store").or_insert(json!({"url": "s3://a"}));
+    let mut member = member("{size: 3}");
+    member.spec.restores = Some(serde_json::from_value(from).unwrap());
+    member
+}
+
+#[test]
+fn only_a_member_that_has_not_started_gets_the_selection() {
+    let selection = |member: &EtcdMember, started| {
+        let pod = json!(render::pod(member, started, &surroundings()).unwrap());
+        named(&container(&pod)["env"], SELECTION)["value"]
+            .as_str()
+            .map(|text| serde_json::from_str(text).unwrap())
+    };
+    let mut first = restoring(json!({"timeline": "ab-2", "nearest": true, "optional": true}));
+    let (timeline, version) = (Some("ab-2".parse().unwrap()), Some(first.spec.version));
+    let asked = Selection { timeline, replaces: None, nearest: true, optional: true, version };
+    assert_eq!((selection(&first, false), selection(&first, true)), (Some(asked), None));
+    assert_eq!(render::pod_fingerprint(&first), render::pod_fingerprint(&member("{size: 3}")));
+    first.metadata.annotations = Some([(labels::REPLACES.to_owned(), "cd".to_owned())].into());
+    let in_place = Selection { replaces: Some(ClusterId(0xcd)), optional: false, ..asked };
+    assert_eq!(selection(&first, false), Some(in_place));
+}
+
+#[test]
+fn an_invalid_restore_request_is_refused_instead_of_restoring_the_latest_data() {
+    let lost_with_the_pod = json!({"store": {"url": "file:///mnt/backups"}, "optional": true});
+    for from in [json!({"at": "2026-13-45T00:00:00Z"}), json!({"timeline": "newest"}), lost_with_the_pod] {
+        let member = restoring(from);
+        let error = render::pod(&member, false, &surroundings()).unwrap_err().to_string();
+        assert!(error.contains(REFUSED), "{error}");
+        render::pod(&member, true, &surroundings()).expect("a started member has data and must get a Pod");
+    }
+}
