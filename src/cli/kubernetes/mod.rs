@@ -11,6 +11,7 @@ mod export;
 mod replace_data;
 mod server;
 mod status;
+mod store_pod;
 
 pub(super) use backup::backup;
 pub(super) use client::KubernetesClient;
@@ -18,3 +19,4 @@ pub(super) use explain::explain;
 pub(super) use export::export;
 pub(super) use replace_data::KubernetesRestorer;
 pub(super) use status::status_of_all;
+pub(super) use store_pod::list_backups;

@@ -1,15 +1,19 @@
 //! Restore and recovery on Kubernetes. The command annotates the EtcdCluster with the source of the new data, and
 //! the operator carries the request out or refuses it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::Value;
 
-use super::server::{Cluster, Server, backup_policy};
+use super::{
+    server::{Cluster, Server, backup_policy},
+    store_pod::newest_backup,
+};
 use crate::{
     api::{BackupSource, BackupStore, DataRequest, validate},
+    backup::pod::REFUSED,
     cli::{
         ClusterArgs,
         client::restorer::{Candidate, Restorer, Subject, Survivors, no_such_survivor},
@@ -24,6 +28,9 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the command waits for the operator to withdraw a refused request. It keeps the request if the previous
+/// members are gone.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The [`Restorer`] for an EtcdCluster.
 pub(in crate::cli) struct KubernetesRestorer {
@@ -52,6 +59,9 @@ impl KubernetesRestorer {
             return Err(Refusal::Serving(name).into());
         } else if status.joining().is_some() {
             return Err(Refusal::Migrating.into());
+        } else if status.holds(ConditionType::Asleep) {
+            "it is asleep, so it is unknown whether a quorum has its data; remove spec.asleep first"
+                .to_owned()
         } else if self.in_empty_dirs() {
             "its data is in emptyDir volumes, which other Pods cannot read; run `etcdctl snapshot save` against a \
              running member, or restore a backup"
@@ -69,12 +79,16 @@ impl KubernetesRestorer {
     }
 
     /// Returns the text to print once the request has been carried out, and `None` until then.
-    fn outcome(&self, now: &Cluster) -> Result<Option<String>, CommandError> {
+    fn outcome(&self, from: &BackupSource, now: &Cluster) -> Result<Option<String>, CommandError> {
         let name = now.name_any();
         let annotation = |cluster: &Cluster, name: &str| cluster.annotations().get(name).cloned();
         if let Some(why) = annotation(now, labels::REPLACE_DATA_REFUSED) {
-            let message =
-                format!("the operator refused to read a member's volume, and changed nothing: {why}");
+            let message = match why.starts_with(REFUSED) {
+                true => format!("{why}\nthe request was withdrawn, and EtcdCluster {name} was not changed"),
+                false => {
+                    format!("the operator refused to read a member's volume, and changed nothing: {why}")
+                }
+            };
             return Err(CommandError::new(ExitCode::Refused, message));
         }
         if annotation(now, labels::REPLACE_DATA).is_some() {
@@ -94,7 +108,13 @@ impl KubernetesRestorer {
             return Ok(None);
         };
         let mut text = String::new();
-        text.extend(status.get(ConditionType::Restored).map(|restored| format!("{}\n", restored.message)));
+        // The message names only the path at which the PVC was mounted.
+        if let Some(claim) = &from.store.claim_name {
+            let of_member = self.status.members.iter().any(|member| member.name == *claim);
+            text +=
+                &format!("source    {} {claim}\n", if of_member { "the volume of member" } else { "PVC" });
+        }
+        text.extend(status.get(ConditionType::Restored).map(|restored| labeled_lines(&restored.message)));
         let state = if status.holds(ConditionType::Ready) { "ready" } else { "asleep" };
         text += &format!("cluster   {name} is {state} with the restored data and the new cluster ID {id}\n");
         if !self.in_empty_dirs() {
@@ -135,16 +155,7 @@ impl Restorer for KubernetesRestorer {
         if !problems.is_empty() {
             return Err(CommandError::refused(&problems));
         }
-        let mut text =
-            from.store.address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
-        text.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
-        text.extend(
-            from.at
-                .as_ref()
-                .map(|at| format!("\n  restore to: {at}, or the closest earlier point in the store")),
-        );
-        text += "\nthe cluster keeps serving its current data until a new member serves the restored data\n\
-                 if there is no capacity for one more Pod, set spec.asleep first";
+        let text = describe_source(&from);
         Ok((from, text))
     }
 
@@ -178,7 +189,7 @@ impl Restorer for KubernetesRestorer {
             candidates: candidates.into_iter().map(candidate).collect(),
             lost: lost.into_iter().map(describe).collect(),
             revision: self.status.revision,
-            backup: self.status.backup.clone(),
+            backup: newest_backup(&self.server, &self.cluster).await,
         })
     }
 
@@ -186,10 +197,10 @@ impl Restorer for KubernetesRestorer {
         let request = DataRequest { asked: Timestamp::now().to_string(), from };
         self.server.request_data(&self.cluster, &request).await?;
         exit::note("sent the request to the operator, which continues if you interrupt this command");
-        let mut last_reason = String::new();
+        let (mut last_reason, mut refused_since) = (String::new(), None);
         loop {
             let now = self.server.cluster(Some(&self.cluster.name_any())).await?;
-            if let Some(text) = self.outcome(&now)? {
+            if let Some(text) = self.outcome(&request.from, &now)? {
                 return exit::print(&text);
             }
             let operation = now.status.as_ref().and_then(|status| status.operation.as_ref());
@@ -197,11 +208,67 @@ impl Restorer for KubernetesRestorer {
                 Some(true) => "the EtcdCluster is paused: the request waits until spec.paused is unset",
                 _ => operation.map_or("", |operation| &operation.reason),
             };
-            if !reason.is_empty() && reason != last_reason {
+            if reason.contains(REFUSED) {
+                if refused_since.get_or_insert_with(Instant::now).elapsed() > WITHDRAWAL_TIMEOUT {
+                    let message =
+                        format!("{reason}\nthe request stays in place until another restore replaces it");
+                    return Err(CommandError::new(ExitCode::Refused, message));
+                }
+            } else if !reason.is_empty() && reason != last_reason {
                 exit::note(reason);
                 reason.clone_into(&mut last_reason);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+/// Describes a restore for the prompt.
+fn describe_source(from: &BackupSource) -> String {
+    let mut text =
+        from.store.address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
+    text.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
+    text.extend(from.timeline.as_ref().map(|timeline| format!("\n  timeline: {timeline}")));
+    text += &format!("\n  restore to: {}", from.at.as_deref().unwrap_or("the latest data"));
+    if from.nearest {
+        text += ", or the closest earlier point in the store";
+    }
+    text + "\nthe cluster keeps serving its current data until a new member serves the restored data\n\
+            if there is no capacity for one more Pod, set spec.asleep first"
+}
+
+/// Formats the message of the `Restored` condition as on the other platforms, with one labeled line for each note.
+fn labeled_lines(message: &str) -> String {
+    let mut text = String::new();
+    for sentence in message.split(". ") {
+        let note =
+            sentence.split_once(": ").filter(|(label, _)| label.chars().all(|one| one.is_ascii_lowercase()));
+        text += &match note {
+            Some((label, note)) => format!("\n{label:<9} {note}"),
+            None => format!(". {sentence}"),
+        };
+    }
+    format!("{}\n", text.trim_start_matches(['\n', '.', ' ']))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_prompt_offers_an_earlier_point_only_if_one_is_allowed() {
+        let from =
+            BackupSource { at: Some("7".into()), timeline: Some("cdf8".into()), ..BackupSource::default() };
+        assert!(describe_source(&from).contains("\n  timeline: cdf8\n  restore to: 7\n"));
+        assert!(
+            describe_source(&BackupSource { nearest: true, ..from })
+                .contains("7, or the closest earlier point")
+        );
+    }
+
+    #[test]
+    fn each_note_of_a_restore_has_its_own_line() {
+        let lines = labeled_lines("restored: s3://a. b/c. parent: timeline cdf8 at revision 7. revision: 9");
+        assert_eq!(lines, "restored  s3://a. b/c\nparent    timeline cdf8 at revision 7\nrevision  9\n");
     }
 }

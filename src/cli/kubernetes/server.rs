@@ -25,7 +25,12 @@ use crate::{
         exit::{CommandError, ExitCode},
     },
     etcd::chain,
-    kubernetes::{api_server::client, certificates::SecretView, labels, render::Held},
+    kubernetes::{
+        api_server::{client, writes::ApiWriter},
+        certificates::SecretView,
+        labels,
+        render::Held,
+    },
     plan::{join::JoinRequest, status::ClusterStatus},
     telemetry::metrics::Metrics,
 };
@@ -180,6 +185,18 @@ impl Server {
         let last =
             LogParams { container: Some(container.to_owned()), tail_lines: Some(1), ..LogParams::default() };
         self.api::<Pod>().logs(pod, &last).await.ok()?.lines().next().map(str::to_owned)
+    }
+
+    /// Returns a container's whole log.
+    pub(super) async fn log(&self, pod: &str, container: &str) -> Result<String, CommandError> {
+        let what = format!("cannot read the log of Pod {pod} in namespace {}", self.namespace);
+        let all = LogParams { container: Some(container.to_owned()), ..LogParams::default() };
+        self.api::<Pod>().logs(pod, &all).await.map_err(self.failed(&what))
+    }
+
+    /// Returns the operator's writer, which adapts a Pod to the namespace's security constraints.
+    pub(super) fn writer(&self) -> ApiWriter {
+        ApiWriter::new(self.client.clone(), Arc::default())
     }
 
     /// Creates an EtcdBackup.

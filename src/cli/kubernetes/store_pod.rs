@@ -1,0 +1,199 @@
+//! Reads a cluster's backup store through a short-lived Pod, which has the store's Secret, PVC and identity.
+
+use std::time::Duration;
+
+use kube::ResourceExt;
+use serde_json::Value;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::server::{Cluster, Server, backup_policy};
+use crate::{
+    api::{BackupPolicy, BackupStore, EtcdMember},
+    backup::timeline::TimelineId,
+    cli::{
+        ClusterArgs,
+        exit::{self, CommandError, ExitCode},
+        progress::{Progress, stoppable},
+    },
+    kubernetes::{
+        controllers::backup::{PodProgress, progress},
+        labels,
+        render::{self, StoreTask, Surroundings},
+    },
+    plan::backups::{Backups, StoreCheck, VerifiedBackup},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a Pod may take to start.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a recovery waits for a check of the store. The cluster is down in the meantime.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The start of each line that the binary writes to standard error. A Pod's log has both streams.
+const NOTE: &str = "quorate: ";
+
+/// Runs `quorate backup list` in a Pod, and passes on its output and its exit code. `store` selects the store, given
+/// the cluster's `spec.backup`.
+pub(in crate::cli) async fn list_backups(
+    which: &ClusterArgs,
+    store: impl FnOnce(Option<&BackupPolicy>) -> Result<BackupStore, CommandError>,
+    of: Option<&str>,
+) -> Result<(), CommandError> {
+    let server = Server::of(&which.target).await?;
+    let cluster = server.cluster(which.cluster.as_deref()).await?;
+    let policy = backup_policy(&cluster);
+    let store = store(policy.as_ref())?;
+    let template = policy.and_then(|policy| policy.pod_template);
+    let mut pod = StorePod { server: &server, name: None };
+    let listed = stoppable(async {
+        let (name, code, message) =
+            pod.run(&cluster, StoreTask::List { of }, &store, template.as_ref()).await?;
+        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, code, message))
+    });
+    let listed = listed.await;
+    pod.delete().await;
+    let (log, code, message) = listed?;
+    let (output, notes) = split(&log);
+    exit::print(&output)?;
+    let code = match code {
+        0 => {
+            notes.into_iter().for_each(exit::note);
+            return Ok(());
+        }
+        3 => ExitCode::Refused,
+        4 => ExitCode::NotFound,
+        _ => ExitCode::Failed,
+    };
+    Err(CommandError::new(code, if notes.is_empty() { message } else { notes.join("\n") }))
+}
+
+/// Splits a log into the standard output and the lines of standard error.
+fn split(log: &str) -> (String, Vec<&str>) {
+    let output = log.split_inclusive('\n').filter(|line| !line.starts_with(NOTE)).collect();
+    (output, log.lines().filter_map(|line| line.strip_prefix(NOTE)).collect())
+}
+
+/// Returns the cluster's newest backup with what the store can restore now. Falls back to the status, whose range
+/// may end minutes before the change log does.
+pub(super) async fn newest_backup(server: &Server, cluster: &Cluster) -> Option<VerifiedBackup> {
+    let status = cluster.status.as_ref()?;
+    let shown = status.backup.clone();
+    let id = status.cluster_id.as_ref().and_then(|id| id.parse::<TimelineId>().ok());
+    let (Some(policy), Some(TimelineId { cluster_id, .. })) = (backup_policy(cluster), id) else {
+        return shown;
+    };
+    let task = StoreTask::Check { cluster_id, expected: shown.as_ref().map(|backup| backup.place.as_str()) };
+    // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
+    let mut pod = StorePod { server, name: None };
+    let ended =
+        timeout(CHECK_TIMEOUT, pod.run(cluster, task, &policy.store, policy.pod_template.as_ref())).await;
+    pod.delete().await;
+    let check = match ended {
+        Ok(Ok((_, _, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no result within {} s", CHECK_TIMEOUT.as_secs())),
+    };
+    match check {
+        Ok(check) => {
+            let checked =
+                Backups { newest: shown, ..Backups::default() }.checked(Some(cluster_id), Some(&check));
+            checked.failure.iter().for_each(|problem| exit::note(&format!("warning: {problem}")));
+            checked.newest
+        }
+        Err(why) => {
+            exit::note(&format!(
+                "warning: cannot check the backup store, which may have more than is shown: {why}"
+            ));
+            shown
+        }
+    }
+}
+
+/// A Pod that reads a store. Its name outlives a canceled [`Self::run`], so that the Pod can still be deleted.
+struct StorePod<'s> {
+    server: &'s Server,
+    name: Option<String>,
+}
+
+impl StorePod<'_> {
+    /// Creates the Pod and waits until it exits. Returns its name, exit code and termination message.
+    async fn run(
+        &mut self,
+        cluster: &Cluster,
+        task: StoreTask<'_>,
+        store: &BackupStore,
+        template: Option<&Value>,
+    ) -> Result<(String, i32, String), CommandError> {
+        let (namespace, writer) = (&self.server.namespace, self.server.writer());
+        let members = self.server.members(cluster).await?;
+        let unknown = || {
+            CommandError::failed(format!(
+                "cannot create a Pod that reads the backup store: EtcdCluster {} has no member from which to take \
+                 the images; run the command without the Kubernetes options to read the store directly",
+                cluster.name_any()
+            ))
+        };
+        let member_image = self.operator_image(cluster, &members).await?.ok_or_else(unknown)?;
+        // The Pod connects to no member, so it needs no DNS domain.
+        let around =
+            Surroundings { namespace: namespace.clone(), cluster_domain: String::new(), member_image };
+        let members: Vec<_> = members.iter().collect();
+        let pod = render::store_pod(task, store, template, &members, &around).ok_or_else(unknown)?;
+        let pod = pod.map_err(|error| CommandError::refused(&[error]))?;
+        let name = self.name.insert(writer.make_backup_pod(&pod).await?.name_any()).clone();
+        let (shown, began) = (Progress::new(), Instant::now());
+        shown.say(format!("reading the backup store in Pod {name}"));
+        loop {
+            let failed = |code, why: &str| {
+                CommandError::new(code, format!("Pod {name} cannot read the backup store: {why}"))
+            };
+            match writer.pod(namespace, &name).await?.as_ref().map(progress) {
+                Some(PodProgress::Exited { code, message }) => return Ok((name, code, message)),
+                Some(PodProgress::Starts(why)) if began.elapsed() > START_TIMEOUT => {
+                    return Err(failed(ExitCode::TimedOut, &why));
+                }
+                Some(PodProgress::Starts(_) | PodProgress::Runs) => sleep(POLL_INTERVAL).await,
+                Some(PodProgress::Lost(why)) => return Err(failed(ExitCode::Failed, &why)),
+                None => return Err(failed(ExitCode::Failed, "it was deleted")),
+            }
+        }
+    }
+
+    /// Returns the image that has the binary: the one that the operator names, or else that of the newest member Pod.
+    async fn operator_image(
+        &self,
+        cluster: &Cluster,
+        members: &[EtcdMember],
+    ) -> Result<Option<String>, CommandError> {
+        if let Some(image) = cluster.annotations().get(labels::OPERATOR_IMAGE) {
+            return Ok(Some(image.clone()));
+        }
+        let mut pods = Vec::new();
+        for member in members {
+            pods.extend(self.server.pod(&member.name_any()).await?);
+        }
+        let newest = pods.into_iter().max_by_key(|pod| pod.creation_timestamp().map(|time| time.0));
+        let containers = newest.and_then(|pod| pod.spec?.init_containers).unwrap_or_default();
+        Ok(containers.into_iter().find(|one| one.name == labels::INIT_CONTAINER).and_then(|one| one.image))
+    }
+
+    /// Deletes the Pod. A failure is only reported, because the operator deletes the Pod later.
+    async fn delete(self) {
+        let Some(name) = self.name else { return };
+        let mut pod = k8s_openapi::api::core::v1::Pod::default();
+        (pod.metadata.name, pod.metadata.namespace) = (Some(name), Some(self.server.namespace.clone()));
+        if let Err(error) = self.server.writer().delete_of_backups(&pod).await {
+            exit::note(&format!("warning: {error}"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_in_a_log_do_not_reach_standard_output() {
+        let (output, notes) = split("quorate: a is damaged\nTIMELINE\n\nBACKUP\nquorate: b\n");
+        assert_eq!((output.as_str(), notes), ("TIMELINE\n\nBACKUP\n", vec!["a is damaged", "b"]));
+    }
+}
