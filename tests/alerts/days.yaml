@@ -61,5 +61,24 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'The last backup of etcd cluster demo in prod failed'
-        description: 'The backup could not be written to the backup store, or failed verification. The BackedUp condition gives the cause.'
+        description: 'A backup could not be taken or failed verification, or the backup store no longer has it. The BackedUp condition gives the cause.'
         runbook_url: docs/runbooks/EtcdBackupFailed.md
+- name: a sleeping cluster has no backup alerts until it wakes up
+  interval: 10m
+  input_series:
+  - {series: 'quorate_cluster_condition{condition="Asleep", etcd_namespace="prod", etcd_cluster="demo"}', values: '1x165 0x10'}
+  - {series: 'quorate_cluster_condition{condition="BackedUp", etcd_namespace="prod", etcd_cluster="demo"}', values: '0x165 1x10'}
+  - {series: 'quorate_cluster_condition{condition="Recording", etcd_namespace="prod", etcd_cluster="demo"}', values: '0x165 1x10'}
+  - {series: 'quorate_backup_last_success_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x176'}
+  alert_rule_test:
+  - {eval_time: 27h, alertname: EtcdBackupTooOld}
+  - {eval_time: 27h, alertname: EtcdBackupFailed}
+  - {eval_time: 27h, alertname: EtcdChangesNotRecorded}
+  - eval_time: 29h
+    alertname: EtcdBackupTooOld
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'The newest verified backup of etcd cluster demo in prod is 1d 5h 0m 0s old'
+        description: 'If the cluster is lost, writes since that backup can be lost too. Check the backup schedule and the BackedUp condition.'
+        runbook_url: docs/runbooks/EtcdBackupTooOld.md

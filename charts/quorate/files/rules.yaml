@@ -114,6 +114,7 @@ groups:
   - alert: EtcdBackupTooOld
     expr: >-
       time() - max by (etcd_namespace, etcd_cluster) (quorate_backup_last_success_timestamp_seconds) > 26 * 3600
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_condition{condition="Asleep"} == 1
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -121,15 +122,19 @@ groups:
       description: 'If the cluster is lost, writes since that backup can be lost too. Check the backup schedule and the BackedUp condition.'
       runbook_url: docs/runbooks/EtcdBackupTooOld.md
   - alert: EtcdBackupFailed
-    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="BackedUp"}) == 0
+    expr: >-
+      max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="BackedUp"}) == 0
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_condition{condition="Asleep"} == 1
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: 'The last backup of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} failed'
-      description: 'The backup could not be written to the backup store, or failed verification. The BackedUp condition gives the cause.'
+      description: 'A backup could not be taken or failed verification, or the backup store no longer has it. The BackedUp condition gives the cause.'
       runbook_url: docs/runbooks/EtcdBackupFailed.md
   - alert: EtcdChangesNotRecorded
-    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Recording"}) == 0
+    expr: >-
+      max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Recording"}) == 0
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_condition{condition="Asleep"} == 1
     for: 10m
     labels: {severity: warning}
     annotations:
