@@ -1,9 +1,9 @@
 //! Backups on Kubernetes: creation, verification, and restore into a new or an existing cluster.
 
-use std::{net::UdpSocket, time::Instant};
+use std::{net::UdpSocket, path::Path, time::Instant};
 
 use kube::{ResourceExt, api::ListParams};
-use quorate::api::EtcdBackup;
+use quorate::{api::EtcdBackup, backup::pod::REFUSED, kubernetes::labels};
 use serde_json::Value;
 
 use crate::{
@@ -98,23 +98,24 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
 
     kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
 
-    // A request to restore a backup that does not exist changes nothing and can be canceled.
+    // The operator withdraws a request to restore a backup that does not exist, also without the command.
     let members = namespace.names();
     let request = r#"quorate.dev/replace-data={"asked": "now", "from": {"store": {"claimName": "backups", "path": "none"}}}"#;
     kubectl.must(&["annotate", "etcd", "demo", request], "");
-    namespace.wait("demo", "the missing backup is reported", SECONDS(30), |status| {
-        status.operation.as_ref().is_some_and(|one| one.reason.contains("no backups found"))
+    let annotations =
+        || kubectl.must(&["get", "etcd", "demo", "--output=jsonpath={.metadata.annotations}"], "");
+    until("the request is withdrawn", annotations, |all| {
+        all.contains(REFUSED) && !all.contains(r#"/replace-data":"#)
     });
-    kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/replace-data-"], "");
     namespace.wait_ready("demo", 3);
-    assert_eq!(namespace.names(), members);
+    until("only the previous members are left", || namespace.names(), |names| *names == members);
 
     // Restore in place. The cluster keeps serving until a member serves the restored data.
     let time = said.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
     let (before, took) = (namespace.status("demo"), Instant::now());
     let restored = namespace.quorate(&["restore", "demo", "--at", time, "--yes"]);
     println!("the data of three members was replaced after {:.1} s", took.elapsed().as_secs_f64());
-    assert!(restored.contains(&format!("restored: {place}")), "{restored}");
+    assert!(restored.contains(&format!("restored  {place}")), "{restored}");
     assert_ne!(namespace.status("demo").cluster_id, before.cluster_id);
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
@@ -145,17 +146,22 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     assert!(status.is("Ready") && status.condition("Recording").is_none(), "{status:?}");
 }
 
+/// Serves the buckets in `dir` to the Pods. Returns the server, and the manifest of the Secret `s3` for it.
+pub fn s3(namespace: &TestNamespace, dir: &Path) -> (Cloud, String) {
+    // Find this machine's address in the Pod network. Connecting a UDP socket sends no packet.
+    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+    socket.connect((namespace.address(&namespace.leader()), 2379)).unwrap();
+    let cloud = Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), dir);
+    let settings = Value::from_iter(cloud.settings());
+    (cloud, format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: s3}}\nstringData: {settings}\n"))
+}
+
 #[test]
 fn a_backup_in_s3_is_restored_in_another_namespace() {
     let (home, other) =
         (TestNamespace::with_cluster("quorate-s3", 3), TestNamespace::new("quorate-s3-other"));
-    // Find this machine's address in the Pod network. Connecting a UDP socket sends no packet.
-    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    socket.connect((home.address(&home.leader()), 2379)).unwrap();
     let buckets = tempfile::tempdir().unwrap();
-    let cloud = Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), buckets.path());
-    let settings = Value::from_iter(cloud.settings());
-    let secret = format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: s3}}\nstringData: {settings}\n");
+    let (_cloud, secret) = s3(&home, buckets.path());
     let store = "store: {url: s3://backups/etcd, secretName: s3}";
 
     etcdctl(&home, &["put", "kept", "yes"]);
@@ -164,6 +170,16 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
     );
     home.kubectl.must(&["apply", "--filename", "-"], &format!("{secret}---\n{backup}"));
     home.wait("demo", "a verified backup", SECONDS(60), |status| status.backup.is_some());
+    // Velero restores an object without its status, and the backup must not run again.
+    let read = || home.wait_for(home.api::<EtcdBackup>().get("now")).unwrap();
+    let finished =
+        until("the result is annotated", read, |one| one.annotations().contains_key(labels::RESULT));
+    home.kubectl.must(&["delete", "etcdbackup", "now"], "");
+    let mut copy = EtcdBackup::new("now", finished.spec.clone());
+    copy.annotations_mut().clone_from(finished.annotations());
+    home.kubectl.must(&["create", "--filename", "-"], &serde_json::to_string(&copy).unwrap());
+    home.kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Ready", "--timeout=90s"], "");
+    assert_eq!(read().status, finished.status);
     let from = format!("{{{store}, cluster: {}/demo}}", home.kubectl.name());
     drop(home);
 

@@ -7,7 +7,7 @@ use quorate::plan::status::ConditionType;
 use crate::{adoption::etcdctl, common::SECONDS, namespace::TestNamespace};
 
 /// Runs `quorate`, asserts that it exits with code 3, and returns its standard error.
-fn refused(namespace: &TestNamespace, args: &[&str]) -> String {
+pub fn refused(namespace: &TestNamespace, args: &[&str]) -> String {
     let mut command = Command::new("timeout");
     command.args(["240", env!("CARGO_BIN_EXE_quorate")]).args(args);
     let output = command.args(["--namespace", namespace.kubectl.name()]).output().unwrap();
@@ -29,7 +29,7 @@ fn a_members_volume_is_never_taken_while_a_quorum_has_its_data() {
     // The operator also refuses a request that bypasses the command, while the cluster is unavailable.
     namespace.apply_spec("demo", "size: 3\nasleep: true");
     namespace.wait("demo", "asleep", SECONDS(120), |status| status.holds(ConditionType::Asleep));
-    assert!(refused(&namespace, &["recover", "demo", "--yes"]).contains("a quorum may still have its data"));
+    assert!(refused(&namespace, &["recover", "demo", "--yes"]).contains("it is asleep"));
     let said = refused(&namespace, &["restore", "demo", "--claim", &members[0], "--yes"]);
     assert!(said.contains("3 of 3 members still have their data"), "{said}");
     namespace.apply_spec("demo", "size: 3");

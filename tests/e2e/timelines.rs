@@ -1,0 +1,150 @@
+//! A restore on Kubernetes returns the right data or refuses, and the status shows what the store can restore.
+
+use std::fs;
+
+use quorate::{
+    backup::pod::REFUSED,
+    plan::status::{ClusterStatus, ConditionType, Reason},
+};
+
+use crate::{
+    adoption::{etcdctl, until},
+    backup::{CLAIM, s3},
+    common::SECONDS,
+    namespace::TestNamespace,
+    restore::refused,
+};
+
+/// A schedule that is due only on a leap day, so that the tests decide when backups are taken.
+const RARELY: &str = "schedule: '0 3 29 2 *'";
+
+/// Deletes the cluster `demo` and its volumes.
+fn lose(namespace: &TestNamespace) {
+    namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground"], "");
+    namespace.kubectl.must(&["delete", "pvc", "--selector=quorate.dev/cluster=demo"], "");
+}
+
+fn request_check(namespace: &TestNamespace, value: &str) {
+    let annotation = format!("quorate.dev/check-backups={value}");
+    namespace.kubectl.must(&["annotate", "etcd", "demo", "--overwrite", &annotation], "");
+}
+
+fn recorders(namespace: &TestNamespace) -> String {
+    namespace.kubectl.must(&["get", "pods", "--selector=quorate.dev/records=demo", "--output=name"], "")
+}
+
+/// Waits until the recorder has its base backup, and a check has found that backup.
+fn wait_restorable(namespace: &TestNamespace) {
+    let args = ["logs", "--selector=quorate.dev/records=demo", "--container=backup", "--tail=-1"];
+    until(
+        "changes are recorded",
+        || namespace.kubectl.run(&args, "").out,
+        |log| log.contains("recording changes"),
+    );
+    request_check(namespace, "recording");
+    namespace.wait("demo", "a restorable range", SECONDS(30), |status| {
+        status.holds(ConditionType::BackedUp) && has_range(status)
+    });
+}
+
+fn has_range(status: &ClusterStatus) -> bool {
+    status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
+}
+
+#[test]
+fn one_manifest_starts_empty_and_brings_the_last_write_back_after_a_disaster() {
+    let namespace = TestNamespace::new("quorate-gitops");
+    namespace.kubectl.must(&["apply", "--filename", "-"], CLAIM);
+    let store = "store: {claimName: backups}";
+    let spec = format!(
+        "size: 3\nbootstrap: {{from: {{{store}, optional: true}}}}\nbackup: {{{store}, {RARELY}, continuous: true}}"
+    );
+    namespace.apply("demo", &spec);
+    namespace.wait_ready("demo", 3);
+    assert!(!namespace.status("demo").holds(ConditionType::Restored));
+    wait_restorable(&namespace);
+
+    let (id, members, pods) =
+        (namespace.status("demo").cluster_id.unwrap(), namespace.names(), namespace.pod_uids());
+    let said = refused(&namespace, &["restore", "demo", "--at", "9999", "--yes"]);
+    assert!(said.contains(REFUSED) && said.contains("9999") && said.contains("was not changed"), "{said}");
+    until("only the previous members are left", || namespace.names(), |names| *names == members);
+    assert_eq!((namespace.pod_uids(), namespace.members().len()), (pods, 3));
+    namespace.wait_ready("demo", 3);
+
+    // The recorder still buffers this write when the members stop.
+    assert_eq!(etcdctl(&namespace, &["put", "last", "kept"]), "OK");
+    namespace.apply("demo", &format!("{spec}\nasleep: true"));
+    namespace.wait("demo", "asleep", SECONDS(60), |status| {
+        status.reason(ConditionType::Recording) == Some(Reason::Asleep)
+    });
+    until("the recorder is gone", || recorders(&namespace), String::is_empty);
+    let listed = namespace.quorate(&["backup", "list", "demo"]);
+    assert!(listed.contains(&id), "{listed}");
+    until("no Pod is left", || namespace.pods(), Vec::is_empty);
+
+    lose(&namespace);
+    namespace.apply("demo", &spec);
+    namespace.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&namespace, &["get", "last", "--print-value-only"]), "kept");
+}
+
+#[test]
+fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
+    let namespace = TestNamespace::with_cluster("quorate-timelines", 3);
+    namespace.kubectl.must(&["apply", "--filename", "-"], CLAIM);
+    assert_eq!(etcdctl(&namespace, &["put", "key", "kept"]), "OK");
+    namespace.quorate(&["backup", "demo", "--claim=backups"]);
+    let lost = namespace.status("demo").cluster_id.unwrap();
+    lose(&namespace);
+    namespace.apply("demo", "size: 3");
+    namespace.wait_ready("demo", 3);
+    namespace.quorate(&["backup", "demo", "--claim=backups"]);
+
+    let from = format!("{{store: {{claimName: backups}}, cluster: {}/demo}}", namespace.kubectl.name());
+    namespace.apply("second", &format!("size: 3\nbootstrap: {{from: {from}}}"));
+    namespace.wait("second", "the restore is refused", SECONDS(30), |status| {
+        status
+            .operation
+            .as_ref()
+            .is_some_and(|one| one.reason.contains(REFUSED) && one.reason.contains(&lost))
+    });
+    namespace.kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
+
+    namespace.quorate(&["restore", "demo", "--claim=backups", "--timeline", &lost, "--yes"]);
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+#[test]
+fn the_status_follows_a_changed_secret_and_an_emptied_store() {
+    let namespace = TestNamespace::with_cluster("quorate-store-check", 3);
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [(_old, old_secret), (_new, new_secret)] = dirs.each_ref().map(|dir| s3(&namespace, dir.path()));
+    let apply = |continuous: bool| {
+        let store = "store: {url: s3://backups/etcd, secretName: s3}";
+        namespace.apply("demo", &format!("size: 3\nbackup: {{{store}, {RARELY}, continuous: {continuous}}}"));
+    };
+    let place = |status: &ClusterStatus| status.backup.as_ref().map(|backup| backup.place.clone());
+    namespace.kubectl.must(&["apply", "--filename", "-"], &old_secret);
+    apply(true);
+    wait_restorable(&namespace);
+    let first = place(&namespace.status("demo"));
+
+    // The kubelet takes up to a minute and a half to update the mounted Secret.
+    namespace.kubectl.must(&["apply", "--filename", "-"], &new_secret);
+    let prefix = dirs[1].path().join("backups/etcd");
+    namespace.wait("demo", "the recorder writes to the new store", SECONDS(90), |_| prefix.exists());
+    request_check(&namespace, "moved");
+    namespace.wait("demo", "the new store is restorable", SECONDS(90), |status| {
+        status.holds(ConditionType::BackedUp) && has_range(status) && place(status) != first
+    });
+
+    // Without the recorder, nothing repairs the store.
+    apply(false);
+    until("the recorder is gone", || recorders(&namespace), String::is_empty);
+    fs::remove_dir_all(prefix).unwrap();
+    request_check(&namespace, "emptied");
+    namespace.wait("demo", "the loss is reported", SECONDS(30), |status| {
+        status.get(ConditionType::BackedUp).is_some_and(|shown| shown.is_false()) && !has_range(status)
+    });
+}
