@@ -20,7 +20,7 @@ use quorate_plan::{
 };
 use quorate_util::{
     files::{self, FileError},
-    programs,
+    programs::{self, Watchdog},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
@@ -99,6 +99,7 @@ impl Programs {
         writes: Option<&Path>,
     ) -> Result<String, ToolError> {
         let mut command = programs::command(&self.etcdutl, arguments);
+        let _watchdog = Watchdog::over(&mut command);
         let not_run = |error| ToolError::NotRun(self.etcdutl.clone(), error);
         let child = command
             .stdout(Stdio::piped())
@@ -129,9 +130,11 @@ fn error_line(output: &str) -> String {
     shorten(telling_line(output).unwrap_or("no output")).trim_start_matches("Error: ").to_owned()
 }
 
-/// A temporary single-member etcd that listens on loopback. Dropping this value kills the process.
+/// A temporary single-member etcd that listens on loopback. Dropping this value kills the process, and so does
+/// the death of this process.
 pub struct Alone {
     child: Child,
+    _watchdog: Option<Watchdog>,
     client: MemberClient,
     unprivileged: MemberClient,
     private_dir: PathBuf,
@@ -193,6 +196,7 @@ impl Alone {
         let errors = errors.map_err(|error| FileError::io("creating", &private_dir, error))?;
         let mut command = programs::command(&programs.etcd, &flags);
         command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
+        let watchdog = Watchdog::over(&mut command);
         let child = command.spawn().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
         let endpoint = Endpoint { client_url, peer_url, metrics_url: None };
         let client = |config: ClientConfig| {
@@ -200,7 +204,7 @@ impl Alone {
             MemberClient::new(endpoint.clone(), Http::with(credentials), None)
         };
         let (client, unprivileged) = (client(config(ROOT)?), client(config(UNKNOWN_USER)?));
-        let mut alone = Self { child, client, unprivileged, private_dir };
+        let mut alone = Self { child, _watchdog: watchdog, client, unprivileged, private_dir };
         alone.wait().await?;
         Ok(alone)
     }
@@ -236,7 +240,9 @@ impl Alone {
     /// Returns whether authentication is enabled, in which case etcd allows `HashKV` only for root.
     pub async fn has_authentication(&self) -> bool {
         // Request a future revision, so that etcd does not compute a hash.
-        self.unprivileged.hash_kv(i64::MAX).await.is_err_and(|failure| failure.is_forbidden())
+        retry_on_timeout(|| self.unprivileged.hash_kv(i64::MAX))
+            .await
+            .is_err_and(|failure| failure.is_forbidden())
     }
 
     /// Disarms all alarms and returns their names. Alarms of former members would otherwise block writes.
@@ -245,8 +251,8 @@ impl Alone {
     /// Returns an error if etcd does not respond.
     pub async fn disarm(&self) -> Result<BTreeSet<String>, Failure> {
         let mut disarmed = BTreeSet::new();
-        for (member, alarm) in self.client.alarms().await? {
-            self.client.disarm(member, &alarm).await?;
+        for (member, alarm) in retry_on_timeout(|| self.client.alarms()).await? {
+            retry_on_timeout(|| self.client.disarm(member, &alarm)).await?;
             disarmed.insert(alarm);
         }
         Ok(disarmed)

@@ -1,31 +1,45 @@
 //! Replays the change log onto a backup, using a temporary etcd.
+//!
+//! No lease can expire in that etcd, so a replay may take any time. The replay runs in rounds, each with a new
+//! etcd on the compacted result of the previous one. The database, the WAL and etcd's memory therefore do not
+//! grow with the length of the log.
 
-use std::{collections::BTreeMap, convert::Infallible, fmt, path::Path, time::Duration};
+mod leases;
+
+use std::{fmt, fs, path::Path};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use parking_lot::Mutex;
-use quorate_etcd::{Failure, MemberClient, snapshot::SnapshotError};
+use quorate_etcd::{
+    Change, Failure, MemberClient,
+    snapshot::{SnapshotError, check_room},
+};
 use quorate_util::files::{self, FileError};
-use tokio::time::Instant;
 
+use self::leases::Leases;
 use super::{
-    OnProgress, Programs, ToolError,
+    Alone, OnProgress, Programs, ToolError,
     layout::Until,
     log::{Segment, SegmentName},
-    restore::start_copy,
+    restore::{
+        DATABASE,
+        database::{self, SUSPENDED_TTL},
+        start_copy,
+    },
+    retry::retry_on_timeout,
     store::{Store, StoreError},
 };
 
 /// The flags of the temporary etcd. A revision can exceed the default request limits, because an expiring
 /// lease deletes all its keys at once. `fsync` is unnecessary, because the replay starts over after a crash.
 const FLAGS: [&str; 3] = ["--max-txn-ops=1000000000", "--max-request-bytes=1000000000", "--unsafe-no-fsync"];
-/// The TTL in seconds for a lease that had already expired when its segment was written.
-const EXPIRED_LEASE_TTL: i64 = 60;
-/// The interval between checks for leases that need renewal.
-const RENEW_INTERVAL: Duration = Duration::from_millis(300);
+/// The minimum number of bytes to write in a round. Each round copies the database, so the rounds of a large
+/// database write a quarter of its size instead.
+const MIN_ROUND: u64 = 64 * 1024 * 1024;
+/// The approximate space that a change takes in the database, in addition to its key and value.
+const OVERHEAD: usize = 128;
 /// The maximum number of concurrent lease requests.
-const RENEWALS: usize = 16;
+const LEASE_REQUESTS: usize = 32;
 
 /// An error replaying the change log.
 #[derive(Debug, thiserror::Error)]
@@ -36,13 +50,13 @@ pub enum ReplayError {
     /// The temporary etcd failed.
     #[error(transparent)]
     Tool(#[from] ToolError),
-    /// The resulting snapshot cannot be saved.
+    /// There is not enough disk space.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// A file cannot be deleted.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// Another write, such as a lease expiry, shifted the revisions.
+    /// The changes of a revision did not produce that revision.
     #[error("recorded revision {0} was applied as revision {1}; retry the restore")]
     Shifted(i64, i64),
 }
@@ -95,110 +109,101 @@ pub async fn replay(
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
-    let alone = start_copy(programs, file, work, &FLAGS).await?;
+    let leases = database::leases(file).await?;
+    let keys = if leases.is_empty() { Default::default() } else { database::leased_keys(file).await? };
+    let mut leases = Leases::new(leases, keys);
+    let (mut alone, mut budget) = begin_round(programs, file, work).await?;
     let begin = alone.report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None, unsure: None };
-    alone.disarm().await?;
-    let leases = Leases::of(alone.client()).await?;
     let last = segments.last().map_or(begin, |last| last.last);
     let total = u64::try_from(last - begin).unwrap_or_default();
-    let replayed = async {
-        for name in segments {
-            let segment = store.segment(name).await?;
-            on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
-            if !replay_segment(segment, until, &leases, &mut reached).await? {
-                break;
-            }
+    for name in segments {
+        if budget == 0 {
+            end_round(alone, reached.revision, file, work).await?;
+            (alone, budget) = begin_round(programs, file, work).await?;
         }
-        // Save the snapshot while the leases are still being renewed.
-        files::remove(file)?;
-        alone.client().save_snapshot(file).await?;
-        Ok::<_, ReplayError>(())
-    };
-    tokio::select! {
-        replayed = replayed => replayed?,
-        failed = leases.renew() => match failed? {},
+        let segment = store.segment(name).await?;
+        on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
+        budget = budget.saturating_sub(size(&segment));
+        if !replay_segment(alone.client(), segment, until, &mut leases, &mut reached).await? {
+            break;
+        }
     }
-    alone.end().await?;
-    files::remove_folder(work)?;
+    end_round(alone, reached.revision, file, work).await?;
+    database::set_leases(file, leases.all()).await?;
+    database::seal(file).await?;
     Ok(reached)
+}
+
+/// Moves the data in `file` into a temporary etcd. Also returns the number of bytes to write in this round.
+async fn begin_round(programs: &Programs, file: &Path, work: &Path) -> Result<(Alone, u64), ReplayError> {
+    let size = fs::metadata(file).map_err(|error| FileError::io("reading", file, error))?.len();
+    let budget = MIN_ROUND.max(size / 4);
+    files::make_empty(work)?;
+    // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
+    check_room(work, size + budget * 3 / 2)?;
+    let alone = start_copy(programs, file, work, &FLAGS).await?;
+    files::remove(file)?;
+    alone.disarm().await?;
+    Ok((alone, budget))
+}
+
+/// Drops the history from the database of a temporary etcd, stops it, and moves the database to `file`.
+async fn end_round(alone: Alone, revision: i64, file: &Path, work: &Path) -> Result<(), ReplayError> {
+    let found = alone.report().await?.revision;
+    if found != revision {
+        return Err(ReplayError::Shifted(revision, found));
+    }
+    // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
+    alone.client().drop_history(revision - 1).await?;
+    // Defragmentation also commits all changes to the database, so the WAL is no longer needed.
+    alone.client().defragment().await?;
+    alone.end().await?;
+    files::rename(&work.join(DATABASE), file)?;
+    Ok(files::remove_folder(work)?)
+}
+
+/// Estimates how many bytes a segment adds to the database.
+fn size(segment: &Segment) -> u64 {
+    let size = |change: &Change| OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Vec::len);
+    segment.revisions.iter().flat_map(|revision| &revision.changes).map(size).sum::<usize>() as u64
 }
 
 /// Replays one segment. Returns `false` once a revision is past the recovery target.
 async fn replay_segment(
+    etcd: &MemberClient,
     segment: Segment,
     until: Option<Until>,
-    leases: &Leases<'_>,
+    leases: &mut Leases,
     reached: &mut Replayed,
 ) -> Result<bool, ReplayError> {
-    let times: BTreeMap<_, _> = segment.leases.iter().map(|lease| (lease.id, lease.time)).collect();
-    let done = reached.revision;
-    for recorded in segment.revisions.into_iter().filter(|recorded| recorded.revision > done) {
-        let time = Timestamp::from_millisecond(recorded.time).unwrap_or_default();
-        if until.is_some_and(|until| until.is_before(recorded.revision, time)) {
-            reached.unsure = Some(time).filter(|_| recorded.late && matches!(until, Some(Until::Time(_))));
-            return Ok(false);
-        }
-        for id in recorded.changes.iter().map(|change| change.lease).filter(|id| *id != 0) {
-            leases.ensure(id, times.get(&id).copied().unwrap_or(EXPIRED_LEASE_TTL)).await?;
-        }
-        let revision = leases.etcd.replay(recorded.revision, recorded.changes).await?;
+    let time = |milliseconds| Timestamp::from_millisecond(milliseconds).unwrap_or_default();
+    let mut revisions = segment.revisions;
+    revisions.retain(|recorded| recorded.revision > reached.revision);
+    let past = revisions.iter().position(|recorded| {
+        until.is_some_and(|until| until.is_before(recorded.revision, time(recorded.time)))
+    });
+    let next = past.and_then(|past| revisions.drain(past..).next());
+    let calls = leases.advance(&mut revisions, &segment.leases);
+    for_each_lease(calls.grant, |id| etcd.ensure_lease(id, SUSPENDED_TTL)).await?;
+    for recorded in revisions {
+        let revision = etcd.replay(recorded.revision, recorded.changes).await?;
         if revision != recorded.revision {
             return Err(ReplayError::Shifted(recorded.revision, revision));
         }
-        *reached = Replayed { revision, time: Some(time), unsure: None };
+        *reached = Replayed { revision, time: Some(time(recorded.time)), unsure: None };
     }
-    Ok(true)
+    for_each_lease(calls.revoke, |id| etcd.forget_lease(id)).await?;
+    let unsure = next.as_ref().filter(|next| next.late && matches!(until, Some(Until::Time(_))));
+    reached.unsure = unsure.map(|next| time(next.time));
+    Ok(next.is_none())
 }
 
-/// Keeps leases alive during a replay. An expiring lease would delete its keys and so add a revision.
-struct Leases<'e> {
-    etcd: &'e MemberClient,
-    /// The TTL and the last renewal time, by lease ID.
-    known: Mutex<BTreeMap<i64, (Duration, Instant)>>,
-}
-
-impl<'e> Leases<'e> {
-    /// Loads the leases that the backup contains.
-    async fn of(etcd: &'e MemberClient) -> Result<Self, Failure> {
-        let ids = etcd.lease_ids().await?;
-        let times =
-            stream::iter(ids).map(|id| async move { Ok::<_, Failure>((id, etcd.lease_time(id).await?)) });
-        let times: Vec<_> = times.buffered(RENEWALS).try_collect().await?;
-        let now = Instant::now();
-        let known = times.into_iter().filter_map(|(id, time)| Some((id, (lifetime(time?), now))));
-        Ok(Self { etcd, known: Mutex::new(known.collect()) })
-    }
-
-    async fn ensure(&self, id: i64, time: i64) -> Result<(), Failure> {
-        if self.known.lock().contains_key(&id) {
-            return Ok(());
-        }
-        self.etcd.grant(id, time).await?;
-        self.known.lock().insert(id, (lifetime(time), Instant::now()));
-        Ok(())
-    }
-
-    /// Renews the leases until the future is dropped.
-    async fn renew(&self) -> Result<Infallible, Failure> {
-        loop {
-            let due = |(id, (lifetime, renewed)): (&i64, &(Duration, Instant))| {
-                (renewed.elapsed() >= *lifetime / 3).then_some(*id)
-            };
-            let due: Vec<_> = self.known.lock().iter().filter_map(due).collect();
-            let renewals = stream::iter(due).map(|id| async move {
-                self.etcd.renew(id).await?;
-                if let Some((_, renewed)) = self.known.lock().get_mut(&id) {
-                    *renewed = Instant::now();
-                }
-                Ok::<_, Failure>(())
-            });
-            renewals.buffer_unordered(RENEWALS).try_collect::<()>().await?;
-            tokio::time::sleep(RENEW_INTERVAL).await;
-        }
-    }
-}
-
-fn lifetime(seconds: i64) -> Duration {
-    Duration::from_secs(u64::try_from(seconds).unwrap_or_default())
+async fn for_each_lease<F>(ids: Vec<i64>, call: impl Fn(i64) -> F) -> Result<(), Failure>
+where
+    F: Future<Output = Result<(), Failure>>,
+{
+    let call = &call;
+    let calls = stream::iter(ids).map(|id| retry_on_timeout(move || call(id)));
+    calls.buffer_unordered(LEASE_REQUESTS).try_collect().await
 }

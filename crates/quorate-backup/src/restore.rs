@@ -1,12 +1,15 @@
 //! Restores a snapshot into the data directory of the first member of a new cluster.
 
+mod bolt;
+pub(super) mod database;
+
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-use quorate_etcd::snapshot::{HASH, Sum};
-use quorate_plan::{ClusterId, MemberId, MemberName, Report};
+use quorate_etcd::snapshot::{HASH, Sum, check_room};
+use quorate_plan::{ClusterId, MemberId, MemberName, Report, version::Minor};
 use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
 
@@ -99,22 +102,30 @@ fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
 /// alarms in it. The directory is unusable unless this call succeeds.
 ///
 /// # Errors
-/// Returns an error if `etcdutl` or etcd rejects the data.
+/// Returns an error if a newer minor version of etcd wrote the data, or if `etcdutl` or etcd rejects it.
 pub async fn restore(
     programs: &Programs,
     file: &Path,
     seed: &Seed<'_>,
     seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
+    check_version(programs, file).await?;
     let revision = revision(programs, file).await?;
     // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
     unpack(programs, file, seed, &[&bump, "--mark-compacted=true"]).await?;
+    let database = seed.folder.join(DATABASE);
+    let suspended = database::suspend_leases(&database).await?;
     let alone = Alone::start(programs, seed.name, seed.folder, &[]).await?;
-    let Report { cluster_id, id, revision, .. } = alone.report().await?;
+    let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = alone.report().await?;
+    // Free pages count against the quota, and every member that joins would receive them.
+    let has_room = || check_room(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
+    if db_size - db_size_in_use > db_size / 10 && has_room() {
+        alone.client().defragment().await?;
+    }
     let mut notes =
         vec![("revision", format!("{revision}; watchers get a compaction error and must list again"))];
-    notes.extend(leases(alone.client().lease_ids().await?).map(|text| ("leases", text)));
+    notes.extend(leases(suspended.iter().map(|lease| lease.id).collect()).map(|text| ("leases", text)));
     let alarms = alone.disarm().await?.into_iter();
     notes.extend(alarms.map(|alarm| ("alarm", format!("disarmed the {alarm} alarm in the restored data"))));
     if alone.has_authentication().await {
@@ -124,8 +135,28 @@ pub async fn restore(
         ));
     }
     alone.end().await?;
+    if !suspended.is_empty() {
+        database::set_leases(&database, suspended).await?;
+    }
     let notes = notes.into_iter().map(|(label, text)| (label.to_owned(), text)).collect();
     Ok(Restored { cluster_id, member_id: id, revision, notes })
+}
+
+/// Refuses a snapshot or database from a newer minor version of etcd. etcd 3.5 would accept it, and the next
+/// upgrade would then fail.
+pub(super) async fn check_version(programs: &Programs, file: &Path) -> Result<(), ToolError> {
+    // etcd describes an unreadable database better, and can recover from some damage.
+    let Ok(Some(stored)) = database::storage_version(file).await else { return Ok(()) };
+    let output = programs.etcdutl(&["version".to_owned()], None).await?;
+    let Some(own) = output.split_whitespace().find_map(Minor::of) else { return Ok(()) };
+    let (written, advice) = match Minor::of(&stored) {
+        Some(minor) if minor <= own => return Ok(()),
+        Some(minor) => (minor.to_string(), format!("set spec.version to a {minor} release")),
+        None => (stored, "use a release of Quorate that supports that version".to_owned()),
+    };
+    Err(ToolError::Silent(format!(
+        "it was written by etcd {written}, which is newer than etcd {own}; {advice}"
+    )))
 }
 
 /// Describes the restored leases, with hexadecimal IDs as etcdctl shows them.
@@ -142,8 +173,8 @@ fn leases(mut ids: Vec<i64>) -> Option<String> {
     })
 }
 
-/// Starts a temporary etcd on a copy of a snapshot, without bumping revisions. Skips the hash check, because
-/// the SHA-256 was verified during the download.
+/// Starts a temporary etcd on a copy of a snapshot, without bumping revisions. Its leases do not expire.
+/// Skips the hash check, because the SHA-256 was verified during the download.
 pub(super) async fn start_copy(
     programs: &Programs,
     file: &Path,
@@ -153,6 +184,7 @@ pub(super) async fn start_copy(
     let name = MemberName("copy".into());
     let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder };
     unpack(programs, file, &seed, &["--skip-hash-check"]).await?;
+    database::suspend_leases(&folder.join(DATABASE)).await?;
     Alone::start(programs, &name, folder, flags).await
 }
 

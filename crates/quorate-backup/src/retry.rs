@@ -3,13 +3,14 @@
 //! The request deadlines suit a reconcile pass, which must decide without waiting for a slow member. A backup
 //! or restore keeps the member's disk busy, and would lose minutes of work to one late response.
 
-use quorate_etcd::Failure;
+use quorate_etcd::{Class, Failure};
 use tokio::time::Instant;
 
 /// The maximum number of attempts.
 const MAX_ATTEMPTS: usize = 20;
 
-/// Makes a read-only call, and retries it if it times out. Any other failure is returned immediately.
+/// Makes a read-only or idempotent call, and retries it if it times out or its outcome is unknown. Any other
+/// failure is returned immediately.
 pub(super) async fn retry_on_timeout<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
@@ -17,7 +18,8 @@ where
     for _ in 1..MAX_ATTEMPTS {
         let began = Instant::now();
         match call().await {
-            Err(failure) if began.elapsed() >= failure.call.deadline() => {}
+            Err(failure)
+                if began.elapsed() >= failure.call.deadline() || failure.class == Class::Ambiguous => {}
             answer => return answer,
         }
     }

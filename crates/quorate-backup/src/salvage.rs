@@ -14,7 +14,7 @@ use quorate_etcd::snapshot::{SnapshotError, check_room};
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
-use super::{Alone, OnProgress, Programs, ToolError};
+use super::{Alone, OnProgress, Programs, ToolError, restore::check_version};
 
 /// An error creating a snapshot from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +70,7 @@ pub async fn salvage(
         Err(TryLockError::WouldBlock) => return Err(SalvageError::Runs(data.to_owned())),
         Err(TryLockError::Error(error)) => return Err(failed(error).into()),
     }
+    check_version(programs, &path).await?;
     let member = data.join("member");
     let size = size(&member).map_err(|error| FileError::io("reading", &member, error))?;
     check_room(work, size)?;

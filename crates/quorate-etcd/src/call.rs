@@ -53,7 +53,7 @@ pub enum Call {
     Downgrade,
     /// Maintenance.Alarm with the action DEACTIVATE.
     Disarm,
-    /// KV.Txn, Lease.LeaseGrant and Lease.LeaseKeepAlive, to replay the change log.
+    /// KV.Txn and Lease calls, to replay the change log.
     Replay,
     /// KV.Txn and Lease calls for coordination, such as the agents' leader election and cluster state.
     Coordinate,

@@ -2,13 +2,16 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use etcd_client::{DeleteOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
-use tokio::time::{Instant, sleep, timeout_at};
+use etcd_client::{CompactionOptions, DeleteOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use tokio::time::{sleep, timeout};
+use tonic::Code;
 
 use super::{Call, Change, Class, MemberClient, client::Result, connection::Connection};
 
 /// The interval for checking whether a member has applied a large revision.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The maximum number of times that a revision is sent.
+const MAX_ATTEMPTS: usize = 3;
 
 impl MemberClient {
     /// Returns the granted TTL of a lease in seconds, or `None` if the lease has expired.
@@ -39,7 +42,37 @@ impl MemberClient {
         self.change(Call::Replay, async move |mut etcd| etcd.lease.grant(time, Some(options)).await).await
     }
 
-    /// Renews a lease during a replay.
+    /// Like [`Self::grant`], but succeeds if the lease exists, so that the call can be repeated.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn ensure_lease(&self, id: i64, time: i64) -> Result<()> {
+        done_if(Code::FailedPrecondition, self.grant(id, time).await)
+    }
+
+    /// Revokes a lease, unless it does not exist. This adds a revision only if the lease has keys.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn forget_lease(&self, id: i64) -> Result<()> {
+        done_if(
+            Code::NotFound,
+            self.change(Call::Replay, async move |mut etcd| etcd.lease.revoke(id).await).await,
+        )
+    }
+
+    /// Compacts the history before `revision`, unless that was done already, in preparation for a
+    /// defragmentation. Unlike [`Self::compact`], it waits as long as a defragmentation may take.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](super::Failure).
+    pub async fn drop_history(&self, revision: i64) -> Result<()> {
+        let options = CompactionOptions::new().with_physical();
+        let call = async move |mut etcd: Connection| etcd.kv.compact(revision, Some(options)).await;
+        done_if(Code::OutOfRange, self.change(Call::Defragment, call).await)
+    }
+
+    /// Renews a lease.
     ///
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
@@ -52,16 +85,23 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn replay(&self, revision: i64, changes: Vec<Change>) -> Result<i64> {
-        let deadline = Instant::now() + Call::Replay.deadline();
         let all = transaction(changes);
         // The response has about 12 bytes for each key, and one revision can delete millions of keys.
         let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
-        match self.grpc(Call::Replay, call).await {
+        let mut attempt = 1;
+        loop {
+            let failure = match self.grpc(Call::Replay, call.clone()).await {
+                Err(failure) if failure.class == Class::Ambiguous => failure,
+                answer => return Ok(self.identity(Call::Replay, answer?.header())?.2),
+            };
             // etcd times out a request after seven seconds but continues to apply it.
-            Err(failure) if failure.class == Class::Ambiguous => {
-                timeout_at(deadline, self.reached(revision)).await.map_err(|_| failure)
+            match timeout(Call::Replay.deadline(), self.reached(revision)).await {
+                Ok(reached) => return Ok(reached),
+                // The request was lost, for example because this process was suspended before it was sent.
+                // If it is applied twice after all, the caller sees a higher revision.
+                Err(_) if attempt < MAX_ATTEMPTS => attempt += 1,
+                Err(_) => return Err(failure),
             }
-            answer => Ok(self.identity(Call::Replay, answer?.header())?.2),
         }
     }
 
@@ -74,6 +114,11 @@ impl MemberClient {
             }
         }
     }
+}
+
+/// Treats a failure with this code as success.
+fn done_if(code: Code, result: Result<()>) -> Result<()> {
+    result.or_else(|failure| if failure.code == Some(code) { Ok(()) } else { Err(failure) })
 }
 
 /// Builds the transaction that reproduces one revision.

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Stdio};
 
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 /// Returns a command that runs `program` in its own process group, without stdin or `ETCD_*` variables.
 pub fn command(program: &Path, flags: &[String]) -> Command {
@@ -15,6 +15,27 @@ pub fn command(program: &Path, flags: &[String]) -> Command {
         command.env_remove(variable);
     }
     command
+}
+
+/// Kills a program when this value is dropped, or when this process dies, even by SIGKILL.
+///
+/// A parent-death signal would need `unsafe`. Instead, a shell leads the program's process group, waits for the
+/// end of a pipe that only this process holds, and then kills that group.
+#[derive(Debug)]
+pub struct Watchdog {
+    _shell: Child,
+}
+
+impl Watchdog {
+    /// Starts the watchdog of a [`command`] that has not been spawned yet. Returns `None` if there is no shell,
+    /// as in etcd's image, where the end of the container kills the program.
+    pub fn over(command: &mut Command) -> Option<Self> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", "read -r line; kill -s KILL 0"]).env_clear().current_dir("/").process_group(0);
+        let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
+        command.process_group(i32::try_from(shell.id()?).ok()?);
+        Some(Self { _shell: shell })
+    }
 }
 
 /// Quotes `text` as a single POSIX shell word, if quoting is needed.

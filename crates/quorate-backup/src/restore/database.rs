@@ -1,0 +1,140 @@
+//! Reads and changes the parts of a snapshot or a stopped etcd's database that etcd has no API for.
+//!
+//! A running etcd cannot stop the clock of its leases or change their TTL. The election timeout extends them,
+//! but by two minutes at most. So the TTLs are replaced in the file before a temporary etcd starts, and are
+//! put back after it has stopped.
+
+use std::{
+    collections::HashMap,
+    fs::File,
+    io::{self, Read, Write},
+    path::Path,
+};
+
+use prost::Message;
+use quorate_util::files::FileError;
+use ring::digest::{Context, SHA256};
+
+use super::bolt::Bolt;
+use crate::log::Lease;
+
+/// The TTL of every lease in a temporary etcd, in seconds. It is ten years.
+pub const SUSPENDED_TTL: i64 = 10 * 365 * 24 * 3600;
+const LEASES: &str = "lease";
+/// The length of a revision in the `key` bucket. The revision of a deletion has one more byte.
+const REVISION_LENGTH: usize = 17;
+
+/// The fields of etcd's `KeyValue` that attach a key to a lease.
+#[derive(Message)]
+struct Attachment {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(int64, tag = "6")]
+    lease: i64,
+}
+
+/// Returns the leases with their granted TTL, ignoring any remaining TTL from a lease checkpoint.
+pub async fn leases(file: &Path) -> Result<Vec<Lease>, FileError> {
+    with(file, false, |bolt| {
+        let mut all = Vec::new();
+        // The first two fields of etcd's message are those of `Lease`.
+        bolt.read(LEASES, |_, value| Ok(Lease::decode(value).map(|lease| all.push(lease))?))?;
+        Ok(all)
+    })
+    .await
+}
+
+/// Replaces all leases.
+pub async fn set_leases(file: &Path, leases: impl IntoIterator<Item = Lease>) -> Result<(), FileError> {
+    let stored = |lease: Lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
+    let contents = leases.into_iter().map(stored).collect();
+    with(file, true, |mut bolt| bolt.replace(LEASES, contents)).await
+}
+
+/// Gives all leases the [`SUSPENDED_TTL`], and returns them as they were.
+pub async fn suspend_leases(file: &Path) -> Result<Vec<Lease>, FileError> {
+    let all = leases(file).await?;
+    if !all.is_empty() {
+        let suspended: Vec<_> = all.iter().map(|lease| Lease { time: SUSPENDED_TTL, ..*lease }).collect();
+        set_leases(file, suspended).await?;
+    }
+    Ok(all)
+}
+
+/// Returns the keys that are attached to a lease, with its ID.
+pub async fn leased_keys(file: &Path) -> Result<HashMap<Vec<u8>, i64>, FileError> {
+    with(file, false, |bolt| {
+        let mut keys = HashMap::new();
+        bolt.read("key", |revision, value| {
+            match Attachment::decode(value)? {
+                Attachment { key, lease } if lease == 0 || revision.len() > REVISION_LENGTH => {
+                    keys.remove(&key)
+                }
+                Attachment { key, lease } => keys.insert(key, lease),
+            };
+            Ok(())
+        })?;
+        Ok(keys)
+    })
+    .await
+}
+
+/// Returns the storage version, which etcd records since 3.6. The `etcdutl` of 3.5 does not report it.
+pub async fn storage_version(file: &Path) -> Result<Option<String>, FileError> {
+    with(file, false, |bolt| {
+        let mut version = None;
+        bolt.read("meta", |key, value| {
+            if key == b"storageVersion" {
+                version = Some(String::from_utf8_lossy(value).into_owned());
+            }
+            Ok(())
+        })?;
+        Ok(version)
+    })
+    .await
+}
+
+/// Turns a database into a snapshot by appending its checksum.
+pub async fn seal(file: &Path) -> Result<(), FileError> {
+    with(file, true, |bolt| {
+        let (mut file, mut sum, mut part) = (bolt.trimmed()?, Context::new(&SHA256), vec![0; 1 << 20]);
+        while let count @ 1.. = file.read(&mut part)? {
+            sum.update(part.get(..count).unwrap_or_default());
+        }
+        file.write_all(sum.finish().as_ref())
+    })
+    .await
+}
+
+/// Works on a database in another thread, because that can take minutes.
+async fn with<T: Send + 'static>(
+    file: &Path,
+    write: bool,
+    work: impl FnOnce(Bolt) -> io::Result<T> + Send + 'static,
+) -> Result<T, FileError> {
+    let path = file.to_owned();
+    let work = move || work(Bolt::open(File::options().read(true).write(write).open(path)?)?);
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
+        .map_err(|error| FileError::io(if write { "writing" } else { "reading" }, file, error))
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn leases_get_their_full_ttl_however_many_there_are() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    // More leases than fit into one gRPC response, each with a checkpoint of one remaining second.
+    let all: Vec<_> = (1..=360_000).map(|id| Lease { id, time: 30 }).collect();
+    let stored =
+        |lease: &Lease| (lease.id.to_be_bytes().into(), [lease.encode_to_vec(), vec![3 << 3, 1]].concat());
+    super::bolt::tests::empty(file.reopen().unwrap())
+        .replace(LEASES, all.iter().map(stored).collect())
+        .unwrap();
+    assert!(suspend_leases(file.path()).await.unwrap() == all);
+    let suspended = |id: &[u8]| Lease { id: i64::from_be_bytes(id.try_into().unwrap()), time: SUSPENDED_TTL };
+    let check = |id: &[u8], value: &[u8]| {
+        assert_eq!(value, suspended(id).encode_to_vec());
+        Ok(())
+    };
+    Bolt::open(file.reopen().unwrap()).unwrap().read(LEASES, check).unwrap();
+}

@@ -1,0 +1,190 @@
+//! A replay depends neither on the clock nor on the amount of history.
+
+use std::{
+    fs,
+    sync::{
+        Once,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread,
+};
+
+use quorate::{etcd::Change, plan::version::Minor};
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::history::{History, client, delete, files_below, put, restore};
+use crate::{
+    bad_input::{Mounted, says},
+    common::{
+        SECONDS,
+        etcd::{Etcd, binary, freeze, wait_until},
+        in_process::runtime,
+        up::{Up, processes_below},
+    },
+    test_each_version,
+};
+
+const MIB: usize = 1 << 20;
+
+fn lease_ids(etcd: &Etcd) -> Vec<i64> {
+    let mut ids = runtime().block_on(client(etcd).lease_ids()).unwrap();
+    ids.sort_unstable();
+    ids
+}
+
+fn ttl(etcd: &Etcd, id: i64) -> Option<i64> {
+    runtime().block_on(client(etcd).lease_time(id)).unwrap()
+}
+
+test_each_version!(no_lease_expires_in_a_suspended_replay);
+fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
+    // Lease 3 loses its key in the log, and lease 4 never has one.
+    let leases = [(2, 4_002), (3, 4_003), (4, 4_004), (1, 5)];
+    let mut history = History::begin(minor, &leases, vec![put("short", 1), put("long", 2), put("moved", 3)]);
+    history
+        .record(&[(5, 2), (6, 4_006)], [vec![put("brief", 5)], vec![put("moved", 6)], vec![put("gone", 7)]]);
+    history.record(&[(8, 4_008)], [vec![delete("gone")], vec![put("long", 2)], vec![put("last", 8)]]);
+    let (target, expected) = (history.revision, history.keys.clone());
+    history.record(&[], [vec![delete("last")]]);
+
+    let once = Once::new();
+    let suspend = |what, done, _| {
+        if what == "replaying" && done > 0 {
+            once.call_once(|| {
+                let [etcd] = processes_below(history.dir.path())[..] else { panic!("one etcd must run") };
+                freeze(etcd);
+                thread::sleep(SECONDS(7));
+                kill_process(Pid::from_raw(etcd).unwrap(), Signal::CONT).unwrap();
+                // etcd looks for expired leases twice a second.
+                thread::sleep(SECONDS(2));
+            });
+        }
+    };
+    let (etcd, keys) = history.restored(target, &[], &suspend);
+    assert!(once.is_completed());
+    assert_eq!(keys, expected);
+    assert_eq!([2, 4, 6, 8].map(|id| ttl(&etcd, id)), [4_002, 4_004, 4_006, 4_008].map(Some));
+    wait_until("only the long leases are left", || lease_ids(&etcd) == [2, 4, 6, 8]);
+    let revision = runtime().block_on(client(&etcd).report()).unwrap().revision;
+    assert_eq!(revision, target + 1_000_000_000 + 2, "each short lease deleted its key");
+}
+
+#[test]
+fn a_hundred_thousand_short_leases_are_forgotten() {
+    let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
+    let puts = |ids: &[i64]| ids.iter().map(|&id| put(id, id)).collect();
+    let deletes = |ids: &[i64]| ids.iter().map(delete).collect();
+    let (mut open, mut kept) = (Vec::new(), Vec::new());
+    // Of the leases of a segment, 900 end in it, 100 end in the next segment, and 70 long ones stay.
+    for segment in 0..100 {
+        let ids: Vec<i64> = (1..=1_070).map(|number| segment * 10_000 + number).collect();
+        let (short, long) = ids.split_at(1_000);
+        let ttls: Vec<_> =
+            short.iter().map(|&id| (id, 2)).chain(long.iter().map(|&id| (id, 4_000))).collect();
+        open.extend(&short[..900]);
+        history.record(&ttls, ids.chunks(50).map(puts).chain(open.chunks(50).map(deletes)));
+        open = short[900..].to_vec();
+        kept.extend(long);
+    }
+    history.record(&[], [deletes(&open)]);
+    let (etcd, keys) = history.restored(history.revision, &[], &|_, _, _| {});
+    assert!(keys == history.keys);
+    assert!(lease_ids(&etcd) == kept);
+    assert!(kept.iter().step_by(500).all(|&id| ttl(&etcd, id) == Some(4_000)));
+    // etcd can change the leases that were written into its database.
+    runtime().block_on(async {
+        let member = client(&etcd);
+        for ids in kept.chunks(50) {
+            futures::future::try_join_all(ids.iter().map(|&id| member.forget_lease(id))).await.unwrap();
+        }
+        member.read_database().await.unwrap();
+    });
+    assert_eq!(lease_ids(&etcd), [0; 0]);
+}
+
+#[test]
+fn ten_times_the_quota_is_replayed_into_a_small_database() {
+    const QUOTA: usize = 32 * MIB;
+    let mut history = History::begin(Minor::V3_6, &[(1, 4_001)], vec![put("first", 1)]);
+    for segment in 0..10 * QUOTA / (4 * MIB) {
+        let large = |key| vec![Change { value: Some(vec![segment as u8; MIB / 4]), ..put(key % 8, 2) }];
+        history.record(&[(2, 4_002)], (0..16).map(large));
+    }
+    let (peak, seed) = (AtomicU64::new(0), history.dir.path().join("seed"));
+    let measure = |_, _, _| {
+        let sizes = files_below(&seed).into_iter().filter_map(|file| fs::metadata(file).ok());
+        peak.fetch_max(sizes.map(|file| file.len()).sum(), Ordering::Relaxed);
+    };
+    let (etcd, keys) =
+        history.restored(history.revision, &[&format!("--quota-backend-bytes={QUOTA}")], &measure);
+    assert!(keys == history.keys);
+    assert_eq!([1, 2].map(|id| ttl(&etcd, id)), [Some(4_001), Some(4_002)]);
+    // Without rounds, the database and the WAL would each hold the whole log.
+    assert!(peak.into_inner() < 10 * QUOTA as u64);
+    runtime().block_on(async {
+        let report = client(&etcd).report().await.unwrap();
+        assert!(report.db_size < QUOTA as i64 / 4, "{}", report.db_size);
+        client(&etcd).replay(report.revision + 1, vec![put("after", 0)]).await.unwrap();
+    });
+}
+
+#[test]
+fn a_replay_that_would_fill_the_disk_is_refused() {
+    let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
+    history.record(&[], [vec![put("second", 0)]]);
+    let seed = history.seed();
+    let _mounted = Mounted::new(&seed.folder, "size=100m");
+    let error = restore(&history.store(), None, Minor::V3_6, &seed, &|_, _, _| {}).unwrap_err();
+    says(&error.to_string(), &["not enough space in", seed.folder.to_str().unwrap()]);
+}
+
+#[test]
+fn a_snapshot_of_a_newer_etcd_is_refused() {
+    let history = History::begin(Minor::V3_7, &[], vec![put("first", 0)]);
+    for from in [history.snapshot(), history.dir.path().join("source/data")] {
+        for minor in [Minor::V3_5, Minor::V3_6] {
+            let seed = history.seed();
+            let error = restore(&from, None, minor, &seed, &|_, _, _| {}).unwrap_err().to_string();
+            says(&error, &["written by etcd 3.7", &format!("newer than etcd {minor}"), "spec.version"]);
+            assert!(!seed.folder.join("data").exists());
+        }
+    }
+    let older = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
+    restore(&older.snapshot(), None, Minor::V3_7, &older.seed(), &|_, _, _| {}).unwrap();
+}
+
+/// Kills `quorate restore` while its temporary etcd is running.
+fn killed_restore() -> Up {
+    let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
+    history.record(&[], (0..50_000).map(|_| vec![put("key", 0)]));
+    let up = Up::prepare(&binary(Minor::V3_6), 3);
+    let mut command = up.prepared(&["restore", "--yes", "--port", &up.port.to_string()]);
+    let mut child =
+        command.arg("--from").arg(history.store()).arg("--etcd").arg(&up.binary.path).spawn().unwrap();
+    wait_until("the temporary etcd has started", || {
+        files_below(&up.dir()).iter().any(|file| file.ends_with("alone/etcd.log"))
+    });
+    assert_eq!(processes_below(&up.dir()).len(), 1);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    up
+}
+
+#[test]
+fn a_killed_restore_leaves_no_etcd() {
+    let up = killed_restore();
+    wait_until("the temporary etcd exits", || processes_below(&up.dir()).is_empty());
+}
+
+#[test]
+fn up_and_down_delete_the_files_of_a_killed_restore() {
+    let mut up = killed_restore();
+    let stale = up.dir().join(".restore");
+    assert!(stale.exists());
+    up.run();
+    up.wait_ready(3);
+    assert!(!stale.exists(), "after up");
+    fs::create_dir_all(stale.join("members")).unwrap();
+    up.succeed(&["down"]);
+    assert!(!stale.exists(), "after down");
+}
