@@ -1,14 +1,19 @@
 //! Backup and restore in local mode, with real etcd and real backup stores.
 
+mod bucket;
 mod continuous;
 mod crashes;
 mod held_up;
+mod history;
 mod member;
 mod recover;
+mod replay;
 mod restore;
 mod retention;
 mod schedule;
+mod store_settings;
 mod stores;
+mod strict_stores;
 mod verification;
 
 use std::{fs, path::Path};

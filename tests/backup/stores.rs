@@ -81,7 +81,7 @@ fn object_stores_keep_backups() {
 }
 
 /// Listens on a free port and serves each connection in a thread. Returns its `AWS_ENDPOINT` setting.
-fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
+pub fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
@@ -175,20 +175,20 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
 }
 
 /// Opens the S3 store at a loopback URL, with additional settings.
-fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
+pub fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
     let mut settings = settings(url);
     settings.extend(more.iter().map(|&(name, value)| (name.into(), value.into())));
     Store::open("s3://backups", &settings)
 }
 
 /// Returns the number of backups in the store that [`open`] opens, or the error message.
-fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
+pub fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
     let listed = open(url, more).and_then(|store| runtime().block_on(store.list()));
     listed.map(|places| places.len()).map_err(|error| error.to_string())
 }
 
 /// Reads a request without a body.
-fn request(mut client: &TcpStream) -> String {
+pub fn request(mut client: &TcpStream) -> String {
     let (mut head, mut byte) = (Vec::new(), [0]);
     while !head.ends_with(b"\r\n\r\n") && client.read_exact(&mut byte).is_ok() {
         head.extend(byte);
@@ -200,7 +200,7 @@ const EMPTY_BUCKET: &str =
     "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 37\r\n\r\n<ListBucketResult></ListBucketResult>";
 
 /// Serves an empty bucket. Returns its URL and the requests that it receives.
-fn empty_bucket() -> (String, mpsc::Receiver<String>) {
+pub fn empty_bucket() -> (String, mpsc::Receiver<String>) {
     let (sender, requests) = mpsc::channel();
     let (_, url) = endpoint(move |mut client| {
         let _ = sender.send(request(&client));
@@ -257,9 +257,7 @@ fn a_stalled_request_times_out_and_is_retried() {
     };
     for name in ["AWS_READ_TIMEOUT", "AWS_TIMEOUT"] {
         assert_eq!(count(&stalling_after(0), &[(name, "1s")]), Ok(0));
-        // object_store resumes the body of an object, but not that of a listing.
-        let stalled = count(&stalling_after(EMPTY_BUCKET.len() - 1), &[(name, "1s")]);
-        says(&stalled.unwrap_err(), &["listing s3://backups", "timed out"]);
+        assert_eq!(count(&stalling_after(EMPTY_BUCKET.len() - 1), &[(name, "1s")]), Ok(0));
     }
 }
 

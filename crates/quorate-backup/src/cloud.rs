@@ -1,12 +1,18 @@
 //! Builds the `object_store` clients for S3, Google Cloud Storage and Azure, and explains their errors.
 
-use std::{error::Error, fs, sync::Arc, time::Duration};
+mod transport;
+
+use std::{fs, sync::Arc, time::Duration};
 
 use hyper::Uri;
 use object_store::{
     BackoffConfig, Certificate, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
-    aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey},
+    azure::MicrosoftAzureBuilder,
+    gcp::GoogleCloudStorageBuilder,
 };
+
+use self::transport::{Connector, element, root_cause};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a response, or for the next bytes of its body. The wait for a response includes
@@ -14,6 +20,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// The age after which a request is not retried. It exceeds [`READ_TIMEOUT`], so a stalled request is retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(240);
+/// The shortest and the longest pause between retries. The pauses are random, and often near the minimum.
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// With [`MIN_BACKOFF`], a throttled or failing request is retried for at least a minute.
+const MAX_RETRIES: usize = 120;
 const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 
 /// The API of an object store.
@@ -55,6 +66,9 @@ impl Cloud {
     ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
         // reqwest panics without a process-wide provider. An error means that there already is one.
         let _ = rustls::crypto::ring::default_provider().install_default();
+        if bucket.is_empty() {
+            return Err(invalid("the bucket or container name", "is missing"));
+        }
         if !is_host_part(bucket) {
             return Err(invalid("the bucket or container name", "contains an invalid character"));
         }
@@ -67,43 +81,45 @@ impl Cloud {
         let options =
             self.authorities(settings)?.into_iter().fold(options, ClientOptions::with_root_certificate);
         // Building fails on a system without CAs, where plain HTTP and the configured CAs must still work.
-        self.build(url, settings, options.clone())
-            .or_else(|_| self.build(url, settings, options.with_no_system_certificates(true)))
+        self.build((url, bucket), settings, options.clone())
+            .or_else(|_| self.build((url, bucket), settings, options.with_no_system_certificates(true)))
     }
 
     fn build(
         self,
-        url: &str,
+        (url, bucket): (&str, &str),
         settings: &[(String, String)],
         options: ClientOptions,
     ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
-        // Give up on a closed port sooner than the default does.
-        let backoff = BackoffConfig { max_backoff: Duration::from_secs(5), ..BackoffConfig::default() };
-        let retry = RetryConfig { backoff, max_retries: 6, retry_timeout: RETRY_TIMEOUT };
+        let backoff = BackoffConfig { init_backoff: MIN_BACKOFF, max_backoff: MAX_BACKOFF, base: 3.0 };
+        let retry = RetryConfig { backoff, max_retries: MAX_RETRIES, retry_timeout: RETRY_TIMEOUT };
         // object_store's builders have the same methods but no common trait.
         macro_rules! build {
             ($builder:ty, $prefix:literal) => {{
-                let mut builder =
-                    <$builder>::new().with_url(url).with_client_options(options).with_retry(retry);
+                let mut builder = <$builder>::new()
+                    .with_url(url)
+                    .with_client_options(options)
+                    .with_retry(retry)
+                    .with_http_connector(Connector);
                 for (name, value) in settings.iter().filter(|(name, _)| name.starts_with($prefix)) {
                     if let Ok(key) = name.to_ascii_lowercase().parse() {
                         check(name, value)?;
                         builder = builder.with_config(key, value);
                     }
                 }
-                Ok(Arc::new(builder.build()?))
+                builder
             }};
         }
-        match self {
-            Self::S3 => build!(AmazonS3Builder, "AWS_"),
-            Self::Google => build!(GoogleCloudStorageBuilder, "GOOGLE_"),
+        Ok(match self {
+            Self::S3 => Arc::new(with_bucket_in_host(build!(AmazonS3Builder, "AWS_"), bucket)?.build()?),
+            Self::Google => Arc::new(build!(GoogleCloudStorageBuilder, "GOOGLE_").build()?),
             Self::Azure => {
                 // object_store reads this one from the environment itself.
                 let mut emulators = settings.iter().filter(|(name, _)| name == "AZURITE_BLOB_STORAGE_URL");
                 emulators.try_for_each(|(name, value)| check(name, value))?;
-                build!(MicrosoftAzureBuilder, "AZURE_")
+                Arc::new(build!(MicrosoftAzureBuilder, "AZURE_").build()?)
             }
-        }
+        })
     }
 
     /// Returns the CAs to trust in addition to the system's.
@@ -123,6 +139,28 @@ impl Cloud {
     }
 }
 
+/// Adds the bucket to a custom endpoint for virtual-hosted-style requests. `object_store` assumes that such an
+/// endpoint already names the bucket, and would otherwise send requests without one.
+fn with_bucket_in_host(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Builder, SettingsError> {
+    use AmazonS3ConfigKey as Key;
+    let style = builder.get_config_value(&Key::VirtualHostedStyleRequest).unwrap_or_default();
+    let is_virtual = ["1", "true", "on", "yes", "y"].contains(&style.to_ascii_lowercase().as_str());
+    let endpoint = [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+    let Some(mut url) = endpoint.filter(|_| is_virtual).and_then(|text| reqwest::Url::parse(&text).ok())
+    else {
+        return Ok(builder);
+    };
+    let names_bucket = |host: &str| format!("{host}.").starts_with(&format!("{bucket}."));
+    if url.path() == "/" && !url.domain().is_some_and(names_bucket) {
+        let host = url.domain().map(|host| format!("{bucket}.{host}"));
+        if host.is_none_or(|host| url.set_host(Some(&host)).is_err()) {
+            let rule = "needs an endpoint with a host name, to which the bucket name can be prepended";
+            return Err(invalid("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", rule));
+        }
+    }
+    Ok(builder.with_config(Key::S3Endpoint, url.as_str().trim_end_matches('/')))
+}
+
 /// Rejects a value that `object_store` accepts at first, and panics on when it builds a request.
 fn check(name: &str, value: &str) -> Result<(), SettingsError> {
     let upper = name.to_ascii_uppercase();
@@ -137,6 +175,9 @@ fn check(name: &str, value: &str) -> Result<(), SettingsError> {
         "contains a character that is invalid in a host name"
     } else if is(&["_RELATIVE_URI"]) && !(value.starts_with('/') && is_url(&format!("http://host{value}"))) {
         "must be a URL path that starts with /"
+    } else if is(&["_TIMEOUT", "_INTERVAL"]) && value.matches(char::is_numeric).count() > 10 {
+        // Ten digits cannot overflow a deadline, whatever the unit is.
+        "is too long a duration"
     } else if is(&["_MAX_FRAME_SIZE"])
         && !value.parse().is_ok_and(|size: u32| (1 << 14..1 << 24).contains(&size))
     {
@@ -164,16 +205,9 @@ fn invalid(name: &str, rule: &'static str) -> SettingsError {
 /// Returns the root cause of a store error, followed by advice where there is any.
 pub(super) fn reason(error: &object_store::Error) -> String {
     use object_store::Error as E;
-    let mut last: &dyn Error = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    let output = last.to_string();
+    let output = root_cause(error);
     // Stores return XML errors, in which only the code and the message are useful to a reader.
-    let part = |name: &str| {
-        let (_, rest) = output.split_once(&format!("<{name}>"))?;
-        rest.split_once(&format!("</{name}>")).map(|(text, _)| text.trim())
-    };
+    let part = |name| element(&output, name).map(|(_, text, _)| text.trim());
     let message = match (part("Code"), part("Message")) {
         (Some(code), Some(message)) => format!("{message} ({code})"),
         _ => output.clone(),
@@ -184,6 +218,13 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         }
         E::NotFound { .. } => "; check the URL, and that the bucket, container or directory exists",
         E::AlreadyExists { .. } => "; another backup started at the same time",
+        _ if output.contains("x-amz-checksum-") || output.contains("Content-MD5") => {
+            "; a bucket with Object Lock needs the setting AWS_CHECKSUM_ALGORITHM=sha256"
+        }
+        _ if output.contains("unknown variant `") || output.contains("missing field `private_key`") => {
+            "; use the key of a service account, or the identity of a machine or Pod in Google Cloud, because \
+             Workload Identity Federation and impersonation files are not supported"
+        }
         // The HTTP client and rustls expose these causes only as text.
         _ if output.contains("URL scheme is not allowed") => {
             "; plain HTTP would expose the credentials and the data; use https, or set AWS_ALLOW_HTTP, \
@@ -195,6 +236,7 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         _ if output.contains("CaUsedAsEndEntity") => {
             "; the backup store presents a CA certificate as its own; give it a certificate with CA:FALSE"
         }
+        _ if output.starts_with("no response from") => "; check the endpoint, the network and any proxy",
         _ => "",
     };
     format!("{message}{hint}")

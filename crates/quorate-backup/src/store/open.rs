@@ -28,11 +28,14 @@ impl Store {
     pub fn open(url: &str, settings: &[(String, String)]) -> Result<Self, StoreError> {
         let unusable = |why: String| StoreError::Settings { url: url.to_owned(), why };
         let (scheme, rest) = match url.split_once("://") {
-            Some((scheme, rest)) => (scheme, rest),
+            Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
             None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
-            None => ("file", url),
+            None => ("file".to_owned(), url),
         };
         if scheme == "file" {
+            if let Some(why) = typing_error(url, rest) {
+                return Err(unusable(why));
+            }
             return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string()));
         }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
@@ -43,7 +46,7 @@ impl Store {
                 .into();
             return Err(StoreError::Settings { url: "the URL".into(), why });
         }
-        let cloud = Cloud::of(scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
+        let cloud = Cloud::of(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
         let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
         Ok(Self { inner, prefix, base: format!("{scheme}://{bucket}/") })
@@ -61,5 +64,22 @@ impl Store {
         let prefix = Path::from_absolute_path(&absolute).map_err(io::Error::other)?;
         let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
         Ok(Self { inner, prefix, base: DISK.to_owned() })
+    }
+}
+
+/// Explains why `path`, the directory that `url` would name, is almost certainly not what was meant. Without
+/// this check, backups would succeed into a new directory below the working directory.
+fn typing_error(url: &str, path: &str) -> Option<String> {
+    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+    let name = first.split(':').next().unwrap_or_default().to_ascii_lowercase();
+    let is_scheme = name == "file" || Cloud::of(&name).is_some();
+    if url != path && !path.starts_with('/') {
+        Some("a file URL needs an absolute path and no host, as in file:///mnt/backups".to_owned())
+    } else if first == "~" {
+        Some("the shell did not expand ~; write the full path".to_owned())
+    } else if first.ends_with(':') || is_scheme && (first.contains(':') || rest.starts_with('/')) {
+        Some(format!("it looks like a mistyped URL; start a URL with {name}://, or a directory with ./"))
+    } else {
+        None
     }
 }
