@@ -23,6 +23,7 @@ mod etcd_client;
 mod etcd_impostor;
 mod faults;
 mod formats;
+mod gitops;
 mod guard;
 mod hosts;
 mod join;

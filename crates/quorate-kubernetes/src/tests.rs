@@ -76,7 +76,13 @@ async fn serve(
     }
     match uri.path().contains("/pods/") {
         true => failure(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "failed calling webhook"),
-        false => (StatusCode::OK, body),
+        false => {
+            let status = server
+                .objects
+                .iter()
+                .find(|(path, _)| path.ends_with("/status") && uri.path().ends_with(*path));
+            (StatusCode::OK, status.map_or(body, |(_, object)| object.to_string()))
+        }
     }
 }
 
@@ -238,21 +244,79 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
         object("now", json!({ "cluster": "demo", "store": { "claimName": "backups" } })),
     ];
     let users = [object("app", json!({ "cluster": "missing", "access": [] }))];
-    let objects = [("/etcdbackups", list(&backups)), ("/etcdusers", list(&users)), ("/pods", list(&[]))];
+    let objects = [
+        ("/etcdbackups", list(&backups)),
+        ("/etcdusers", list(&users)),
+        ("/etcdusers/app/status", users[0].clone()),
+        ("/pods", list(&[])),
+    ];
     let (server, shared) = operator(objects.into(), Identity::default()).await;
     let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
     let (shared, client) = (Arc::new(shared), server.client.get().unwrap());
     let controller = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
     tokio::spawn(backup::run::run(controller, client.clone(), vec!["ns".into()]));
-    tokio::spawn(user::run::run(Arc::clone(&shared), queue, client.clone()));
+    let metrics = Arc::new(quorate_telemetry::metrics::Metrics::of_operator());
+    let (events, sender) = crate::events::channel(client.clone(), "test", metrics);
+    tokio::spawn(sender.run());
+    tokio::spawn(user::run::run(Arc::clone(&shared), queue, client.clone(), events));
     let patched = |path: &str| server.writes.lock().iter().any(|write| write.ends_with(path));
     let done = async {
         while !(patched("/etcdbackups/now/status")
             && patched("/etcdusers/app/status")
+            && patched("/events")
             && shared.backups.lock().contains_key(&key("demo")))
         {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     assert!(tokio::time::timeout(Duration::from_secs(60), done).await.is_ok(), "{:?}", server.writes.lock());
+}
+
+#[tokio::test]
+async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty() {
+    use crate::{api_server::cluster::ClusterObjects, cache::cached::ClaimView, platform::desired::desired};
+
+    let from = json!({ "from": { "store": { "claimName": "backups" } } });
+    for (case, origin, claims, bootstrap, expected) in [
+        ("its volumes", "ns", &["old", "old"][..], None, Ok(true)),
+        ("a volume of another cluster", "ns", &["old", "other"], None, Ok(false)),
+        ("no volumes", "ns", &[], None, Err("to restore a backup, set spec.bootstrap.from")),
+        ("no volumes, but a backup", "ns", &[], Some(&from), Ok(true)),
+        ("another namespace", "prod", &["old"], Some(&from), Err("from namespace prod")),
+    ] {
+        let (_server, shared) = operator(BTreeMap::new(), Identity::default()).await;
+        let mut restored = cluster();
+        restored["spec"]["bootstrap"] = json!(bootstrap);
+        restored["metadata"] = json!({
+            "name": "demo", "namespace": "ns", "uid": "new", "resourceVersion": "2",
+            "labels": { "velero.io/backup-name": "nightly", "velero.io/restore-name": "first" },
+            "annotations": { "quorate.dev/formed": "old/1a", "quorate.dev/origin": origin },
+        });
+        let stores = Arc::new(Stores::default());
+        stores.clusters.learn(ClusterView::of(Ok(serde_json::from_value(restored).unwrap())));
+        for (serial, uid) in claims.iter().enumerate() {
+            let (name, cluster) = (format!("demo-{serial}"), Some("demo".into()));
+            let identity =
+                Identity { namespace: "ns".into(), uid: name.clone(), name, cluster, ..Identity::default() };
+            stores.claims.learn(ClaimView {
+                identity,
+                cluster_uid: Some((*uid).into()),
+                ..ClaimView::default()
+            });
+        }
+        let mut writer = shared.writer.clone();
+        writer.stores = stores;
+        let objects = ClusterObjects::new(writer.clone(), &key("demo"), "new".into());
+        let shared = Arc::new(Shared { writer, ..shared });
+        let ensured = KubernetesPlatform::new(shared, &key("demo"), "new".into(), Arc::default())
+            .ensure_objects()
+            .await;
+        match expected {
+            Ok(adopts) => {
+                assert!(ensured.is_ok(), "{case}: {ensured:?}");
+                assert_eq!(desired(&objects, &objects.cluster().unwrap()).unwrap().adopt, adopts, "{case}");
+            }
+            Err(words) => assert!(ensured.unwrap_err().to_string().contains(words), "{case}"),
+        }
+    }
 }

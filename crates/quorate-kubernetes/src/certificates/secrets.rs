@@ -132,10 +132,22 @@ impl Secrets {
         name: &str,
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
+        self.adopt_from(None, cluster, name, owner).await
+    }
+
+    /// Like [`Self::adopt`]. With `from`, also skips a Secret whose label names any other cluster UID.
+    pub(crate) async fn adopt_from(
+        &self,
+        from: Option<&str>,
+        cluster: &EtcdCluster,
+        name: &str,
+        owner: &OwnerReference,
+    ) -> Result<(), CallError> {
         let (namespace, uid) = (cluster.namespace().unwrap_or_default(), cluster.uid().unwrap_or_default());
         let orphaned = |secret: &SecretView| {
             let free = secret.owner.as_ref().is_none_or(|uid| *uid == owner.uid);
-            free && secret.identity.cluster == cluster.metadata.name && !is_own(secret, &uid)
+            let meant = from.is_none() || from == secret.cluster_uid.as_deref();
+            free && meant && secret.identity.cluster == cluster.metadata.name && !is_own(secret, &uid)
         };
         match self.get(&namespace, name, PASS_MAX_AGE).await?.filter(orphaned) {
             Some(secret) => self.own(&secret.identity, &uid, owner).await,

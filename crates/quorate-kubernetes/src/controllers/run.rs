@@ -112,7 +112,10 @@ pub async fn run(context: Context) -> Result<(), RunError> {
     spawn("events", Box::pin(sender.run()));
     let controller = Arc::new(MemberController::new(Arc::clone(&shared)));
     spawn("members", Box::pin(member::run::run(controller, Arc::clone(&metrics), members, workers)));
-    spawn("users", Box::pin(user::run::run(Arc::clone(&shared), Arc::clone(&queue), client.clone())));
+    spawn(
+        "users",
+        Box::pin(user::run::run(Arc::clone(&shared), Arc::clone(&queue), client.clone(), events.clone())),
+    );
     let backups = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
     spawn("backups", Box::pin(backup::run::run(backups, client, context.namespaces)));
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };

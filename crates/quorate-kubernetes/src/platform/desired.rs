@@ -32,6 +32,8 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
         KubernetesError::Refused { name: objects.name.clone(), why }
     })?;
     desired.tls = sources(objects, cluster);
+    desired.adopt |= super::velero::adopts(objects, cluster);
+    desired.joins &= super::velero::evidence::former(cluster).is_none();
     // During and after a migration, ignore a rotation request that predates the EtcdCluster. It came with a
     // copied manifest, and would retire the imported CA and invalidate its clients' certificates.
     let created = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);

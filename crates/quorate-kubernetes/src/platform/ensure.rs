@@ -10,6 +10,7 @@ use super::{
     cluster::KubernetesPlatform,
     desired::{desired, sources},
     formed::formed,
+    velero,
 };
 use crate::{
     cache::{cached::MemberView, watch::Stores},
@@ -29,16 +30,21 @@ impl KubernetesPlatform {
     /// cannot be written.
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
         let cluster = self.objects.cluster()?;
-        if cluster.spec.join().is_some() && formed(&cluster).is_none() && self.objects.members().is_empty() {
+        Box::pin(self.resume_restored(&cluster)).await?;
+        let is_new = formed(&cluster).is_none() && velero::evidence::former(&cluster).is_none();
+        if cluster.spec.join().is_some() && is_new && self.objects.members().is_empty() {
             match Box::pin(self.begin_join(&cluster)).await {
                 Err(KubernetesError::Join(why)) => return Ok(vec![format!("spec.bootstrap.join: {why}")]),
                 begun => begun?,
             }
         }
         let cluster = self.objects.cluster()?;
+        let restored = velero::evidence::former(&cluster);
         let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         if adopts && formed(&cluster).is_none() {
-            self.adopt_secrets(&cluster).await?;
+            self.adopt_secrets(&cluster, None).await?;
+        } else if let Some(former) = restored.filter(|_| velero::adopts(&self.objects, &cluster)) {
+            self.adopt_secrets(&cluster, Some(former.uid)).await?;
         }
         let Stores { services, budgets, .. } = &*self.objects.writer.stores;
         ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
@@ -74,12 +80,13 @@ impl KubernetesPlatform {
         Ok(refused)
     }
 
-    /// Adopts a former cluster's client Secret and its CA Secrets, whose CAs its members still trust.
-    async fn adopt_secrets(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+    /// Adopts a former cluster's client Secret and its CA Secrets, whose CAs its members still trust. With
+    /// `from`, adopts only the Secrets of the cluster with that UID.
+    async fn adopt_secrets(&self, cluster: &EtcdCluster, from: Option<&str>) -> Result<(), KubernetesError> {
         let name = &self.objects.name;
         let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
         for secret in authorities.into_iter().chain([labels::client_secret(name)]) {
-            self.shared.secrets.adopt(cluster, &secret, &render::owner(cluster)).await?;
+            self.shared.secrets.adopt_from(from, cluster, &secret, &render::owner(cluster)).await?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::http::Http;
-use quorate_member::guard::protocol::{GUARD_PORT, GuardState, Start, TakeSnapshot};
+use quorate_member::guard::protocol::{GUARD_PORT, GuardState, METRICS_PORT, Start, TakeSnapshot};
 use quorate_plan::{Admission, Scheme};
 
 use crate::{cache::cached::PodView, error::GuardError};
@@ -54,6 +54,17 @@ impl Guards {
             http.get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE).await.ok()?;
         let state = (reply.status == 200).then(|| serde_json::from_slice(&reply.body).ok()).flatten()?;
         Some((state, reply.date))
+    }
+
+    /// Returns the revision of the etcd in a Pod from its metrics, which need no credentials and no quorum.
+    pub(crate) async fn revision(&self, pod: &PodView) -> Option<i64> {
+        let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
+        let metrics = format!("{}/metrics", url(Scheme::Http, address, METRICS_PORT));
+        let reply = self.one_shot.get(&metrics, DEADLINE).await.ok()?;
+        let text = String::from_utf8_lossy(&reply.body);
+        let value =
+            text.lines().find_map(|line| line.strip_prefix("etcd_debugging_mvcc_current_revision "))?;
+        value.parse::<f64>().ok().map(|revision| revision as i64)
     }
 
     /// Tells the guard to start etcd for the first time.

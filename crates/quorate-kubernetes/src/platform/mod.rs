@@ -10,4 +10,5 @@ pub mod incarnation;
 mod join;
 mod observe;
 pub(crate) mod observe_member;
+pub(crate) mod velero;
 pub(crate) mod volumes;

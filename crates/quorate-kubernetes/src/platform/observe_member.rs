@@ -53,7 +53,8 @@ fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
 /// Detects a Pod that is older than its EtcdMember's spec. This happens if the operator exits between
 /// updating the EtcdMember and deleting the Pod.
 fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<String> {
-    let made_from = pod.filter(|pod| !pod.identity.deleting)?.fingerprint.as_ref()?;
+    // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
+    let made_from = pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
     (*made_from != render::pod_fingerprint(&member.object))
         .then(|| "its Pod was created before the last change to its EtcdMember".to_owned())
 }

@@ -15,7 +15,9 @@ use crate::{
     },
     certificates::Secrets,
     error::KubernetesError,
-    labels, render,
+    labels,
+    platform::velero,
+    render,
 };
 
 /// The settings for a member that is created on an orphaned volume.
@@ -39,6 +41,8 @@ pub(crate) async fn adopt(
     let cluster = objects.cluster()?;
     let claim = objects.claim(&name.0);
     match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
+        // Velero created the EtcdMember during this pass. The next pass deletes it and adopts the PVC.
+        (Some(member), _) if velero::is_restored(objects, member) => return Ok(()),
         (Some(member), _) => adopt_member(objects, secrets, &cluster, member).await?,
         // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}
@@ -48,6 +52,7 @@ pub(crate) async fn adopt(
     if let Some(claim) = claim.filter(|claim| claim.cluster_uid.as_ref() != Some(&objects.uid)) {
         // If the EtcdMember is lost, it is recreated from the PVC's annotations.
         let member = objects.existing_member(name)?;
+        secrets.adopt(&cluster, &labels::member_secret(&name.0), &render::owner(&member.object)).await?;
         let transport = &member.object.spec.transport;
         let change = json!({ "metadata": {
             "labels": { labels::CLUSTER_UID: objects.uid },

@@ -32,6 +32,17 @@ impl ApiWriter {
         self.patch(secret, json!({ "metadata": metadata })).await
     }
 
+    /// Sets the owners of a Secret. Fails if the Secret changed after it was read.
+    pub(crate) async fn set_secret_owners(
+        &self,
+        secret: &Secret,
+        owners: &[OwnerReference],
+    ) -> Result<Secret> {
+        let metadata =
+            json!({ "resourceVersion": secret.metadata.resource_version, "ownerReferences": owners });
+        self.patch(&Identity::of(&secret.metadata), json!({ "metadata": metadata })).await
+    }
+
     /// Creates a Certificate.
     pub async fn make_certificate(&self, certificate: &Certificate) -> Result<()> {
         self.create::<Certificate, _>(certificate).await.map(drop)

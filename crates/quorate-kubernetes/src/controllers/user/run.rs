@@ -20,6 +20,7 @@ use crate::{
         queue::WorkQueue,
         reconcile::{Controller, triggers},
     },
+    events::EventSender,
     platform::cluster::Shared,
 };
 
@@ -28,7 +29,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the user controller. If the EtcdUser CRD is not installed, or the EtcdUsers cannot be listed or
 /// parsed, the users in etcd are left unchanged. Skipping an EtcdUser would revoke its access.
-pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client) {
+pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client, events: EventSender) {
     let (shared, queue) = (&*shared, &*queue);
     let UserStore { all, unlisted, changed, .. } = &shared.users;
     let (clusters_due, clusters) = mpsc::unbounded_channel();
@@ -51,7 +52,7 @@ pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client) {
             }
         })
     }));
-    let secrets = &UserSecrets::new(shared);
+    let secrets = &UserSecrets::new(shared, events);
     let clusters = triggers(clusters, || async move {
         sleep(MIN_INTERVAL).await;
         let _ = timeout(RESYNC_INTERVAL, changed.notified()).await;

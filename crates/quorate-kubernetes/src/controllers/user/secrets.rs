@@ -7,9 +7,10 @@ use std::{
 };
 
 use jiff::Timestamp;
-use kube::ResourceExt;
+use k8s_openapi::api::core::v1::ObjectReference;
+use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
-use quorate_api::{EtcdCluster, EtcdUserStatus};
+use quorate_api::{EtcdCluster, EtcdUser, EtcdUserStatus};
 use quorate_plan::{
     auth::{AuthStore, UserState},
     status::{Condition, ConditionType, Reason},
@@ -19,6 +20,7 @@ use crate::{
     cache::{store::Key, users::UserView},
     certificates::UserSource,
     controllers::reconcile::Requeue,
+    events::{EventDraft, EventSender, Kind},
     platform::cluster::Shared,
 };
 
@@ -51,13 +53,14 @@ struct Round {
 /// [`UserSource`], which is expensive to build.
 pub(super) struct UserSecrets<'u> {
     shared: &'u Shared,
+    events: EventSender,
     /// The checks of each cluster's last round.
     checked: Mutex<BTreeMap<Key, BTreeMap<String, Checked>>>,
 }
 
 impl<'u> UserSecrets<'u> {
-    pub(super) fn new(shared: &'u Shared) -> Self {
-        Self { shared, checked: Mutex::default() }
+    pub(super) fn new(shared: &'u Shared, events: EventSender) -> Self {
+        Self { shared, events, checked: Mutex::default() }
     }
 
     /// Returns the clusters that users refer to, and drops the checks of all other clusters.
@@ -81,7 +84,12 @@ impl<'u> UserSecrets<'u> {
             let status = status(&user, round.reconcile(shared, &user).await);
             if let Some(status) = status.filter(|status| *status != user.status) {
                 match shared.writer.write_user_status(&user.identity, &status).await {
-                    Ok(user) => _ = all.learn(UserView::of(user)),
+                    Ok(written) => {
+                        if let Some(event) = event(&user.status, &status) {
+                            self.events.send(&regarding(&written), event);
+                        }
+                        all.learn(UserView::of(written));
+                    }
                     Err(error) => result = Err(error.into()),
                 }
             }
@@ -187,4 +195,42 @@ fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) 
         observed_generation: user.generation,
     };
     Some(EtcdUserStatus { expires, conditions: vec![condition] })
+}
+
+/// Returns the reference to an EtcdUser that its Events use.
+fn regarding(user: &EtcdUser) -> ObjectReference {
+    ObjectReference { resource_version: None, ..user.object_ref(&()) }
+}
+
+/// Returns the Event for a status update that changes the reason of the `Ready` condition.
+fn event(before: &EtcdUserStatus, after: &EtcdUserStatus) -> Option<EventDraft> {
+    let ready = after.conditions.first()?;
+    before.conditions.first().is_none_or(|before| before.reason != ready.reason).then(|| EventDraft {
+        kind: if ready.status == "True" { Kind::Normal } else { Kind::Warning },
+        reason: ready.reason.clone(),
+        note: ready.message.clone(),
+        action: ready.kind.clone(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_status_names_its_generation_and_each_new_reason_is_an_event() {
+        let metadata = json!({ "name": "app", "namespace": "prod", "generation": 4 });
+        let user = json!({ "metadata": metadata, "spec": { "cluster": "demo", "access": [] } });
+        let user = UserView::of(serde_json::from_value(user).unwrap());
+        let missing = status(&user, Err(no_cluster(&user))).unwrap();
+        let granted = status(&user, Ok((None, true))).unwrap();
+        let renewed = status(&user, Ok((Some(Timestamp::MAX), true))).unwrap();
+        assert_eq!(json!(granted)["observedGeneration"], 4);
+        let told = |before, after| event(before, after).map(|event| (event.kind, event.reason));
+        assert_eq!(told(&user.status, &missing), Some((Kind::Warning, "NoCluster".into())));
+        assert_eq!(told(&missing, &granted), Some((Kind::Normal, "Granted".into())));
+        assert_eq!(told(&granted, &renewed), None);
+    }
 }

@@ -3,14 +3,17 @@
 
 use jiff::Timestamp;
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::Process;
+use quorate_plan::{Admission, Process};
 
 use super::{
     Facts,
     clients::to_operator_clock,
     data::{ephemeral, started},
 };
-use crate::cache::cached::{ContainerView, PodView};
+use crate::{
+    cache::cached::{ContainerView, PodView},
+    platform::velero,
+};
 
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
 pub fn process(facts: &Facts<'_>) -> Process {
@@ -25,6 +28,10 @@ pub fn process(facts: &Facts<'_>) -> Process {
     // The process is about to exit, so it must not count as running.
     if pod.identity.deleting {
         return blocked(format!("its Pod is being deleted{}", on_node(pod)));
+    }
+    let adopted = facts.member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data);
+    if adopted && velero::is_ownerless(pod) {
+        return blocked("its restored Pod is replaced as soon as that Pod has started".into());
     }
     if pod.owner.as_ref() != Some(&facts.member.identity.uid) {
         return blocked(format!(

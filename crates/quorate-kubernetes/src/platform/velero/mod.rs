@@ -1,0 +1,193 @@
+//! Brings back a cluster whose namespace Velero restored.
+//!
+//! Velero creates the PVCs, Secrets, Pods, Services, EtcdClusters and EtcdMembers in that order, each with a
+//! new UID and without status or owner references. The volumes and Secrets are adopted. The EtcdMembers and
+//! Pods are created again, because they hold instructions for the former UIDs.
+
+pub(crate) mod evidence;
+mod verdict;
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use kube::ResourceExt;
+use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_join::JoinError;
+use quorate_plan::Admission;
+use tracing::info;
+
+use self::{
+    evidence::{Former, ORIGIN},
+    verdict::{Content, Verdict},
+};
+use super::{cluster::KubernetesPlatform, formed::formed};
+use crate::{
+    api_server::cluster::ClusterObjects,
+    cache::{
+        cached::{ClaimView, MemberView, PodView},
+        partial_types::Pod,
+        store::Identity,
+    },
+    error::KubernetesError,
+    labels, render,
+};
+
+/// Returns whether the volumes are adopted although the spec does not ask for it. This requires a restore into
+/// the same namespace, and that no volume is from any other cluster.
+pub(crate) fn adopts(objects: &ClusterObjects, cluster: &EtcdCluster) -> bool {
+    evidence::former(cluster).is_some_and(|former| {
+        former.namespace == Some(&objects.namespace) && volumes(objects, &former).is_some()
+    })
+}
+
+/// Returns whether Velero created an EtcdMember and it has not had a Pod of its own since.
+pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool {
+    let runs = |pod: Arc<PodView>| pod.owner.as_ref() == Some(&member.identity.uid);
+    evidence::restore_of(member.object.labels()).is_some()
+        && !objects.pod(&member.identity.name).is_some_and(runs)
+}
+
+/// Returns whether a Pod has a cluster's label but no owner, as a restored member Pod does.
+pub(crate) fn is_ownerless(pod: &PodView) -> bool {
+    pod.owner.is_none() && pod.identity.cluster.is_some() && !pod.identity.deleting
+}
+
+/// Returns the PVCs of the former cluster, adopted or not. Returns `None` if there are also others.
+fn volumes(objects: &ClusterObjects, former: &Former<'_>) -> Option<Vec<Arc<ClaimView>>> {
+    let mut claims = objects.claims();
+    claims.retain(|claim| !claim.identity.deleting);
+    let known = |claim: &Arc<ClaimView>| {
+        claim.cluster_uid.as_ref().is_some_and(|uid| uid == former.uid || *uid == objects.uid)
+    };
+    claims.iter().all(known).then_some(claims)
+}
+
+fn is_adopted(member: &MemberView) -> bool {
+    member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data)
+}
+
+/// Returns the error that stops the pass before the planner runs, as for any other existing cluster that
+/// cannot be taken over. The status shows `why`.
+fn hold(why: String) -> KubernetesError {
+    JoinError(why).into()
+}
+
+impl KubernetesPlatform {
+    /// Prepares the restored objects for adoption, or clears the way for `spec.bootstrap.from` if the data was
+    /// not restored.
+    ///
+    /// # Errors
+    /// Fails, so that no cluster forms, as long as neither is possible.
+    pub(super) async fn resume_restored(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let (objects, former) = (&self.objects, evidence::former(cluster));
+        let requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
+        let has_formed = formed(cluster).is_some();
+        if has_formed || requested || former.is_some() {
+            self.delete_restored_members().await?;
+        }
+        let origin = evidence::origin(cluster);
+        if has_formed && cluster.annotations().get(ORIGIN) != Some(&origin) {
+            objects.writer.annotate_cluster(&Identity::of(&cluster.metadata), ORIGIN, &origin).await?;
+        }
+        let Some(former) = former else { return Ok(()) };
+        if let Some(namespace) = former.namespace.filter(|name| *name != objects.namespace && !requested) {
+            return Err(hold(format!(
+                "Velero restored the cluster from namespace {namespace}, and its members still have their \
+                 addresses there; {}, with spec.bootstrap.from to restore a backup",
+                self.start_over()
+            )));
+        }
+        // Members that were not adopted are already bootstrapping from `spec.bootstrap.from`.
+        let members = objects.members();
+        let adopting = members.iter().all(|member| is_adopted(member));
+        let Some(claims) = volumes(objects, &former).filter(|_| adopting) else { return Ok(()) };
+        let contents = join_all(claims.iter().map(|claim| self.content(claim))).await;
+        let names = |content| {
+            let found = claims.iter().zip(&contents).filter(|(_, one)| **one == content);
+            found.map(|(claim, _)| claim.identity.name.as_str()).collect::<Vec<_>>().join(", ")
+        };
+        match verdict::verdict(&contents) {
+            Verdict::Wait if members.is_empty() => Err(hold(format!(
+                "waiting for etcd to start in the Pods that Velero restored ({}); if Velero has finished and \
+                 they cannot start, delete them",
+                names(Content::Awaited)
+            ))),
+            Verdict::Wait | Verdict::Adopt => Ok(()),
+            Verdict::Lost if render::first_data(cluster).is_some() => {
+                self.set_aside(cluster, contents.into_iter().zip(claims).collect()).await
+            }
+            Verdict::Lost => Err(hold(format!(
+                "Velero restored the cluster without its data ({}), so it is not started; to restore a backup, \
+                 set spec.bootstrap.from; to start empty, {}",
+                match claims.is_empty() {
+                    true => "it has no PVCs".to_owned(),
+                    false => format!("no keys in PVC {}", names(Content::Empty)),
+                },
+                self.start_over()
+            ))),
+        }
+    }
+
+    fn start_over(&self) -> String {
+        format!(
+            "delete the EtcdCluster and the Pods, PVCs and Secrets with the label {}={}, and create it again \
+             from your own manifest",
+            labels::CLUSTER,
+            self.objects.name
+        )
+    }
+
+    /// Deletes the restored EtcdMembers, and the restored Pods of the adopted members.
+    async fn delete_restored_members(&self) -> Result<(), KubernetesError> {
+        let objects = &self.objects;
+        for member in objects.orphaned_members().iter().filter(|member| is_restored(objects, member)) {
+            objects.writer.delete::<EtcdMember>(&member.identity).await?;
+        }
+        for member in objects.members().iter().filter(|member| is_adopted(member)) {
+            // A Pod is pending while Velero's init container waits for the files to be copied to the volume.
+            let replaceable = |pod: &Arc<PodView>| is_ownerless(pod) && pod.phase != "Pending";
+            if let Some(pod) = objects.pod(&member.identity.name).filter(replaceable) {
+                objects.writer.delete::<Pod>(&pod.identity).await?;
+                info!(member = member.identity.name, "replacing a restored Pod");
+            }
+        }
+        Ok(())
+    }
+
+    async fn content(&self, claim: &ClaimView) -> Content {
+        let guards = &self.shared.guards;
+        let pod = self.objects.pod(&claim.identity.name).filter(|pod| !pod.identity.deleting && !pod.ended());
+        let Some(pod) = pod else { return Content::Unseen };
+        let guard = guards.ask(&pod).await.map(|(guard, _)| guard);
+        match pod.owner {
+            Some(_) => Content::in_own_pod(guard.as_ref()),
+            None => Content::in_restored_pod(guard.as_ref(), guards.revision(&pod).await),
+        }
+    }
+
+    /// Detaches the restored volumes from the cluster without deleting them, and deletes their Pods.
+    async fn set_aside(
+        &self,
+        cluster: &EtcdCluster,
+        mut volumes: Vec<(Content, Arc<ClaimView>)>,
+    ) -> Result<(), KubernetesError> {
+        let ClusterObjects { writer, namespace, name, .. } = &self.objects;
+        // First, because the member controller would label a member's PVC again.
+        for member in self.objects.members() {
+            writer.delete::<EtcdMember>(&member.identity).await?;
+        }
+        // The empty volumes go last, so that the verdict is the same after an interruption.
+        volumes.sort_by_key(|(content, _)| *content);
+        for (_, claim) in volumes {
+            writer.set_claim_aside(&claim.identity, name).await?;
+            info!(pvc = claim.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
+        }
+        for pod in writer.stores.pods.of_cluster(namespace, name).iter().filter(|pod| is_ownerless(pod)) {
+            // The operator may not delete Secrets, so this one is left to be deleted with the cluster.
+            let secret = labels::member_secret(&pod.identity.name);
+            self.shared.secrets.adopt(cluster, &secret, &render::owner(cluster)).await?;
+            writer.delete::<Pod>(&pod.identity).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+# Health checks for Argo CD, as a patch for its ConfigMap. See docs/guides/gitops.md.
+#
+#   kubectl patch configmap argocd-cm -n argocd --patch-file examples/gitops/argocd-cm.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: argocd-cm
+data:
+  resource.customizations.health.quorate.dev_EtcdCluster: |
+    local status = obj.status or {}
+    if status.observedGeneration ~= obj.metadata.generation then
+      return {status = "Progressing", message = "waiting for the operator"}
+    end
+    local conditions = {}
+    for _, condition in ipairs(status.conditions or {}) do
+      conditions[condition.type] = condition
+    end
+    -- The first rule that matches decides: condition, status, reason or nil for any, health.
+    local rules = {
+      {"Paused", "True", nil, "Suspended"},
+      {"Asleep", "True", nil, "Suspended"},
+      {"QuorumLost", "True", nil, "Degraded"},
+      {"SpecApplied", "False", "NotApplied", "Degraded"},
+      {"SpecApplied", "False", "RolloutStopped", "Degraded"},
+      {"SpecApplied", "False", "VolumesLeft", "Degraded"},
+      {"Degraded", "True", nil, "Degraded"},
+      {"Ready", "True", nil, "Healthy"},
+      {"Ready", "False", nil, "Progressing"},
+    }
+    for _, rule in ipairs(rules) do
+      local found = conditions[rule[1]]
+      if found and found.status == rule[2] and (rule[3] == nil or found.reason == rule[3]) then
+        return {status = rule[4], message = found.message}
+      end
+    end
+    return {status = "Progressing", message = "waiting for the operator"}
+  resource.customizations.health.quorate.dev_EtcdBackup: |
+    local health = {status = "Progressing", message = "waiting for the operator"}
+    for _, condition in ipairs((obj.status or {}).conditions or {}) do
+      if condition.type == "Failed" and condition.status == "True" then
+        return {status = "Degraded", message = condition.message}
+      end
+      if condition.type == "Complete" then
+        health = {status = condition.status == "True" and "Healthy" or "Progressing", message = condition.message}
+      end
+    end
+    return health
+  resource.customizations.health.quorate.dev_EtcdUser: |
+    for _, condition in ipairs((obj.status or {}).conditions or {}) do
+      if condition.type == "Ready" and condition.observedGeneration == obj.metadata.generation then
+        if condition.status == "True" then
+          return {status = "Healthy", message = condition.message}
+        end
+        -- The cluster may be created later in the same sync.
+        if condition.reason == "NoCluster" then
+          return {status = "Progressing", message = condition.message}
+        end
+        return {status = "Degraded", message = condition.message}
+      end
+    end
+    return {status = "Progressing", message = "waiting for the operator"}

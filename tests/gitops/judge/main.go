@@ -1,0 +1,52 @@
+// Prints the health of Kubernetes objects as Argo CD and kstatus, which Flux and Helm use, judge it.
+//
+// Standard input is a JSON list of {"script": LUA, "object": OBJECT}. The output has one line for each.
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+
+	lua "github.com/yuin/gopher-lua"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	luajson "layeh.com/gopher-json"
+	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
+)
+
+func must(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// argo runs a health check without Lua's standard libraries, most of which Argo CD withholds by default.
+func argo(script string, object []byte) (health, message lua.LValue) {
+	state := lua.NewState(lua.Options{SkipOpenLibs: true})
+	defer state.Close()
+	state.Push(state.NewFunction(lua.OpenBase))
+	state.Call(0, 0)
+	value, err := luajson.Decode(state, object)
+	must(err)
+	state.SetGlobal("obj", value)
+	must(state.DoString(script))
+	result := state.CheckTable(-1)
+	return result.RawGetString("status"), result.RawGetString("message")
+}
+
+func main() {
+	var cases []struct {
+		Script string
+		Object json.RawMessage
+	}
+	must(json.NewDecoder(os.Stdin).Decode(&cases))
+	for _, one := range cases {
+		var object unstructured.Unstructured
+		must(object.UnmarshalJSON(one.Object))
+		verdict, err := status.Compute(&object)
+		must(err)
+		health, message := argo(one.Script, one.Object)
+		fmt.Printf("%s %s: %s\n", verdict.Status, health, message)
+	}
+}
