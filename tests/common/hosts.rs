@@ -51,12 +51,17 @@ pub struct Hosts {
 impl Hosts {
     /// Creates hosts with nothing installed.
     pub fn bare(count: usize) -> Self {
+        Self::bare_in(140..200, count)
+    }
+
+    /// Like `bare`, in the first free network `10.9.N` for an `N` in `nets`.
+    pub fn bare_in(mut nets: std::ops::Range<u8>, count: usize) -> Self {
         assert!(rustix::process::geteuid().is_root(), "test hosts need root");
         let free = |third| {
             let lock = fs::File::create(format!("/run/quorate-test-net-{third}.lock")).unwrap();
             lock.try_lock().ok().map(|()| (format!("10.9.{third}"), lock))
         };
-        let (net, _net_lock) = (140..200).find_map(free).unwrap();
+        let (net, _net_lock) = nets.find_map(free).unwrap();
         let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
         let (shown, stop, load) = Default::default();
         let mut hosts = Self { net, _net_lock, count, binary, folder, shown, stop, follower: None, load };
@@ -70,7 +75,11 @@ impl Hosts {
 
     /// Creates hosts with symlinks to the binaries, for those binaries whose paths the hosts can see.
     pub fn prepare(count: usize) -> Self {
-        let hosts = Self::bare(count);
+        Self::bare(count).with_binaries()
+    }
+
+    /// Adds the symlinks of `prepare`.
+    pub fn with_binaries(self) -> Self {
         let link = |from: &Path, to: String| format!("[ ! -e {0} ] || ln -s {0} {to}\n", from.display());
         let mut script = link(&program(), "/usr/local/bin/quorate".into());
         for Binary { path, version } in binaries() {
@@ -80,8 +89,8 @@ impl Hosts {
                 ["etcd", "etcdutl"].map(|name| link(&path.with_file_name(name), format!("{place}/{name}"))),
             );
         }
-        (1..=count).for_each(|host| _ = hosts.sh(host, &script));
-        hosts
+        (1..=self.count).for_each(|host| _ = self.sh(host, &script));
+        self
     }
 
     /// Starts a cluster of three members on `count` hosts.

@@ -36,11 +36,16 @@ impl From<&KeyValue> for Key {
 
 /// Reads the keys from the saved output of `etcdctl get`.
 pub fn written(file: &Path) -> Vec<Key> {
+    parse(&std::fs::read_to_string(file).unwrap())
+}
+
+/// Parses the output of `etcdctl get`.
+pub fn parse(output: &str) -> Vec<Key> {
     #[derive(Deserialize)]
     struct Answer {
         kvs: Vec<Key>,
     }
-    let answer: Answer = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    let answer: Answer = serde_json::from_str(output).unwrap();
     answer.kvs
 }
 

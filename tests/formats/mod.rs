@@ -4,14 +4,64 @@
 //! The `write` script in this directory created each fixture with the build that the fixture's directory is
 //! named after. Never regenerate a fixture with a later build: it represents the data that users have.
 
+mod backups;
 mod folder;
+mod hosts;
 pub mod keys;
 mod registrator;
 mod running;
 
-use std::{env, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    net::TcpListener,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use serde::Deserialize;
+
+use crate::common::tree;
 
 /// Returns the directory with the binaries of 38b947e.
 fn released() -> PathBuf {
     env::var_os("QUORATE_RELEASED").expect("set QUORATE_RELEASED to the output of scripts/released").into()
+}
+
+fn fixture(name: &str) -> PathBuf {
+    tree::path("tests/formats").join(name)
+}
+
+fn unpack(archive: &str, into: &Path) {
+    fs::create_dir_all(into).unwrap();
+    let tar = Command::new("tar").arg("xzf").arg(fixture(archive)).arg("-C").arg(into).status();
+    assert!(tar.unwrap().success());
+}
+
+/// Binds a port that stands for the fixed ports of a fixture, so that two runs of a test on one machine do not
+/// conflict.
+fn turn(lock: u16) -> TcpListener {
+    loop {
+        match TcpListener::bind(("127.0.0.1", lock)) {
+            Ok(turn) => return turn,
+            Err(_) => std::thread::sleep(Duration::from_millis(200)),
+        }
+    }
+}
+
+/// Reads the saved output of `etcdctl member list`, and returns names and IDs in the format of the status.
+fn members(file: PathBuf) -> BTreeMap<String, Option<String>> {
+    #[derive(Deserialize)]
+    struct Answer {
+        members: Vec<Member>,
+    }
+    #[derive(Deserialize)]
+    struct Member {
+        name: String,
+        #[serde(rename = "ID")]
+        id: u64,
+    }
+    let answer: Answer = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
+    answer.members.into_iter().map(|one| (one.name, Some(format!("{:x}", one.id)))).collect()
 }

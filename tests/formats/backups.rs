@@ -1,0 +1,135 @@
+//! A backup store in format 1. It has two cluster IDs: the second began with a restore in place to the target
+//! `between`. `targets.txt` lists the targets, and `keys-TARGET.json` has the keys that the cluster had then.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::Path,
+    process::{Command, Output},
+};
+
+use quorate::plan::version::Minor;
+use tempfile::TempDir;
+
+use super::{fixture, keys, keys::Key, turn, unpack};
+use crate::common::{
+    SECONDS,
+    etcd::binary,
+    hosts::{assert_refused, succeeded},
+    in_process::runtime,
+    up::{Up, command},
+};
+
+/// The members of `recording.tar.gz` use ports from 29100.
+const PORT_LOCK: u16 = 29_199;
+
+/// Returns the cluster ID and the revision or time of a target.
+fn target(name: &str) -> (String, String) {
+    let all = fs::read_to_string(fixture("cfcb24f/targets.txt")).unwrap();
+    let line = all.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap();
+    line.split_once(' ').map(|(id, at)| (id.to_owned(), at.to_owned())).unwrap()
+}
+
+fn written(name: &str) -> Vec<Key> {
+    keys::written(&fixture(&format!("cfcb24f/keys-{name}.json")))
+}
+
+fn store() -> TempDir {
+    let store = tempfile::tempdir().unwrap();
+    unpack("cfcb24f/store.tar.gz", store.path());
+    store
+}
+
+/// Returns the paths of all backup manifests in a store.
+fn manifests(store: &Path) -> BTreeSet<String> {
+    let found = Command::new("find").arg(store).args(["-name", "manifest.json"]).output().unwrap();
+    succeeded(found).lines().map(str::to_owned).collect()
+}
+
+fn all_keys(up: &Up) -> Vec<Key> {
+    runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await })
+}
+
+/// Runs `quorate restore` for a new cluster.
+fn restore(store: &Path, flags: &[&str]) -> (Up, Output) {
+    let up = Up::prepare(&binary(Minor::V3_6), 3);
+    let (from, etcd, port) = (store.to_str().unwrap(), up.binary.path.to_str().unwrap(), up.port.to_string());
+    let output = up.command(&[&["restore", "--from", from, "--etcd", etcd, "--port", &port], flags].concat());
+    (up, output)
+}
+
+fn restored(store: &Path, flags: &[&str]) -> Vec<Key> {
+    let (mut up, output) = restore(store, flags);
+    succeeded(output);
+    up.run();
+    up.wait("a member is serving", SECONDS(180), |status| status.ready_members > 0);
+    all_keys(&up)
+}
+
+#[test]
+fn every_target_in_a_store_of_cfcb24f_is_restored_exactly() {
+    let store = store();
+    for name in ["before", "between", "time", "after", "restored"] {
+        let (id, at) = target(name);
+        assert_eq!(restored(store.path(), &["--timeline", &id, "--at", &at]), written(name), "{name}");
+    }
+}
+
+#[test]
+fn without_a_target_the_whole_log_is_replayed() {
+    let store = store();
+    for name in ["after", "restored"] {
+        assert_eq!(restored(store.path(), &["--timeline", &target(name).0]), written(name), "{name}");
+    }
+}
+
+#[test]
+fn what_format_1_does_not_record_is_not_guessed() {
+    let store = store();
+    let [first, second] = ["after", "restored"].map(|name| target(name).0);
+    // Nothing says which cluster ID succeeds the other.
+    let (_, ambiguous) = restore(store.path(), &[]);
+    [&first, &second].into_iter().for_each(|id| assert_refused(&ambiguous, 3, id));
+    // Nothing says for how long the recorder ran after the last change.
+    let later = target("time").1.parse::<jiff::Timestamp>().unwrap() + SECONDS(12);
+    assert_refused(&restore(store.path(), &["--timeline", &first, "--at", &later.to_string()]).1, 3, "");
+}
+
+#[test]
+fn the_list_shows_every_backup_of_cfcb24f() {
+    let store = store();
+    let list = succeeded(command(&["backup", "list", "--from", store.path().to_str().unwrap()], None));
+    let manifests = manifests(store.path());
+    assert_eq!(manifests.len(), 4);
+    for manifest in manifests {
+        let manifest: serde_json::Value = serde_json::from_slice(&fs::read(manifest).unwrap()).unwrap();
+        let time_of_day = &manifest["time"].as_str().unwrap()[11..19];
+        assert!(list.contains(time_of_day), "the backup of {time_of_day} is not in\n{list}");
+    }
+    for (id, _) in ["after", "restored"].map(target) {
+        assert!(list.contains(&id), "{id} is not in\n{list}");
+    }
+}
+
+#[test]
+fn a_cluster_of_cfcb24f_continues_its_change_log() {
+    let (_turn, store) = (turn(PORT_LOCK), store());
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    unpack("cfcb24f/recording.tar.gz", &up.dir());
+    let old = manifests(store.path());
+    let place = format!("{{url: 'file://{}'}}, schedule: '0 0 29 2 *'", store.path().display());
+    let version = up.binary.version;
+    up.write_manifest(&format!(
+        "{{size: 3, version: {version}, backup: {{store: {place}, continuous: true}}}}"
+    ));
+    up.run();
+    up.wait("the cluster is recorded", SECONDS(180), |status| status.is("Ready") && status.is("Recording"));
+    assert_eq!(all_keys(&up), written("restored"));
+    runtime().block_on(async { keys::client(&up.dir()).await.put("written", "later", None).await.unwrap() });
+    let expected = all_keys(&up);
+    up.succeed(&["down"]);
+
+    // With a new backup, the restore would need no old segment.
+    manifests(store.path()).difference(&old).for_each(|new| fs::remove_file(new).unwrap());
+    assert_eq!(restored(store.path(), &["--timeline", &target("restored").0]), expected);
+}
