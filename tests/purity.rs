@@ -8,8 +8,9 @@ use std::{
 /// The directories and files that are pure.
 const PURE: &[&str] = &[
     "crates/quorate-backup/src/layout.rs",
-    "crates/quorate-backup/src/log/segments.rs",
+    "crates/quorate-backup/src/log",
     "crates/quorate-backup/src/schedule.rs",
+    "crates/quorate-backup/src/timeline",
     "crates/quorate-plan/src",
     "crates/quorate-member/src/flags.rs",
     "crates/quorate-member/src/guard/judge.rs",

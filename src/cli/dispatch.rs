@@ -9,6 +9,7 @@ use super::{
     UpArgs, WaitArgs,
     backup::local_restorer::LocalRestorer,
     backup::{
+        list::{self, ListArgs},
         pod, recover,
         restore::{self, RestoreArgs},
         take::{self, BackupCommand},
@@ -70,7 +71,8 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             request(&args.which, Request::Join(JoinRequest::Abandon), &args.wait).await
         }
         Command::Backup(args) => match (&args.command, args.which.target.place()) {
-            (Some(BackupCommand::List { from }), _) => take::list(from).await,
+            (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
+            (Some(BackupCommand::Check(args)), _) => pod::check(args).await,
             (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
             (Some(BackupCommand::Record(args)), _) => pod::record(args, cli.log_format).await,
             (None, Local(folder)) => take::run(existing(&folder)?, &args).await,
@@ -167,6 +169,18 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
                 args,
             )
             .await
+        }
+    }
+}
+
+/// Runs `quorate backup list`.
+async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
+    match (args.direct(), args.which.target.place()) {
+        (Some(url), _) => list::of_store(url, args.of.as_deref()).await,
+        (None, Local(folder)) => list::of_cluster(existing(&folder)?, args).await,
+        (None, Hosts(folder)) => list::of_cluster(&Admin::open(folder)?, args).await,
+        (None, Kubernetes) => {
+            kubernetes::list_backups(&args.which, |policy| args.store(policy), args.of.as_deref()).await
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::process::{
     binaries::Binaries,
     folder::Folder,
     lock::{Lock, LockError},
-    requests, setup,
+    requests, restore, setup,
 };
 
 /// How long to wait for `quorate up` to stop its members. Each of up to nine may use its full grace period.
@@ -40,6 +40,7 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
     let _lock = take_lock(&folder).await?;
     // If `quorate up` was killed, its members are still running.
     Members::new(folder.clone(), Binaries::default()).stop_all().await?;
+    restore::clear_abandoned(&folder);
     if wipe {
         setup::wipe(&folder)?;
         return exit::print("stopped all members and deleted their data; cluster.yaml was kept\n");

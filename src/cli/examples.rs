@@ -114,11 +114,14 @@ Examples:
 
 pub(super) const BACKUP_LIST: &str = "\
 Examples:
+  # List the backups of the cluster demo, in the store of its spec.backup
+  quorate backup list demo -n prod
+
   # List all backups in a store
   quorate backup list --from s3://my-bucket/etcd
 
-  # List the backups of the cluster demo in the namespace prod
-  quorate backup list --from s3://my-bucket/etcd/prod/demo";
+  # List the backups of a cluster that no longer exists
+  quorate backup list --from s3://my-bucket/etcd --of prod/demo";
 
 pub(super) const RESTORE: &str = "\
 Examples:
@@ -127,6 +130,9 @@ Examples:
 
   # Restore to a point in time
   quorate restore demo -n prod --at 2026-12-19T10:00:00Z
+
+  # Restore the state of an hour ago, or else the nearest earlier state
+  quorate restore demo -n prod --at=-1h --nearest
 
   # Restore a backup of prod/demo into the cluster demo in the namespace test
   quorate restore demo -n test --of prod/demo --from s3://my-bucket/etcd

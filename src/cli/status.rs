@@ -12,7 +12,10 @@ use super::{
 };
 use crate::{
     files,
-    plan::status::{ClusterStatus, Condition, ConditionType, MemberStatus, Role, SideStatus},
+    plan::{
+        backups::Restorable,
+        status::{ClusterStatus, Condition, ConditionType, MemberStatus, Role, SideStatus},
+    },
     process::{folder::Folder, lock::Lock},
     yaml,
 };
@@ -169,6 +172,15 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
         text.push('\n');
         let header = ["CERTIFICATES", "SOURCE", "EXPIRES", "CA", "CA EXPIRES", "ROTATION"];
         text.push_str(&table::columns(&header, &rows));
+    }
+    if let Some(range) = status.backup.as_ref().and_then(|backup| backup.restorable.as_deref()) {
+        let Restorable { timeline, from, until, from_revision, until_revision, checked, .. } = range.clone();
+        let row = vec![timeline, from, until, format!("{from_revision}-{until_revision}"), checked];
+        text.push('\n');
+        text.push_str(&table::columns(
+            &["TIMELINE", "RESTORABLE FROM", "UNTIL", "REVISIONS", "CHECKED"],
+            &[row],
+        ));
     }
     text.push('\n');
     let row = |condition: &Condition| {

@@ -136,9 +136,10 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         | Command::Explain { which, .. }
         | Command::Member(MemberCommand::List { which, .. })
         | Command::RotateCertificates(which) => (&mut which.target, which.cluster.is_some()),
-        Command::Backup(args) if args.command.is_none() => {
-            (&mut args.which.target, args.which.cluster.is_some())
-        }
+        Command::Backup(args) => match args.cluster() {
+            Some(which) => (&mut which.target, which.cluster.is_some()),
+            None => return Ok(()),
+        },
         Command::Restore(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Recover(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Replace(args) => (&mut args.target, false),
@@ -148,7 +149,6 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         | Command::Host(_)
         | Command::Inspect(_)
         | Command::Member(MemberCommand::Run(_) | MemberCommand::Install(_))
-        | Command::Backup(_)
         | Command::Validate { .. }
         | Command::Crds { .. }
         | Command::Operator(_)

@@ -10,7 +10,7 @@ use tracing::info;
 use super::{
     UpArgs,
     backup::local_restorer,
-    backup::restore::{self, PlaceArgs},
+    backup::restore::{self, PlaceArgs, Receiver},
     cluster_dir::open,
     exit::CommandError,
     join::inspect_source,
@@ -19,7 +19,10 @@ use super::{
 use crate::{
     api::{manifest::Manifest, validate},
     plan::Record,
-    process::{ProcessPlatform, binaries::Binaries, folder::Folder, setup, state::RecordFile},
+    process::{
+        ProcessPlatform, binaries::Binaries, folder::Folder, restore::clear_abandoned, setup,
+        state::RecordFile,
+    },
     shutdown::StopSignals,
     telemetry::{
         health::Health,
@@ -36,6 +39,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let folder = Folder::new(&args.dir.dir);
     let (lock, mut record) = open(&folder, &wanted, args.file.as_deref())?;
+    clear_abandoned(&folder);
     let (_, manifest) = wanted;
     if manifest.spec.join().is_some() && record.record == Record::default() {
         record = Box::pin(begin_join(&args, &manifest, &folder)).await?;
@@ -45,15 +49,12 @@ pub(super) async fn run(
     let listener = listen(args.http).await?;
 
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-    if let Some(from) = from.filter(|_| record.record.cluster_id.is_none()) {
-        let origin = restore::find(from, &record.name).await?;
-        local_restorer::replace_data(
-            &folder,
-            &record,
-            &origin,
-            &PlaceArgs { etcd: args.etcd.clone(), port: args.port },
-        )
-        .await?;
+    let cluster = Receiver { name: &record.name, spec: &record.spec, current: (None, None) };
+    if let Some(from) = from.filter(|_| record.record.cluster_id.is_none())
+        && let Some(origin) = restore::find_optional(from, cluster).await?
+    {
+        let place = PlaceArgs { etcd: args.etcd.clone(), port: Some(args.port) };
+        local_restorer::replace_data(&folder, &record, &origin, &place).await?;
     }
 
     let mut view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);

@@ -4,7 +4,10 @@ use std::{fs, path::Path, time::Duration};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp};
 use jiff::Timestamp;
-use quorate::{backup::log::SegmentName, plan::version::Minor};
+use quorate::{
+    backup::log::{Mark, SegmentName},
+    plan::version::Minor,
+};
 use rustix::process::Signal;
 
 use super::{ask, manifests, put, restore, restored, succeeds, with};
@@ -17,16 +20,18 @@ use crate::{
     formats::keys,
 };
 
+/// Returns the spec field for continuous backup to a directory.
+pub fn policy(store: &Path) -> String {
+    format!(
+        "backup: {{store: {{url: 'file://{}'}}, schedule: 0 0 29 2 *, continuous: true}}",
+        store.display()
+    )
+}
+
 /// Starts a cluster with continuous backup and waits until the recorder is running.
-fn recorded(minor: Minor, store: &Path) -> Up {
+pub fn recorded(minor: Minor, store: &Path) -> Up {
     let mut up = Up::prepare(&binary(minor), 3);
-    with(
-        &up,
-        &format!(
-            "backup: {{store: {{url: 'file://{}'}}, schedule: 0 0 29 2 *, continuous: true}}",
-            store.display()
-        ),
-    );
+    with(&up, &policy(store));
     up.run();
     up.wait_ready(3);
     wait_for(&up, "Recording", "True", &[]);
@@ -36,15 +41,24 @@ fn recorded(minor: Minor, store: &Path) -> Up {
 
 /// Returns the change log segments under a directory.
 pub fn log(store: &Path) -> Vec<SegmentName> {
+    objects(store, SegmentName::of)
+}
+
+/// Returns the change log marks under a directory.
+pub fn marks(store: &Path) -> Vec<Mark> {
+    objects(store, Mark::of)
+}
+
+fn objects<T>(store: &Path, parse: fn(&str) -> Option<T>) -> Vec<T> {
     let entries = fs::read_dir(store).into_iter().flatten().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| match path.is_dir() {
-        true => log(&path),
-        false => SegmentName::of(path.to_str().unwrap()).into_iter().collect(),
+        true => objects(&path, parse),
+        false => parse(path.to_str().unwrap()).into_iter().collect(),
     });
     found.collect()
 }
 
-fn wait_recorded(store: &Path, revision: i64) {
+pub fn wait_recorded(store: &Path, revision: i64) {
     wait_until("the revision is recorded", || log(store).iter().any(|segment| segment.last >= revision));
 }
 
@@ -90,31 +104,34 @@ fn point_in_time_recovery(minor: Minor) {
     let with_lease = ask(&up, async |client| client.get("", Some(options)).await.unwrap());
     let with_lease: Vec<keys::Key> = with_lease.kvs().iter().map(Into::into).collect();
     wait_until("the lease expires", || now(&up).1 > early);
-    // The recorder watches one of the followers. Kill each in turn, so that it must resume on another member.
-    for follower in up.followers() {
-        let process = up.member_pid(&follower);
-        up.signal_member(&follower, Signal::KILL);
+    // The recorder watches the leader. Kill the leader twice, so that the recorder must resume on another member.
+    for _ in 0..2 {
+        let leader = up.leader();
+        let process = up.member_pid(&leader);
+        up.signal_member(&leader, Signal::KILL);
         up.wait("the member is restarted", crate::common::HANG_TIMEOUT, |_| {
-            up.member_pid(&follower) != process
+            up.member_pid(&leader) != process
         });
-        let url = up.member(&follower).unwrap().client_url;
+        let url = up.member(&leader).unwrap().client_url;
         wait_until("the member is serving", || http_status(&format!("{url}/readyz")) == Some(200));
         up.wait_ready(3);
-        put(&up, &follower);
+        put(&up, &leader);
     }
     let (before, last) = now(&up);
     wait_recorded(store.path(), last);
     let moment = Timestamp::now().to_string();
-    std::thread::sleep(Duration::from_millis(5));
+    // A mark settles the state at that time, even if a busy machine delays the recorder afterwards.
+    wait_until("a later mark is stored", || {
+        marks(store.path()).iter().any(|mark| mark.time > moment.parse().unwrap())
+    });
     ask(&up, async |client| client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap());
-    // This backup is usually in the same second as the target time, but later, so it must not be used.
+    // This backup is later than the target time, so it must not be used.
     up.succeed(&["backup", "--skip-verification"]);
     wait_recorded(store.path(), last + 1);
 
     let (found, said) = restored(&up, &url, &moment);
     assert_eq!(found, before);
     says(&said, &["plus the change log", &format!("up to revision {last}, recorded at ")]);
-    assert!(!said.contains("may also predate the target"), "{said}");
     let (found, said) = restored(&up, &url, &early.to_string());
     assert_eq!(found, with_lease);
     says(&said, &[&format!("up to revision {early}, ")]);
@@ -152,9 +169,8 @@ fn gaps_in_the_change_log_are_reported() {
     let late = put(&up, "late");
     up.run();
     wait_recorded(&store, late);
-    let (found, told) = restored(&up, &url, &between);
-    assert_eq!(found.len(), 1);
-    says(&told, &["The next revision may also predate the target", &format!("--at {late}")]);
+    let said = ends(&restore(&up, &url, &["--at", &between]), 3);
+    says(&said, &["the recorder was down or delayed", &format!("revisions {late} to {late}")]);
     assert_eq!(restored(&up, &url, &late.to_string()).0.len(), 2);
 
     // Revisions that are compacted while the recorder is down cannot be recorded.
@@ -171,13 +187,15 @@ fn gaps_in_the_change_log_are_reported() {
     assert_eq!(manifests(&store).len(), 2, "the change log continues from a new backup");
     let end = put(&up, "end");
     wait_recorded(&store, end);
-    let (found, told) = restored(&up, &url, &lost.to_string());
-    assert_eq!(found.len(), 2);
-    says(&told, &[&format!("the change log has a gap between revisions {late} and {end} (")]);
+    let said = ends(&restore(&up, &url, &["--at", &lost.to_string()]), 3);
+    says(&said, &[&format!("the change log has a gap between revisions {late} and {end}"), "--nearest"]);
+    let said =
+        succeeds(&restore(&Up::prepare(&up.binary, 3), &url, &["--at", &lost.to_string(), "--nearest"]));
+    says(&said, &[&format!("up to revision {late}"), "nearest earlier point"]);
     assert_eq!(restored(&up, &url, "latest").0.len(), 5);
     says(
         &ends(&restore(&up, &url, &["--at", "4711"]), 3),
-        &[&format!("no changes were recorded after revision {end}")],
+        &[&format!("nothing was recorded after revision {end}")],
     );
 
     // A damaged segment fails the restore before any data is replaced.

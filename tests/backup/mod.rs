@@ -5,10 +5,12 @@ mod crashes;
 mod held_up;
 mod member;
 mod recover;
+mod restorable;
 mod restore;
 mod retention;
 mod schedule;
 mod stores;
+mod timelines;
 mod verification;
 
 use std::{fs, path::Path};
@@ -50,6 +52,12 @@ fn put(up: &Up, key: &str) -> i64 {
 /// Writes the manifest of a three-member cluster with these additional spec fields.
 fn with(up: &Up, fields: &str) {
     up.write_manifest(&format!("{{size: 3, version: {}, {fields}}}", up.binary.version));
+}
+
+/// Starts `up` and waits until all members are ready.
+fn serve(up: &mut Up) {
+    up.run();
+    up.wait_ready(3);
 }
 
 /// Restores a new cluster to the point in time `at`. Returns its keys and the output of `quorate restore`.

@@ -103,7 +103,7 @@ fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
         wait_until("the write can be restored", || {
             let output = restore(&up, &format!("{url}/_/demo/{id}"), &["--at", &revision.to_string()]);
             let prompt = String::from_utf8_lossy(&output.stderr).into_owned();
-            output.status.code() == Some(3) && !prompt.contains("no changes were recorded")
+            output.status.code() == Some(3) && prompt.contains("will be REPLACED")
         });
         let before = ask(&up, keys::all);
         put(&up, "mistake");

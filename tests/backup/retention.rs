@@ -48,10 +48,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     ];
     let others = others.map(|folder| copy(&young, &folder));
 
-    says(
-        &ends(&up.command(&["backup", "--to", url, "--keep", "2w"]), 2),
-        &["a number of hours or days, such as 36h or 14d"],
-    );
+    says(&ends(&up.command(&["backup", "--to", url, "--keep", "14"]), 2), &["such as 36h, 14d or 2w"]);
     let back_up = || up.succeed(&["backup", "--to", url, "--keep", "14d"]);
     says(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
     assert!(!there(&old.folder) && others.iter().all(there) && there(&young.manifest()));
@@ -59,6 +56,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     // With a change log, retention keeps the last verified backup before the cutoff and all later segments.
     let (verified, _) = manifests(store.path()).pop().unwrap();
     let backups = [aged(&verified, 1), aged(&verified, 2), aged(&young, 3)].map(|place| place.manifest());
+    put(&up, "later");
     fs::create_dir(SegmentName::folder(old.life())).unwrap();
     let log = [revision, revision + 1]
         .map(|last| SegmentName { life: old.life().into(), first: last, last, time: old.time }.key());

@@ -13,7 +13,7 @@ use crate::{
 
 #[test]
 fn up_takes_scheduled_backups_and_reports_the_result() {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
+    let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
     let members = lives(&up);
@@ -32,10 +32,8 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
     with(&up, &format!("backup: {{{store}, schedule: 0 0 29 2 *, keep: 1h}}"));
     assert!(wait_for(&up, "BackedUp", "False", &["store", "Not a directory"]).is("Ready"));
 
-    up.kill();
+    // The failed backup is tried again.
     fs::remove_file(&path).unwrap();
-    missed(&up);
-    up.run();
     let shown = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap();
     let [(place, manifest)] = &manifests(&path)[..] else {
         panic!("expected one backup for all missed times")

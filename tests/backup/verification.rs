@@ -56,6 +56,6 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
     // A damaged manifest does not prevent listing or restoring the other backups.
     fs::write(good.manifest(), "{").unwrap();
     says(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
-    says(&ends(&restore(&up, url, &[]), 1), &["manifest.json is damaged"]);
-    says(&ends(&restore(&up, url, &["--at", "2021-01-01T00:00:00Z"]), 3), &["will be REPLACED", &old.folder]);
+    says(&ends(&restore(&up, url, &[]), 3), &["manifest.json is damaged", "--nearest"]);
+    says(&ends(&restore(&up, url, &["--nearest"]), 3), &["will be REPLACED", &old.folder]);
 }

@@ -38,6 +38,27 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
 }
 
 #[test]
+fn the_writes_just_before_a_shutdown_are_restored() {
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
+    hosts.wait("the store has been checked", |status| {
+        status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
+    });
+    let (engine, former) = (hosts.engine(), hosts.shown().unwrap().1.cluster_id.unwrap());
+    let written = hosts.etcdctl(&["put", "key", "last", "--write-out=json"]);
+    let revision = &serde_json::from_str::<serde_json::Value>(&written).unwrap()["header"]["revision"];
+    hosts.succeed(&["down", "--yes"]);
+    hosts.wait_on(
+        engine,
+        &format!("quorate restore --at {revision} 2>&1 </dev/null | grep 'will be REPLACED'"),
+    );
+    assert!(hosts.sh(engine, "quorate backup list").contains("restorable"));
+    assert!(hosts.sh(engine, "quorate restore --yes").contains(&format!("replaces  timeline {former}")));
+    hosts.wait_well();
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
+}
+
+#[test]
 fn the_last_host_recovers_and_the_others_rejoin_as_new_members() {
     let hosts = Hosts::start(3);
     let members = hosts.wait_well();

@@ -1,11 +1,12 @@
-//! Selects the backup to restore.
+//! Loads from the backup store what the choice of a backup depends on, and makes that choice.
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     layout::{ChoiceError, Manifest, Owner, Place, Until, choose},
-    log::{Chain, Gap, chain},
+    log::{Chain, Digests},
     store::{Store, StoreError},
+    timeline::{Branch, Refusal, Selection, Timeline, TimelineId, candidates, route, select},
 };
 
 /// Specifies the backup that a cluster is restored from.
@@ -45,59 +46,140 @@ pub struct Found {
     pub place: Place,
     /// The backup's manifest.
     pub manifest: Manifest,
-    /// The highest revision in the cluster's newest backup, which clients may have seen.
+    /// The highest revision that the store has of the cluster, which clients may have seen.
     pub newest: Option<i64>,
     /// The change log segments between the backup and the recovery target.
     pub chain: Chain,
     /// Warnings about data that the restore will not include, one sentence each.
     pub missing: Vec<String>,
+    /// The timeline and the revision that the restore reproduces.
+    pub branch: Branch,
+    /// The digests of the last revisions before the backup.
+    pub recent: Digests,
+    /// The places of the backups that were found to be damaged while they were fetched.
+    damaged: Vec<Place>,
+    /// The request, for choosing again.
+    request: (Source, Selection),
 }
 
-/// Finds the newest backup that is not later than the recovery target and has not failed verification.
+impl Found {
+    /// Chooses again, without this backup. The request is judged as before, so an older backup is accepted only if
+    /// the change log makes up the difference, or the request permits the nearest point.
+    pub(crate) async fn without_backup(&self, store: &Store) -> Result<Result<Self, Refusal>, StoreError> {
+        let (source, selection) = &self.request;
+        let damaged = self.damaged.iter().chain([&self.place]).cloned().collect();
+        find_except(store, source, selection, damaged).await
+    }
+}
+
+/// Finds the backup and the log segments that a request means.
 ///
 /// # Errors
-/// Returns an error if the backup store cannot be read or has no such backup.
-pub async fn find(store: &Store, source: &Source) -> Result<Found, FindError> {
-    let none = |error| FindError::Choice(source.url.clone(), error);
-    let mut places = store.list().await?;
-    let named = source.cluster.as_deref().map(Owner::named);
-    let owner = choose(&places, named, Owner::named(&source.own)).map_err(none)?;
-    places.retain(|place| place.owner == owner);
-    let newest = match places.last() {
-        // A damaged newest manifest must not prevent a restore to an earlier target.
-        Some(place) => store.manifest(place).await.ok().map(|manifest| manifest.highest_revision),
-        None => None,
-    };
-    let later = |revision, time| source.at.is_some_and(|until| until.is_before(revision, time));
-    let mut missing = Vec::new();
-    for place in places.into_iter().rev().filter(|place| !later(0, place.time)) {
-        let manifest = store.manifest(&place).await?;
-        if later(manifest.highest_revision, place.time) {
-            continue;
-        }
-        if manifest.bad {
-            missing.push(format!("skipped the backup of {:.3} because it failed verification", place.time));
-            continue;
-        }
-        // If the user names a backup by its exact time or location, restore it without replaying the log.
-        let named = source.at.map_or(store.prefix() == place.folder, |at| at == Until::Time(place.time));
-        let until = if named { Some(Until::Revision(manifest.revision)) } else { source.at };
-        let chain = chain(store.log(place.life(), manifest.revision).await?, manifest.revision, until);
-        missing.extend(gap_warning(&chain, &manifest, until));
-        return Ok(Found { place, manifest, newest, chain, missing });
-    }
-    Err(none(source.at.map_or(ChoiceError::Bad, ChoiceError::Later)))
+/// Returns an error if the backup store cannot be read.
+pub async fn find(
+    store: &Store,
+    source: &Source,
+    selection: &Selection,
+) -> Result<Result<Found, Refusal>, StoreError> {
+    find_except(store, source, selection, Vec::new()).await
 }
 
-/// Returns a warning if the change log does not reach the recovery target.
-fn gap_warning(chain: &Chain, backup: &Manifest, until: Option<Until>) -> Option<String> {
-    let (revision, time) =
-        chain.segments.last().map_or((backup.revision, backup.time), |last| (last.last, last.time));
-    match chain.gap? {
-        Gap::Until(next, time) => Some(format!(
-            "the change log has a gap between revisions {revision} and {next} (recorded at or before \
-             {time:.3})"
-        )),
-        Gap::End => until.map(|_| format!("no changes were recorded after revision {revision} ({time:.3})")),
+/// A failure that is either the store's or a refusal, so that `?` applies to both.
+#[derive(Debug, thiserror::Error)]
+enum Stopped {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+async fn find_except(
+    store: &Store,
+    source: &Source,
+    selection: &Selection,
+    damaged: Vec<Place>,
+) -> Result<Result<Found, Refusal>, StoreError> {
+    match load_and_select(store, source, selection, damaged).await {
+        Ok(found) => Ok(Ok(found)),
+        Err(Stopped::Refused(refusal)) => Ok(Err(refusal)),
+        Err(Stopped::Store(error)) => Err(error),
     }
+}
+
+async fn load_and_select(
+    store: &Store,
+    source: &Source,
+    selection: &Selection,
+    damaged: Vec<Place>,
+) -> Result<Found, Stopped> {
+    // The location of a backup selects that backup, and without a target none of the log.
+    let named = Place::of_folder(store.prefix());
+    let at = source.at.or(named.as_ref().map(|place| Until::Time(place.time)));
+    let mut timelines = Vec::new();
+    for directory in directories(store, source, selection).await? {
+        let mut timeline = store.timeline(directory, usize::MAX).await?;
+        timeline.backups.retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
+        for backup in timeline.backups.iter_mut().filter(|backup| damaged.contains(&backup.place)) {
+            backup.manifest = Err(format!("{} is damaged", store.named(&backup.place.snapshot())));
+        }
+        timelines.push(timeline);
+    }
+    timelines.sort_by_key(Timeline::started);
+    // The end of a log shows until when its cluster ran, which matters only if there is a choice.
+    let has_choice = candidates(&timelines, selection).len() != 1;
+    for timeline in timelines.iter_mut().filter(|timeline| has_choice || timeline.backups.is_empty()) {
+        store.load_log(timeline, timeline.base_point(None), None).await?;
+    }
+    if timelines.iter().all(Timeline::is_empty) {
+        return Err(Refusal::from(ChoiceError::Empty).into());
+    }
+    let (id, reachable) = route(&timelines, at, selection).map(|(timeline, at)| (timeline.id, at))?;
+    for timeline in timelines.iter_mut().filter(|timeline| timeline.id == id) {
+        let base = timeline.base_point(reachable);
+        if base.is_some() && !(has_choice && base == timeline.base_point(None)) {
+            store.load_log(timeline, base, reachable).await?;
+        }
+    }
+    let mut choice = select(&timelines, at, selection)?;
+    if let Some(name) = choice.within.and(choice.segments.last()) {
+        choice.narrow(&store.stored_segment(name).await?.segment.revisions, selection.nearest)?;
+    }
+    let (revision, mut missing) = (choice.end.revision, choice.notes);
+    if let Some(seen) = source.seen.filter(|seen| at.is_none() && *seen > revision) {
+        missing.push(format!("the cluster had reached revision {seen}, which is not in the store"));
+    }
+    choice.segments.retain(|name| name.first <= revision && revision > choice.manifest.revision);
+    Ok(Found {
+        place: choice.backup.place.clone(),
+        manifest: choice.manifest.clone(),
+        newest: timelines.iter().filter_map(Timeline::highest_revision).max(),
+        chain: Chain { segments: choice.segments, gap: None },
+        missing,
+        branch: Branch { timeline: choice.timeline.id, revision },
+        recent: choice.backup.recent.clone(),
+        damaged,
+        request: (source.clone(), *selection),
+    })
+}
+
+/// Returns the timeline directories of the cluster that a source means.
+async fn directories(
+    store: &Store,
+    source: &Source,
+    selection: &Selection,
+) -> Result<Vec<(TimelineId, String)>, Stopped> {
+    let own = Owner::named(&source.own);
+    let named = source.cluster.as_deref().map(Owner::named);
+    let direct = store.timelines_of(named.as_ref().unwrap_or(&own)).await?;
+    if !direct.is_empty() {
+        return Ok(direct);
+    }
+    // The URL may point above or inside the layout, or the store may hold a single other cluster.
+    let places = store.discover().await?;
+    let owner = match selection.optional {
+        // On the first day, another cluster in a shared store must not be taken for this one.
+        true => named.unwrap_or(own),
+        false => choose(&places, named, own).map_err(Refusal::from)?,
+    };
+    Ok(Store::timelines_around(places.iter().filter(|place| place.owner == owner)))
 }

@@ -3,7 +3,9 @@
 use std::{
     fs::File,
     io::Write,
+    ops::ControlFlow,
     path::{Path, PathBuf},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -12,21 +14,26 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_etcd::{Credentials, CredentialsError, Endpoint, MemberClient, http::Http, tls_config};
 use quorate_pki::{Password, SecretKey};
-use quorate_plan::backups::Recording;
+use quorate_plan::{ClusterId, backups::Recording};
 use quorate_util::files::{self, FileError};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use tracing::info;
 
 use super::{
-    BackupError, Job, OnProgress, Outcome, Programs, ToolError,
+    BackupError, Flusher, Job, OnProgress, Outcome, Programs, ToolError,
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
     store::{Store, StoreError},
     supervise,
+    timeline::Lineage,
 };
 
 /// The file from which Kubernetes reads a container's termination message.
 const TERMINATION_LOG: &str = "/dev/termination-log";
+/// How long a backup waits for a member. A new Pod may have no network at first.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The cluster that a Pod backs up, and the backup store that it writes to.
 #[derive(Debug)]
@@ -39,6 +46,10 @@ pub struct PodWork {
     pub store: String,
     /// The etcd binary. etcdutl must be in the same directory.
     pub etcd: PathBuf,
+    /// The ID of the cluster. Members of another cluster, such as a restored successor, are not used.
+    pub cluster_id: Option<ClusterId>,
+    /// Where the cluster's data came from.
+    pub lineage: Lineage,
 }
 
 /// The reason that the work of a Pod failed.
@@ -84,31 +95,57 @@ impl PodWork {
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
         let programs = verify.then(|| Programs::beside(&self.etcd)).transpose()?;
-        let (store, owner) = (&self.open_store()?, Owner::named(&self.cluster));
+        let (store, owner) = (&Store::open(&self.store, &pod::settings()?)?, Owner::named(&self.cluster));
+        let deadline = Instant::now() + MEMBER_TIMEOUT;
+        let member = loop {
+            match self.member().await {
+                Err(PodError::NoMember { .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                member => break member?,
+            }
+        };
         let job = Job { store, owner, programs, scratch: WORK.as_ref(), keep };
-        Ok(job.run(&self.member().await?, on_progress).await?)
+        Ok(job.run_with(self.lineage, &member, on_progress).await?)
     }
 
-    /// Records changes until recording has failed for [`RECORDER_TIMEOUT`], and then writes the error to the
-    /// termination message.
+    /// Records changes until `stop` resolves, and then flushes the change log. Follows changes to the store's
+    /// Secret.
     ///
     /// # Errors
-    /// Returns the reason that recording ended.
-    pub async fn record(&self, on_progress: OnProgress<'_>) -> Result<std::convert::Infallible, PodError> {
-        let (store, state) = (self.open_store()?, Mutex::default());
-        let recorder = Recorder::new(&store, Owner::named(&self.cluster));
+    /// Returns an error, and writes it to the termination message, once recording has failed for
+    /// [`RECORDER_TIMEOUT`].
+    pub async fn record(
+        &self,
+        stop: impl Future<Output = ()>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), PodError> {
+        let (state, flusher, mut stop) = (Mutex::default(), Flusher::default(), pin!(stop));
         let back_up =
             async || self.back_up(true, None, on_progress).await?.proven().map_err(PodError::Recording);
-        let why = tokio::select! {
-            never = supervise(recorder, async || self.member().await, back_up, &state) => match never {},
-            why = persistent_failure(&state) => why,
-        };
-        write_termination_message(&why)?;
-        Err(PodError::Recording(why))
-    }
-
-    fn open_store(&self) -> Result<Store, PodError> {
-        Ok(Store::open(&self.store, &pod::settings()?)?)
+        loop {
+            let settings = pod::settings()?;
+            let store = Store::open(&self.store, &settings)?;
+            let recorder = Recorder::new(&store, Owner::named(&self.cluster)).flushed_by(&flusher);
+            let interrupted = async {
+                tokio::select! {
+                    () = &mut stop => ControlFlow::Break(flusher.flush().await),
+                    () = changed(&settings) => ControlFlow::Continue(()),
+                }
+            };
+            tokio::select! {
+                never = supervise(recorder, async || self.member().await, &back_up, &state) => match never {},
+                why = persistent_failure(&state) => {
+                    write_termination_message(&why)?;
+                    return Err(PodError::Recording(why));
+                }
+                interrupted = interrupted => match interrupted {
+                    ControlFlow::Break(flushed) => {
+                        info!(flushed, "stopped recording");
+                        return Ok(());
+                    }
+                    ControlFlow::Continue(()) => info!("reopening the backup store, because its Secret has changed"),
+                },
+            }
+        }
     }
 
     /// Returns the member to take a backup from. Certificates are reloaded on every call, since they get
@@ -122,7 +159,8 @@ impl PodWork {
         let reports = join_all(members.iter().map(MemberClient::report)).await;
         let answered =
             members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
-        super::source(answered).cloned().ok_or_else(|| PodError::NoMember {
+        let own = answered.filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
+        super::source(own).cloned().ok_or_else(|| PodError::NoMember {
             cluster: self.cluster.clone(),
             why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
         })
@@ -142,6 +180,13 @@ fn credentials(dir: &Path) -> Result<Credentials, PodError> {
     Ok(Credentials { client: Some(Arc::new(config)), ..Credentials::default() })
 }
 
+/// Resolves once the kubelet has replaced the files of the store's Secret.
+async fn changed(settings: &[(String, String)]) {
+    while pod::settings().ok().is_none_or(|now| now == settings) {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
     let mut last_healthy = Instant::now();
     loop {
@@ -150,7 +195,7 @@ async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
             Some(Recording::Fails(_)) => {}
             _ => last_healthy = Instant::now(),
         }
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
     retention, schedule,
     store::Store,
     take::{BackupError, take},
+    timeline::Lineage,
     verify::verify,
 };
 
@@ -58,7 +59,7 @@ impl Outcome {
 }
 
 impl Job<'_> {
-    /// Takes the backup from a member.
+    /// Takes the backup from a member of a cluster that was never restored.
     ///
     /// # Errors
     /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`]
@@ -68,8 +69,22 @@ impl Job<'_> {
         member: &MemberClient,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
+        self.run_with(Lineage::default(), member, on_progress).await
+    }
+
+    /// Like [`Self::run`], and records the cluster's lineage if this is its first backup in the store.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored.
+    pub async fn run_with(
+        self,
+        lineage: Lineage,
+        member: &MemberClient,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, BackupError> {
         let Self { store, owner, programs, scratch, keep } = self;
-        let (place, manifest) = take(member, store, owner, programs.is_some(), on_progress).await?;
+        let (place, manifest) =
+            take(member, store, (owner, lineage), programs.is_some(), on_progress).await?;
         let taken = Outcome { place: store.address(&place), manifest, unproven: None, older: None };
         let Some(programs) = programs else { return Ok(taken) };
         let manifest = match verify(store, &place, &taken.manifest, &programs, scratch, on_progress).await {

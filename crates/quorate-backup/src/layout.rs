@@ -1,13 +1,17 @@
 //! The layout of a backup store, and the backup manifest. Both are a stored format.
 //!
 //! ```text
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/snapshot.db      in the format of `etcdctl snapshot save`
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/TIME/manifest.json    written last; marks the backup as complete
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/log/                  the change log, see `log`
+//! PREFIX/NAMESPACE/NAME/TIMELINE/timeline.json         the timeline's start, parent and branch revision
+//! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/snapshot.db      in the format of `etcdctl snapshot save`
+//! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/manifest.json    written last; marks the backup as complete
+//! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/verdict.json     the verified manifest, if the store replaces no objects
+//! PREFIX/NAMESPACE/NAME/TIMELINE/log/                  the change log, see `log`
 //! ```
 //!
-//! A restored cluster has a new cluster ID. Its revisions, which may repeat earlier ones, are therefore in a
-//! separate directory.
+//! Format 1 has the same layout, with one timeline for each cluster ID and no `timeline.json`.
+//!
+//! Each manifest and each segment names the encoding of its own data, so that one timeline can mix encodings. What
+//! is needed to choose a backup and to continue a log is never encoded.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -16,8 +20,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 
+use crate::timeline_id::TimelineId;
+
 /// The format version of the manifest.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
 /// The characters to percent-encode in names, so that each name maps to exactly one distinct directory.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 /// The namespace directory of a cluster without a namespace. No encoded name can equal it.
@@ -65,13 +71,18 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns the location of a backup under `prefix`.
+    /// Returns the location of a backup under `prefix`, in the first timeline of a cluster ID.
     pub fn new(prefix: &str, owner: Owner, cluster_id: ClusterId, time: Timestamp) -> Self {
-        let folder = format!("{}/{}", life(prefix, &owner, cluster_id), format_time(time));
-        Self { folder, owner, cluster_id, time }
+        Self::on_timeline(prefix, owner, cluster_id.into(), time)
     }
 
-    /// Returns the directory that holds all backups and the change log of this cluster ID.
+    /// Returns the location of a backup under `prefix`.
+    pub fn on_timeline(prefix: &str, owner: Owner, timeline: TimelineId, time: Timestamp) -> Self {
+        let folder = format!("{}/{timeline}/{}", owner_directory(prefix, &owner), format_time(time));
+        Self { folder, owner, cluster_id: timeline.cluster_id, time }
+    }
+
+    /// Returns the directory of the backup's timeline.
     pub fn life(&self) -> &str {
         self.folder.rsplit_once('/').map_or("", |(life, _)| life)
     }
@@ -85,7 +96,7 @@ impl Place {
     pub fn of_folder(folder: &str) -> Option<Self> {
         let mut parts = folder.rsplit('/');
         let time = parse_time(parts.next()?)?;
-        let cluster_id = ClusterId(u64::from_str_radix(parts.next()?, 16).ok()?);
+        let cluster_id = parts.next()?.parse::<TimelineId>().ok()?.cluster_id;
         let mut text = || match parts.next()? {
             NO_NAMESPACE => Some(String::new()),
             part => Some(percent_decode_str(part).decode_utf8().ok()?.into_owned()),
@@ -103,15 +114,25 @@ impl Place {
     pub fn manifest(&self) -> String {
         format!("{}/{MANIFEST}", self.folder)
     }
+
+    /// Returns the key of the verification result in a store that cannot replace the manifest.
+    pub(crate) fn verdict(&self) -> String {
+        format!("{}/verdict.json", self.folder)
+    }
 }
 
-/// Returns the directory under `prefix` that holds all backups and the change log of one cluster ID.
-pub(super) fn life(prefix: &str, owner: &Owner, cluster_id: ClusterId) -> String {
+/// Returns the key of the header of the timeline in `directory`.
+pub(crate) fn header_key(directory: &str) -> String {
+    format!("{directory}/timeline.json")
+}
+
+/// Returns the directory under `prefix` that holds all timelines of a cluster.
+pub(crate) fn owner_directory(prefix: &str, owner: &Owner) -> String {
     let [namespace, name] = [&owner.namespace, &owner.name].map(|text| match text.as_str() {
         "" => NO_NAMESPACE.to_owned(),
         text => utf8_percent_encode(text, ESCAPED).to_string(),
     });
-    let parts = [prefix.trim_matches('/'), &namespace, &name, &cluster_id.to_string()];
+    let parts = [prefix.trim_matches('/'), &namespace, &name];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
 }
 

@@ -13,9 +13,12 @@
 //! ```
 
 mod alone;
+mod check;
 mod cloud;
+mod continuity;
 mod find;
 mod flush;
+mod flusher;
 pub mod in_pod;
 mod job;
 pub mod layout;
@@ -33,13 +36,16 @@ pub mod store;
 mod supervise;
 mod take;
 pub mod timeline;
+mod timeline_id;
 mod verify;
 
 pub use self::{
     alone::{Alone, Programs, ToolError},
+    check::{check_interval, check_store, inventory},
     find::{FindError, Source},
+    flusher::Flusher,
     job::{Job, Outcome},
-    origin::{Fetched, Origin, RestoreError},
+    origin::{Fetched, Origin, RestoreError, SelectError},
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,

@@ -19,6 +19,7 @@ use super::{
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
+    timeline::{Lineage, Refusal, Selection},
 };
 
 /// An error restoring a cluster.
@@ -32,7 +33,7 @@ pub enum RestoreError {
     Several(Vec<PathBuf>),
     /// A recovery target was given for a source without a change log.
     #[error(
-        "{0} holds a single point in time, so it cannot be restored to a time or revision; omit the target"
+        "{0} holds a single point in time, so it cannot be restored to a time, a revision or a timeline; omit the target"
     )]
     OneMoment(String),
     /// The snapshot file is unreadable or incomplete.
@@ -58,6 +59,17 @@ pub enum RestoreError {
     File(#[from] FileError),
 }
 
+/// An error resolving the source of a restore.
+#[derive(Debug, thiserror::Error)]
+pub enum SelectError {
+    /// The backup store at this URL cannot provide what was requested.
+    #[error("{0}: {1}")]
+    Refused(String, #[source] Refusal),
+    /// The source cannot be read.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+}
+
 /// The source of the data for a restore.
 #[derive(Debug)]
 pub enum Origin {
@@ -80,34 +92,68 @@ pub struct Fetched {
     pub file: PathBuf,
     /// Notes for the user, as in [`Restored::notes`].
     pub notes: Vec<(String, String)>,
-    /// The highest revision in the cluster's newest backup.
+    /// The highest revision that the backup store has of the cluster.
     pub newest: Option<i64>,
 }
 
 impl Origin {
-    /// Resolves a source, and checks its integrity as far as possible without downloading it.
+    /// Resolves a source for a new cluster, as [`Self::select`] does without a selection.
     ///
     /// # Errors
     /// Returns an error if the source has nothing that can be restored.
     pub async fn find(source: &Source, settings: &[(String, String)]) -> Result<Self, RestoreError> {
+        let error = match Self::select(source, &Selection::default(), settings).await {
+            Ok(Some(origin)) => return Ok(origin),
+            Err(SelectError::Restore(error)) => return Err(error),
+            Ok(None) | Err(SelectError::Refused(_, Refusal::NoDirectory)) => ChoiceError::Empty,
+            Err(SelectError::Refused(_, Refusal::NoBackup(error))) => error,
+            Err(SelectError::Refused(url, refusal)) => {
+                return Err(
+                    StoreError::Failed { doing: "reading", place: url, why: refusal.to_string() }.into()
+                );
+            }
+        };
+        Err(FindError::Choice(source.url.clone(), error).into())
+    }
+
+    /// Resolves a source, and checks its integrity as far as possible without downloading it. Returns `None` if
+    /// the restore is optional and the store has nothing of the cluster.
+    ///
+    /// # Errors
+    /// Returns an error if the source cannot be read, or cannot provide exactly what was requested.
+    pub async fn select(
+        source: &Source,
+        selection: &Selection,
+        settings: &[(String, String)],
+    ) -> Result<Option<Self>, SelectError> {
+        let refused = |refusal| Err(SelectError::Refused(source.url.clone(), refusal));
         let path = Path::new(source.url.strip_prefix("file://").unwrap_or(&source.url));
         let origin = match &data_in(path)[..] {
-            [] if path.is_file() => Self::File(check(path).await.map(|()| path.to_owned())?),
+            [] if path.is_file() => {
+                check(path).await.map_err(RestoreError::from)?;
+                Self::File(path.to_owned())
+            }
             [] => {
-                let store = Store::open(&source.url, settings)?;
-                match find(&store, source).await {
-                    Ok(found) => return Ok(Self::Backup(store, Box::new(found), source.at)),
-                    Err(empty @ FindError::Choice(_, ChoiceError::Empty)) => {
-                        let size = store.object_size().await.ok_or(empty)?;
-                        Self::Object(store, size)
-                    }
-                    Err(error) => return Err(error.into()),
+                let store = Store::open(&source.url, settings).map_err(RestoreError::from)?;
+                match find(&store, source, selection).await.map_err(RestoreError::from)? {
+                    Ok(found) => return Ok(Some(Self::Backup(store, Box::new(found), source.at))),
+                    Err(empty @ Refusal::NoBackup(ChoiceError::Empty)) => match store.object_size().await {
+                        Some(size) => Self::Object(store, size),
+                        // A directory that does not exist may be a volume that is not mounted.
+                        None if store.is_missing() => return refused(Refusal::NoDirectory),
+                        None if selection.optional && selection.timeline.is_none() => return Ok(None),
+                        None => return refused(empty),
+                    },
+                    Err(refusal) => return refused(refusal),
                 }
             }
             [data] => Self::Folder(data.clone()),
-            several => return Err(RestoreError::Several(several.to_vec())),
+            several => return Err(RestoreError::Several(several.to_vec()).into()),
         };
-        if source.at.is_some() { Err(RestoreError::OneMoment(origin.to_string())) } else { Ok(origin) }
+        match source.at.is_some() || selection.timeline.is_some() {
+            true => Err(RestoreError::OneMoment(origin.to_string()).into()),
+            false => Ok(Some(origin)),
+        }
     }
 
     /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable
@@ -143,8 +189,6 @@ impl Origin {
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Fetched, RestoreError> {
-        let mut newest = None;
-        let mut notes = vec![("restored".into(), self.to_string())];
         let mut file = work.join("snapshot.db");
         match self {
             Self::File(there) | Self::Survivor(_, there) => file.clone_from(there),
@@ -153,20 +197,65 @@ impl Origin {
                 check_room(work, *size)?;
                 store.download(store.prefix(), *size, &file, on_progress).await?;
             }
-            Self::Backup(store, found, until) => {
-                newest = found.newest;
-                check_room(work, found.manifest.size)?;
-                store.fetch(&found.place, &found.manifest, &file, on_progress).await?;
-                if !found.chain.segments.is_empty() {
-                    let log = (store, &found.chain.segments[..]);
-                    let replayed =
-                        replay(log, *until, programs, (&file, &work.join("replay")), on_progress).await?;
-                    notes.push(("replayed".into(), replayed.to_string()));
-                }
+            Self::Backup(store, found, _) => {
+                return fetch_backup(store, found, programs, work, on_progress).await;
             }
         }
-        Ok(Fetched { file, notes, newest })
+        Ok(Fetched { file, notes: vec![("restored".into(), self.to_string())], newest: None })
     }
+}
+
+/// Fetches a backup and replays the change log. Passes over a backup that turns out to be damaged.
+async fn fetch_backup(
+    store: &Store,
+    found: &Found,
+    programs: &Programs,
+    work: &Path,
+    on_progress: OnProgress<'_>,
+) -> Result<Fetched, RestoreError> {
+    let (file, mut found) = (work.join("snapshot.db"), found.clone());
+    loop {
+        check_room(work, found.manifest.size)?;
+        match store.fetch(&found.place, &found.manifest, &file, on_progress).await {
+            Ok(()) => break,
+            Err(StoreError::Damaged { place, why }) => {
+                files::remove(&file)?;
+                let no_substitute =
+                    |refusal| StoreError::Damaged { place, why: format!("{why}. Without it, {refusal}") };
+                found = found.without_backup(store).await?.map_err(no_substitute)?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let mut notes = vec![("restored".into(), describe(store, &found))];
+    if !found.chain.segments.is_empty() {
+        let log = (store, &found.chain.segments[..], found.recent.clone());
+        let paths = (&*file, &*work.join("replay"));
+        let replayed =
+            replay(log, found.branch.revision, programs, paths, on_progress).await.map_err(|error| {
+                match error {
+                    ReplayError::Store(error) => RestoreError::Store(error),
+                    error => error.into(),
+                }
+            })?;
+        notes.push(("replayed".into(), replayed.to_string()));
+    }
+    notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
+    Ok(Fetched { file, notes, newest: found.newest })
+}
+
+fn describe(store: &Store, Found { place, manifest, chain, missing, branch, .. }: &Found) -> String {
+    let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
+    let mut text = format!(
+        "{} (cluster {}, revision {}{verified})",
+        store.address(place),
+        place.owner,
+        manifest.revision
+    );
+    if !chain.segments.is_empty() {
+        text += &format!(" plus the change log up to revision {}", branch.revision);
+    }
+    missing.iter().fold(text, |text, what| format!("{text}; {what}"))
 }
 
 impl fmt::Display for Origin {
@@ -175,21 +264,7 @@ impl fmt::Display for Origin {
             Self::File(path) | Self::Folder(path) => path.display().fmt(f),
             Self::Object(store, _) => f.write_str(&store.named(store.prefix())),
             Self::Survivor(name, _) => write!(f, "the data of member {name}"),
-            Self::Backup(store, found, _) => {
-                let Found { place, manifest, chain, missing, .. } = &**found;
-                let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
-                write!(
-                    f,
-                    "{} (cluster {}, revision {}{verified})",
-                    store.address(place),
-                    place.owner,
-                    manifest.revision
-                )?;
-                if !chain.segments.is_empty() {
-                    f.write_str(" plus the change log")?;
-                }
-                missing.iter().try_for_each(|what| write!(f, "; {what}"))
-            }
+            Self::Backup(store, found, _) => f.write_str(&describe(store, found)),
         }
     }
 }

@@ -4,27 +4,29 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use quorate_etcd::{Change, Failure, HistoryError, MemberClient, News};
-use quorate_plan::ClusterId;
-use tokio::time::{Instant, interval, interval_at};
+use parking_lot::Mutex;
+use quorate_etcd::{Failure, HistoryError, MemberClient, News};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tracing::warn;
 
 use super::{
-    layout::{Owner, life},
-    log::{Lease, Revision, Segment, SegmentName, chain},
+    check::check_interval,
+    continuity::{PROGRESS_INTERVAL, Position, locate},
+    flusher::{Flusher, Ticket},
+    layout::Owner,
+    log::{Buffer, Mark, SegmentName, chain},
     store::{Store, StoreError},
+    timeline::Timeline,
 };
 
-/// How long changes are buffered. This is the window of data loss if the whole cluster is lost.
+/// How long changes are buffered. This is the window of data loss if the recorder is lost with the cluster.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The interval between watch progress requests while the recorder is catching up.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(300);
-/// Changes are not read during a write to the store. After a write that takes longer than this, the next
-/// changes are marked as late, because their read time no longer approximates their commit time.
-const LATE: Duration = Duration::from_secs(2);
+/// The interval between reads of the cluster's revision, which bound the time of each change.
+const READ_INTERVAL: Duration = Duration::from_secs(1);
+/// How many of these reads may fail in a row. An election makes one or two fail.
+const MAX_FAILED_READS: u32 = 5;
 /// The maximum number of buffered bytes. A single revision may exceed it.
 const SIZE: usize = 4 * 1024 * 1024;
-/// The memory that a change takes in addition to its key and value.
-const OVERHEAD: usize = 128;
 /// The maximum number of concurrent lease lookups.
 const READS: usize = 16;
 
@@ -58,209 +60,245 @@ pub enum Told {
     Recorded(i64),
 }
 
-/// Records the change log of a cluster. It keeps its position when the caller switches to another member.
+/// Records the change log of a cluster. Its position is in the store, so it can resume on any member.
 pub struct Recorder<'r> {
     store: &'r Store,
     owner: Owner,
-    /// The cluster ID that is being recorded, and the last revision in the store.
-    done: Option<(ClusterId, i64)>,
+    pub(crate) flusher: Flusher,
 }
 
 impl<'r> Recorder<'r> {
     /// Creates a recorder that resumes from the contents of the store.
     pub fn new(store: &'r Store, owner: Owner) -> Self {
-        Self { store, owner, done: None }
+        Self { store, owner, flusher: Flusher::default() }
     }
 
-    /// Records changes from a member until an error occurs. The future can be dropped without losing changes.
+    /// Makes the recorder serve the requests of `flusher`.
+    #[must_use]
+    pub fn flushed_by(self, flusher: &Flusher) -> Self {
+        Self { flusher: flusher.clone(), ..self }
+    }
+
+    /// Records changes from a member until an error occurs. If the member stops, the buffered changes are written
+    /// first. If the future is dropped, the next call reads them again.
     ///
     /// # Errors
-    /// Returns an error if the member or the store fails, or if there is no backup to start from.
+    /// Returns an error if the member or the store fails, or if the store has no backup that the member's history
+    /// continues.
     pub async fn record(
         &mut self,
         member: &MemberClient,
         report: &(dyn Fn(Told) + Sync),
     ) -> Result<Infallible, RecordError> {
-        let cluster_id = member.report().await?.cluster_id;
         loop {
-            let known = self.done.filter(|(of, _)| *of == cluster_id).map(|(_, done)| done);
-            let stored = match known {
-                Some(done) => Some(done),
-                // Start from the second newest backup. The log may end before the newest backup, and the
-                // cluster may still have the revisions in between.
-                None => self.stored(cluster_id, 1).await?,
+            let Position::On(timeline) = locate::<RecordError>(self.store, &self.owner, member).await? else {
+                return Err(RecordError::NoBackup);
             };
-            let done = stored.ok_or(RecordError::NoBackup)?;
-            self.done = Some((cluster_id, done));
-            match self.follow(member, (cluster_id, done), report).await {
-                Err(RecordError::History(HistoryError::Compacted(_))) => {
-                    let done = self.done.map_or(done, |(_, done)| done);
-                    let newer = self.stored(cluster_id, 0).await?.filter(|newer| *newer > done);
-                    self.done = Some((cluster_id, newer.ok_or(RecordError::NoBackup)?));
-                    report(Told::Missing(done));
+            let mut starts = starts(&timeline);
+            let mut start = starts.pop().ok_or(RecordError::NoBackup)?;
+            loop {
+                let session = Session::new(self, &timeline, member, start);
+                let ended = tokio::select! {
+                    Err(error) = session.follow(report) => Err(error),
+                    audited = session.audit() => audited,
+                };
+                match ended {
+                    Ok(()) => break,
+                    Err(RecordError::History(HistoryError::Compacted(_))) => {
+                        let done = session.written.lock().last;
+                        start = starts.pop().filter(|newer| *newer > done).ok_or(RecordError::NoBackup)?;
+                        report(Told::Missing(done));
+                    }
+                    Err(error) => return Err(error),
                 }
-                ended => return ended,
             }
         }
     }
+}
 
-    /// Returns the last revision that a backup and the change log after it cover without a gap. `before` is
-    /// the number of newer backups to skip, as far as older ones exist.
-    async fn stored(&self, cluster_id: ClusterId, before: usize) -> Result<Option<i64>, StoreError> {
-        let life = life(self.store.prefix(), &self.owner, cluster_id);
-        let mut usable = Vec::new();
-        for place in self.store.list_below(&life).await?.iter().rev() {
-            match self.store.manifest(place).await {
-                Ok(manifest) if !manifest.bad => usable.push(manifest.revision),
-                Ok(_) | Err(StoreError::Damaged { .. }) => {}
-                Err(error) => return Err(error),
-            }
-            if usable.len() > before {
-                break;
-            }
+/// Returns the revisions at which recording can resume, the preferred one last.
+///
+/// The log may end before the newest backup, and the cluster may still have the revisions in between.
+fn starts(timeline: &Timeline) -> Vec<i64> {
+    let mut starts = Vec::new();
+    for (backup, manifest) in timeline.usable().rev() {
+        let end = chain(timeline.log.segments.clone(), manifest.revision, None).segments.pop();
+        // A backup of format 1 cannot be compared with the cluster, so no log is begun on it.
+        if end.is_some() || !backup.recent.is_empty() || starts.is_empty() {
+            starts.push(end.as_ref().map_or(manifest.revision, |end| end.last));
         }
-        let Some(revision) = usable.pop() else { return Ok(None) };
-        let chain = chain(self.store.log(&life, revision).await?, revision, None);
-        Ok(Some(chain.segments.last().map_or(revision, |last| last.last)))
+        if end.is_some() {
+            break;
+        }
+    }
+    starts.dedup();
+    starts
+}
+
+/// What a session knows to be in the store.
+struct Written {
+    /// The last revision that was stored.
+    last: i64,
+    /// The last and first revisions of the segments that were found or written.
+    segments: BTreeSet<(i64, i64)>,
+    /// The mark that the next write supersedes.
+    mark: Option<Mark>,
+}
+
+/// One watch on one member.
+struct Session<'s> {
+    store: &'s Store,
+    flusher: &'s Flusher,
+    timeline: &'s Timeline,
+    member: &'s MemberClient,
+    written: Mutex<Written>,
+}
+
+impl<'s> Session<'s> {
+    fn new(recorder: &'s Recorder<'_>, timeline: &'s Timeline, member: &'s MemberClient, last: i64) -> Self {
+        let segments = timeline.log.segments.iter().map(|name| (name.last, name.first)).collect();
+        let written = Mutex::new(Written { last, segments, mark: None });
+        Self { store: recorder.store, flusher: &recorder.flusher, timeline, member, written }
     }
 
-    async fn follow(
-        &mut self,
-        member: &MemberClient,
-        (cluster_id, done): (ClusterId, i64),
+    async fn follow(&self, report: &(dyn Fn(Told) + Sync)) -> Result<Infallible, RecordError> {
+        let mut buffer = Buffer::after(self.written.lock().last);
+        let Err(error) = self.watch(&mut buffer, report).await;
+        // The member may have stopped for good, and this may be the last copy of the buffered changes.
+        if !matches!(error, RecordError::Store(_)) {
+            self.write(&mut buffer, true).await?;
+        }
+        Err(error)
+    }
+
+    async fn watch(
+        &self,
+        buffer: &mut Buffer,
         report: &(dyn Fn(Told) + Sync),
     ) -> Result<Infallible, RecordError> {
-        let life = life(self.store.prefix(), &self.owner, cluster_id);
         // Start at a stored revision, because etcd reports no progress for a watch that starts in the future.
-        let mut history = member.history(done.max(1)).await?;
-        let mut buffer = Buffer::after(done);
-        let mut ticks = interval(CATCH_UP_INTERVAL);
-        let mut late = true;
+        let mut history = self.member.history(buffer.done.max(1)).await?;
+        let [mut progress, mut reads] = [PROGRESS_INTERVAL, READ_INTERVAL].map(|period| {
+            let mut ticks = interval(period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks
+        });
+        let (mut due, mut failed_reads) = (Instant::now() + INTERVAL, 0);
+        // The revision to write without delay, and the flush that this serves. Catching up is the first such goal.
+        let ticket = self.flusher.ticket();
+        let mut goal: Option<(i64, Ticket)> = Some((self.confirm(buffer).await?, ticket));
         loop {
-            let complete = tokio::select! {
-                _ = ticks.tick() => {
+            tokio::select! {
+                _ = progress.tick(), if buffer.is_open() => history.ask().await?,
+                _ = reads.tick() => {
                     history.ask().await?;
-                    continue;
+                    match self.confirm(buffer).await {
+                        Ok(_) => failed_reads = 0,
+                        Err(_) if failed_reads < MAX_FAILED_READS => failed_reads += 1,
+                        Err(error) => return Err(error),
+                    }
+                }
+                ticket = self.flusher.requested(), if goal.is_none() => {
+                    goal = Some((self.confirm(buffer).await?, ticket));
                 }
                 news = history.next() => match news? {
                     News::Changes(changes) => {
                         for (revision, change) in changes {
-                            buffer.add(revision, change, Timestamp::now(), late)?;
+                            let added = buffer.add(revision, change, Timestamp::now());
+                            added.map_err(|last| RecordError::LeftOut(last, revision))?;
                         }
-                        if buffer.bytes < SIZE {
-                            continue;
-                        }
-                        buffer.take_complete()
                     }
-                    News::UpToDate => {
-                        if std::mem::take(&mut late) {
-                            ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
-                        }
-                        buffer.take_all()
-                    }
+                    News::UpToDate => buffer.close(),
                 },
-            };
-            let read = Instant::now();
-            if let (Some(first), Some(last)) = (complete.first(), complete.last()) {
-                let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
-                let name =
-                    SegmentName { life: life.clone(), first: first.revision, last: last.revision, time };
-                let leases = leases(member, &complete).await?;
-                self.store.put_segment(&name, &Segment { revisions: complete, leases }).await?;
-                self.done = Some((cluster_id, name.last));
             }
-            report(Told::Recorded(buffer.done));
-            late |= read.elapsed() > LATE;
+            // A closed buffer shows that the watch was accepted, and so that its start has not been compacted.
+            let reached = goal.take_if(|(revision, _)| {
+                buffer.complete() >= *revision && (!buffer.is_open() || buffer.complete() > buffer.done)
+            });
+            if reached.is_some() || buffer.bytes >= SIZE || due <= Instant::now() {
+                self.look_up_leases(buffer).await?;
+                self.write(buffer, reached.is_some()).await?;
+                due = Instant::now() + INTERVAL;
+                reached.into_iter().for_each(|(_, ticket)| self.flusher.served(ticket));
+                report(Told::Recorded(buffer.done));
+            }
         }
     }
-}
 
-/// Returns the TTL of each lease that the changes refer to.
-async fn leases(member: &MemberClient, revisions: &[Revision]) -> Result<Vec<Lease>, Failure> {
-    let all = revisions.iter().flat_map(|revision| &revision.changes).map(|change| change.lease);
-    let ids: BTreeSet<_> = all.filter(|id| *id != 0).collect();
-    let mut times = stream::iter(ids)
-        .map(|id| async move { Ok::<_, Failure>((id, member.lease_time(id).await?)) })
-        .buffered(READS);
-    let mut leases = Vec::new();
-    while let Some(read) = times.next().await {
-        let (id, time) = read?;
-        // Omit an expired lease. The deletion of its keys is recorded as a change of its own.
-        leases.extend(time.map(|time| Lease { id, time }));
-    }
-    Ok(leases)
-}
-
-/// The changes that were received but are not in the store yet.
-struct Buffer {
-    /// The last revision that was taken out of the buffer to be stored.
-    done: i64,
-    revisions: Vec<Revision>,
-    bytes: usize,
-}
-
-impl Buffer {
-    fn after(done: i64) -> Self {
-        Self { done, revisions: Vec::new(), bytes: 0 }
-    }
-
-    fn add(&mut self, revision: i64, change: Change, now: Timestamp, late: bool) -> Result<(), RecordError> {
-        if revision <= self.done {
-            return Ok(());
+    /// Reads and returns the cluster's revision, and looks up new leases while they still exist.
+    async fn confirm(&self, buffer: &mut Buffer) -> Result<i64, RecordError> {
+        let time = Timestamp::now();
+        let (cluster_id, revision) = self.member.revision().await?;
+        // Behind a Service, a restored cluster can take the place of the recorded one.
+        if cluster_id != self.timeline.id.cluster_id {
+            return Err(RecordError::NoBackup);
         }
-        self.bytes += OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Vec::len);
-        let (last, time) = self.revisions.last().map_or((self.done, 0), |last| (last.revision, last.time));
-        match self.revisions.last_mut() {
-            Some(open) if open.revision == revision => open.changes.push(change),
-            _ if revision == last + 1 => {
-                // Keep times monotonic, so that a clock that is set back cannot make changes unreachable.
-                let time = now.as_millisecond().max(time);
-                self.revisions.push(Revision { revision, time, changes: vec![change], late });
-            }
-            _ => return Err(RecordError::LeftOut(last, revision)),
+        buffer.confirm(Mark { revision, time });
+        self.look_up_leases(buffer).await?;
+        Ok(revision)
+    }
+
+    async fn look_up_leases(&self, buffer: &mut Buffer) -> Result<(), Failure> {
+        let look_up = |id| async move { Ok::<_, Failure>((id, self.member.lease_time(id).await?)) };
+        let mut times = stream::iter(buffer.unknown_leases()).map(look_up).buffered(READS);
+        while let Some(read) = times.next().await {
+            let (id, time) = read?;
+            buffer.learn_lease(id, time);
         }
         Ok(())
     }
 
-    /// Removes and returns all revisions except the last, which may still be incomplete.
-    fn take_complete(&mut self) -> Vec<Revision> {
-        let open = self.revisions.pop();
-        let complete = self.take_all();
-        self.revisions.extend(open);
-        complete
-    }
-
-    fn take_all(&mut self) -> Vec<Revision> {
-        self.done = self.revisions.last().map_or(self.done, |last| last.revision);
-        self.bytes = 0;
-        std::mem::take(&mut self.revisions)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn revisions_are_complete_and_consecutive() {
-        let mut buffer = Buffer::after(4);
-        let at = |second| Timestamp::from_second(second).unwrap();
-        let change = || Change { key: "key".into(), value: Some("value".into()), lease: 0 };
-        for (revision, second) in [(5, 10), (5, 10), (6, 8), (7, 12)] {
-            buffer.add(revision, change(), at(second), false).unwrap();
+    /// Writes the complete revisions as a segment. Writes a mark if there are none, or if `marked` is set.
+    async fn write(&self, buffer: &mut Buffer, marked: bool) -> Result<(), StoreError> {
+        let life = &self.timeline.directory;
+        let stored = buffer.take();
+        let mut superseded = None;
+        if let Some((stored, name)) = stored.as_ref().and_then(|stored| Some((stored, stored.name(life)?))) {
+            self.written.lock().segments.insert((name.last, name.first));
+            self.store.put_segment(&name, stored).await?;
+            let mut written = self.written.lock();
+            written.last = name.last;
+            // Before a late revision, only the mark shows until when nothing had changed.
+            superseded = written.mark.take().filter(|_| stored.segment.revisions.iter().all(|one| !one.late));
         }
-        assert!(matches!(buffer.add(9, change(), at(12), false), Err(RecordError::LeftOut(7, 9))));
-        let numbers = |all: &[Revision]| {
-            all.iter()
-                .map(|revision| (revision.revision, revision.changes.len(), revision.time / 1000))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(numbers(&buffer.take_complete()), [(5, 2, 10), (6, 1, 10)]);
-        buffer.add(7, change(), at(13), false).unwrap();
-        assert_eq!((buffer.done, buffer.bytes), (6, OVERHEAD + 8));
-        assert_eq!(numbers(&buffer.take_all()), [(7, 2, 12)]);
-        buffer.add(7, change(), at(13), false).unwrap();
-        assert!(buffer.take_all().is_empty() && buffer.done == 7);
-        assert!(buffer.take_complete().is_empty() && buffer.done == 7);
+        let previous = self.written.lock().mark;
+        if let Some(mark) =
+            buffer.mark().filter(|mark| (marked || stored.is_none()) && Some(*mark) != previous)
+        {
+            self.store.put_mark(life, mark).await?;
+            superseded = superseded.or(self.written.lock().mark.replace(mark));
+        }
+        if let Some(mark) = superseded {
+            // A write-once bucket refuses this, and a leftover mark is harmless.
+            let _ = self.store.delete(&SegmentName::folder(life), &[mark.key(life)]).await;
+        }
+        Ok(())
+    }
+
+    /// Checks the store from time to time. Returns when the stored changes no longer connect to a backup, or when
+    /// another recorder has written to the timeline.
+    async fn audit(&self) -> Result<(), RecordError> {
+        let mut took = Duration::ZERO;
+        loop {
+            sleep(check_interval(took)).await;
+            let (began, last) = (Instant::now(), self.written.lock().last);
+            let Timeline { id, directory, .. } = self.timeline;
+            let mut now = self.store.timeline((*id, directory.clone()), 1).await?;
+            let base = now.base_point(None);
+            if base.is_some() {
+                self.store.load_log(&mut now, base, None).await?;
+            }
+            took = began.elapsed();
+            let Some(range) = now.ranges().pop().filter(|range| range.until.revision >= last) else {
+                warn!(timeline = %id, "the backup store has lost the base backup or a part of the change log");
+                return Ok(());
+            };
+            let known = &mut self.written.lock().segments;
+            known.retain(|(last, _)| *last > range.from.revision);
+            if now.log.segments.iter().any(|name| !known.contains(&(name.last, name.first))) {
+                warn!(timeline = %id, "another recorder has written to the change log, comparing the histories");
+                return Ok(());
+            }
+        }
     }
 }

@@ -89,8 +89,8 @@ impl fmt::Display for Replayed {
 /// # Errors
 /// Returns an error if the change log cannot be read, or etcd does not reproduce the recorded revisions.
 pub async fn replay(
-    (store, segments): (&Store, &[SegmentName]),
-    until: Option<Until>,
+    (store, segments, mut known): (&Store, &[SegmentName], crate::log::Digests),
+    until: i64,
     programs: &Programs,
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
@@ -104,9 +104,9 @@ pub async fn replay(
     let total = u64::try_from(last - begin).unwrap_or_default();
     let replayed = async {
         for name in segments {
-            let segment = store.segment(name).await?;
+            let segment = store.next_segment(name, &mut known).await?;
             on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
-            if !replay_segment(segment, until, &leases, &mut reached).await? {
+            if !replay_segment(segment, Some(Until::Revision(until)), &leases, &mut reached).await? {
                 break;
             }
         }

@@ -1,6 +1,6 @@
 //! Deletes expired backups and change log segments after a newer backup has been verified.
 //!
-//! Only the directory of the verified backup's cluster ID is affected, and within it only the keys that are
+//! Only the directory of the verified backup's timeline is affected, and within it only the keys that are
 //! named like a backup or a segment.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{
     layout::Place,
-    log::SegmentName,
+    log::{Mark, SegmentName},
     store::{Store, StoreError},
 };
 
@@ -47,7 +47,10 @@ pub(super) async fn apply(
     log.retain(|segment| segment.last <= begin);
     // Delete the manifests first, so that a partially deleted backup never looks complete.
     store.delete(life, &expired.iter().map(Place::manifest).collect::<Vec<_>>()).await?;
-    let data = expired.iter().chain(&unfinished).map(Place::snapshot).chain(log.iter().map(SegmentName::key));
+    let data = expired.iter().chain(&unfinished).flat_map(|place| [place.snapshot(), place.verdict()]);
+    let is_old = |mark: &Mark| oldest.is_some_and(|oldest| mark.time < oldest.min(verified.time));
+    let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(life));
+    let data = data.chain(log.iter().map(SegmentName::key)).chain(marks);
     store.delete(life, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
     store.delete_parts(life, abandoned_before(verified))?;
     Ok(expired.len())
@@ -57,7 +60,7 @@ fn abandoned_before(verified: &Place) -> Timestamp {
     verified.time.checked_sub(UPLOAD_TIMEOUT).unwrap_or(Timestamp::MIN)
 }
 
-/// The candidates for deletion in the directory of a verified backup's cluster ID.
+/// The candidates for deletion in the directory of a verified backup's timeline.
 struct Contents {
     /// The backups that are older than both the retention period and the verified backup, oldest first.
     expired: Vec<Place>,

@@ -2,7 +2,13 @@
 //!
 //! The recorder Pod, `quorate up` and the leading agent all use this loop.
 
-use std::{convert::Infallible, fmt::Display, pin::pin, time::Duration};
+use std::{
+    convert::Infallible,
+    fmt::Display,
+    pin::pin,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use quorate_etcd::MemberClient;
@@ -17,11 +23,13 @@ use super::{
 
 /// The delay before retrying after a member or the backup store has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before another member is chosen after a watch has ended.
+const HANDOVER_DELAY: Duration = Duration::from_millis(300);
 /// How long the recorder may go without reporting progress. A healthy recorder reports every ten seconds,
 /// whereas an unresponsive store takes minutes to return an error.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The delay before retrying a failed base backup.
-const BACKUP_INTERVAL: Duration = Duration::from_secs(120);
+const BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Records changes forever and reports the recorder's health in `state`.
 ///
@@ -50,32 +58,62 @@ pub async fn supervise<E: Display>(
         }
         Told::Recorded(_) => {}
     };
+    let (healthy, backed_up) = (AtomicBool::new(false), AtomicBool::new(false));
     let on_event = |event| {
+        healthy.store(matches!(event, Told::Recorded(_)), Relaxed);
+        backed_up.store(false, Relaxed);
         progress.notify_one();
         show(event);
     };
     is_new(Recording::Starts);
-    loop {
-        let (why, delay) = match member().await {
-            Err(error) => (error.to_string(), RETRY_INTERVAL),
+    let flusher = recorder.flusher.clone();
+    while !flusher.is_closed() {
+        let recorded = match member().await {
             Ok(member) => {
-                match with_watchdog(recorder.record(&member, &on_event), &progress, report_failure).await {
-                    Err(RecordError::NoBackup) => {
-                        is_new(Recording::Starts);
-                        match back_up().await {
-                            Ok(Outcome { place, .. }) => {
-                                info!(location = place, "created the base backup for the change log");
-                                continue;
-                            }
-                            Err(error) => (error.to_string(), BACKUP_INTERVAL),
-                        }
+                Ok(with_watchdog(recorder.record(&member, &on_event), &progress, report_failure).await)
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        let (why, delay) = match recorded {
+            _ if flusher.is_closed() => break,
+            // A base backup that did not let the recorder start is not repeated at once.
+            Ok(Err(error @ RecordError::NoBackup)) if backed_up.swap(false, Relaxed) => {
+                (error.to_string(), BACKUP_INTERVAL)
+            }
+            Ok(Err(RecordError::NoBackup)) => {
+                is_new(Recording::Starts);
+                let outcome = tokio::select! {
+                    outcome = back_up() => outcome,
+                    () = flusher.closed() => break,
+                };
+                match outcome {
+                    Ok(Outcome { place, .. }) => {
+                        info!(location = place, "created the base backup for the change log");
+                        backed_up.store(true, Relaxed);
+                        continue;
                     }
-                    Err(error) => (error.to_string(), RETRY_INTERVAL),
+                    Err(error) => (error.to_string(), BACKUP_INTERVAL),
                 }
             }
+            // A member that stops is no failure as long as another member can take over.
+            Ok(Err(RecordError::History(_))) if healthy.swap(false, Relaxed) => {
+                tokio::time::sleep(HANDOVER_DELAY).await;
+                continue;
+            }
+            Ok(Err(error)) => (error.to_string(), RETRY_INTERVAL),
+            Err(why) => (why, RETRY_INTERVAL),
         };
+        healthy.store(false, Relaxed);
         report_failure(why);
-        tokio::time::sleep(delay).await;
+        flusher.failed();
+        tokio::select! {
+            () = tokio::time::sleep(delay) => {}
+            _ = flusher.requested() => {}
+        }
+    }
+    loop {
+        flusher.failed();
+        flusher.requested().await;
     }
 }
 

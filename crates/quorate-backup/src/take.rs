@@ -7,13 +7,19 @@ use quorate_etcd::{
     snapshot::{Snapshot, SnapshotError},
 };
 use quorate_plan::Report;
+use tracing::warn;
 
 use super::{
     OnProgress,
+    continuity::{Position, locate, recent},
     layout::{FORMAT, HashKv, Manifest, Owner, Place},
     retry::retry_on_timeout,
     store::{Store, StoreError},
+    timeline::{Header, Lineage, TimelineId},
 };
+
+/// The number of revisions whose digests a manifest holds.
+const RECENT: i64 = 16;
 
 /// An error taking a backup.
 #[derive(Debug, thiserror::Error)]
@@ -47,13 +53,14 @@ pub fn source<'m, M>(members: impl IntoIterator<Item = (M, &'m Report)>) -> Opti
 pub(super) async fn take(
     member: &MemberClient,
     store: &Store,
-    owner: Owner,
+    (owner, lineage): (Owner, Lineage),
     hashed: bool,
     on_progress: OnProgress<'_>,
 ) -> Result<(Place, Manifest), BackupError> {
+    let (timeline, lineage) = timeline(member, store, &owner, lineage).await?;
     // A linearizable read ensures that the member has applied every write acknowledged so far.
-    retry_on_timeout(|| member.members()).await?;
-    let before = retry_on_timeout(|| member.report()).await?.revision;
+    let (_, before) = retry_on_timeout(|| member.revision()).await?;
+    let recent = recent(member, before - RECENT + 1, before).await?;
     // Hash before taking the snapshot, so that the snapshot contains the hashed revision.
     let mut hash_kv = None;
     if hashed {
@@ -65,7 +72,13 @@ pub(super) async fn take(
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
     let report = retry_on_timeout(|| member.report()).await?;
-    let place = Place::new(store.prefix(), owner, report.cluster_id, time);
+    if report.cluster_id != timeline.cluster_id {
+        return Err(member.other_cluster(report.cluster_id).into());
+    }
+    let place = Place::on_timeline(store.prefix(), owner, timeline, time);
+    if let Some(lineage) = lineage {
+        store.begin_timeline(place.life(), &Header { started: time, lineage }).await?;
+    }
     let manifest = Manifest {
         format: FORMAT,
         time,
@@ -80,8 +93,50 @@ pub(super) async fn take(
         verified: None,
         bad: false,
     };
-    store.publish(&place, &manifest).await?;
+    store.complete(&place, &manifest, &recent).await?;
     Ok((place, manifest))
+}
+
+/// Returns the timeline that a backup of the member belongs to and, if that timeline is new, its lineage.
+async fn timeline(
+    member: &MemberClient,
+    store: &Store,
+    owner: &Owner,
+    restored: Lineage,
+) -> Result<(TimelineId, Option<Lineage>), BackupError> {
+    let position = match locate::<BackupError>(store, owner, member).await {
+        // Credentials that may only add backups cannot continue a change log either, so nothing can be spliced.
+        Err(BackupError::Store(error)) if error.is_listing_denied() => {
+            Position::After(retry_on_timeout(|| member.revision()).await?.0.into())
+        }
+        located => located?,
+    };
+    Ok(match position {
+        Position::On(timeline) => (timeline.id, None),
+        Position::After(id) => (id, None),
+        Position::Branched(id, lineage) => {
+            warn!(
+                timeline = %id,
+                "starting a new timeline, because the cluster's history differs from the backup store's: its data \
+                 was rolled back or copied"
+            );
+            (id, Some(lineage))
+        }
+        Position::New(cluster_id, others) => {
+            if restored == Lineage::default() && !others.is_empty() {
+                warn!(
+                    cluster = %owner,
+                    "the backup store has backups of an earlier cluster with this name, which this cluster does not \
+                     descend from; see `quorate backup list`"
+                );
+            }
+            // A restore knows only the ID of the cluster that it replaces, and not that cluster's last timeline.
+            let last =
+                |former: TimelineId| others.iter().rfind(|id| id.cluster_id == former.cluster_id).copied();
+            let replaces = restored.replaces.map(|former| last(former).unwrap_or(former));
+            (cluster_id.into(), Some(Lineage { replaces, ..restored }))
+        }
+    })
 }
 
 /// Uploads a snapshot and returns its SHA-256.

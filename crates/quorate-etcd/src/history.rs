@@ -1,6 +1,7 @@
 //! Watches the changes to all keys in revision order.
 
-use etcd_client::{EventType, WatchOptions, WatchResponse, WatchStream};
+use etcd_client::{EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
+use quorate_plan::ClusterId;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Call, Failure, MemberClient, client::Result, connection::Connection};
@@ -44,6 +45,7 @@ pub struct History {
     member: String,
     stream: WatchStream,
     last_message: Instant,
+    revision: i64,
 }
 
 impl MemberClient {
@@ -61,11 +63,35 @@ impl MemberClient {
         let options = WatchOptions::new().with_all_keys().with_start_revision(from).with_fragment();
         let result = tokio::time::timeout(Call::Watch.deadline(), watch.watch("", Some(options))).await;
         let stream = result.map_err(|_| Failure::no_answer(Call::Watch, &member))?.map_err(failed)?;
-        Ok(History { member, stream, last_message: Instant::now() })
+        Ok(History { member, stream, last_message: Instant::now(), revision: 0 })
+    }
+
+    /// Returns the cluster ID and the current revision, with a linearizable read.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`].
+    pub async fn revision(&self) -> Result<(ClusterId, i64)> {
+        let options = GetOptions::new().with_count_only();
+        let answer =
+            self.grpc(Call::Get, async move |mut etcd| etcd.kv.get("/", Some(options)).await).await?;
+        let header = answer.header().map(|header| (ClusterId(header.cluster_id()), header.revision()));
+        let member = &self.inner.endpoint.client_url;
+        header.ok_or_else(|| Failure::nonsense(Call::Get, member, "the response has no header".to_owned()))
+    }
+
+    /// Returns the failure for a member that turns out to belong to the cluster `found` instead of the expected one.
+    pub fn other_cluster(&self, found: ClusterId) -> Failure {
+        let why = format!("it now belongs to another cluster ({found})");
+        Failure::nonsense(Call::Status, &self.inner.endpoint.client_url, why)
     }
 }
 
 impl History {
+    /// Returns the member's revision as of the last message.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
     /// Requests a progress notification, which arrives as [`News::UpToDate`].
     ///
     /// # Errors
@@ -86,6 +112,8 @@ impl History {
             let answer = answer.map_err(|_| Failure::no_answer(Call::Watch, &self.member))?;
             let answer = answer.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
             self.last_message = Instant::now();
+            let header = answer.as_ref().and_then(WatchResponse::header);
+            self.revision = header.map_or(self.revision, |header| header.revision());
             let ended =
                 |why: &str| Failure::nonsense(Call::Watch, &self.member, format!("the watch ended: {why}"));
             match answer {

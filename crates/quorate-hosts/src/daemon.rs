@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tracing::info;
 
 use crate::{
-    hosts::backups::policy,
+    hosts::backups::policy::{self, Backups},
     process::{
         ProcessError, ProcessPlatform,
         folder::Folder,
@@ -60,32 +60,36 @@ pub async fn run(
     stop: impl Future<Output = ()>,
     show: &mut dyn FnMut(Update<'_>),
 ) -> Result<(), DaemonError> {
-    let (folder, recording) = (platform.folder().clone(), Arc::clone(&platform.recording));
+    let (folder, recording, check) =
+        (platform.folder().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
     let published = files::read_yaml(&folder.status()).ok().flatten();
     let mut engine = Engine::new(platform, Policy::default(), metrics, published);
+    let backups = Backups::new(&folder, &recording, &check);
     let (serves, generation) = watch::channel(None);
-    let passes = async {
-        // Dropping the driver ends the backups, before the members stop.
-        let mut driver = LocalDriver { lock: &mut lock, health, serves, available: false, show: &mut *show };
+    let members = async {
+        // The driver is dropped only after the members have stopped, because that ends the change log.
+        let mut driver = LocalDriver { lock: &mut lock, health, serves, available: false, show };
         tokio::select! {
             () = engine.run(&mut driver) => {}
             () = stop => {}
         }
+        (driver.show)(Update::Stopping);
+        // If the lock is lost, the directory may belong to another process. Write nothing to it, and stop only
+        // the members that this process knows.
+        if let Err(error) = driver.lock.keep(&folder) {
+            drop(driver);
+            engine.platform().members.stop_known().await?;
+            return Err(DaemonError::Lock(error));
+        }
+        backups.close().await;
+        info!("stopping the members, the leader last; their data is kept");
+        Ok(engine.platform().members.stop_all().await?)
     };
-    tokio::join!(passes, Box::pin(policy::follow(&folder, generation, &recording)));
-    show(Update::Stopping);
-    // If the lock is lost, the directory may belong to another process. Write nothing to it, and stop only
-    // the members that this process knows.
-    if let Err(error) = lock.keep(&folder) {
-        engine.platform().members.stop_known().await?;
-        return Err(DaemonError::Lock(error));
-    }
-    info!("stopping the members, the leader last; their data is kept");
-    Ok(stop_members(engine).await?)
+    tokio::join!(Box::pin(members), Box::pin(backups.follow(generation))).0?;
+    Ok(publish_stopped(engine).await?)
 }
 
-async fn stop_members(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
-    engine.platform().members.stop_all().await?;
+async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
     files::remove(&engine.platform().folder().down_request())?;
     let (world, generation) = engine.observe().await?;
     let stopped =

@@ -30,7 +30,7 @@ pub struct VerifiedBackup {
     pub time: String,
     /// What the backup store could restore when it was last checked.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub restorable: Option<Restorable>,
+    pub restorable: Option<Box<Restorable>>,
 }
 
 /// The most recent range of a cluster's history in which every revision can be restored. Without a change log,
@@ -66,6 +66,13 @@ pub struct StoreCheck {
     pub newest: Option<VerifiedBackup>,
     /// Why the store cannot be read, or lacks what it should have.
     pub problem: Option<String>,
+}
+
+impl StoreCheck {
+    /// Returns the result of a check that could not read the store.
+    pub fn failed(expected: Option<String>, error: &impl std::fmt::Display) -> Self {
+        Self { expected, newest: None, problem: Some(format!("cannot check the backup store: {error}")) }
+    }
 }
 
 impl Backups {

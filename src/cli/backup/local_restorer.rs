@@ -3,15 +3,15 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use super::restore::{self as command, MOVED_ASIDE, PlaceArgs, print_notes};
+use super::restore::{self as command, MOVED_ASIDE, PlaceArgs, Receiver, print_notes};
 use crate::{
     api::{BackupSource, manifest::Manifest},
-    backup::{Origin, Restored, salvage},
+    backup::{Origin, Restored, SalvageError, Salvaged, salvage},
     cli::{
         WaitArgs,
         client::{
             Client,
-            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses},
+            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses, newest_backup},
             wait,
         },
         cluster_dir,
@@ -21,14 +21,15 @@ use crate::{
     },
     engine::{Clients, look},
     files,
-    plan::{Policy, World, status::ConditionType},
+    plan::{MemberName, Policy, World, status::ConditionType},
     process::{
-        Members, ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, lock::Lock, restore,
-        state::RecordFile, work::Work,
+        Members, ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, lock::Lock,
+        manifest::follow, restore, state::RecordFile, work::Work,
     },
     telemetry::metrics::Metrics,
 };
 
+const DEFAULT_PORT: u16 = 2379;
 /// How long `up` may take to stop its members and switch. An `up` of an earlier release never does.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -43,6 +44,14 @@ pub(in crate::cli) struct LocalRestorer<'a> {
     recovery: Option<(Lock, RecordFile, Work)>,
 }
 
+/// The new data of a local cluster.
+pub(in crate::cli) enum Data {
+    /// Data that is ready to be loaded.
+    Ready(Origin),
+    /// The data of a member that is still running, and is stopped only after the user has confirmed.
+    Running(MemberName),
+}
+
 impl<'a> LocalRestorer<'a> {
     pub fn new(
         folder: Folder,
@@ -55,7 +64,7 @@ impl<'a> LocalRestorer<'a> {
 }
 
 impl Restorer for LocalRestorer<'_> {
-    type Data = Origin;
+    type Data = Data;
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
         let Manifest { name, spec, .. } = &self.wanted.1;
@@ -71,53 +80,97 @@ impl Restorer for LocalRestorer<'_> {
         })
     }
 
-    async fn find(&mut self, from: BackupSource) -> Result<(Origin, String), CommandError> {
-        let origin = command::find(&from, &self.wanted.1.name).await?;
-        let description = origin.to_string();
-        Ok((origin, description))
+    async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
+        let record = files::read_yaml::<RecordFile>(&self.folder.record()).ok().flatten();
+        let seen = status::read(&self.folder).ok().and_then(|status| status.revision);
+        let current = (record.as_ref().and_then(|file| file.record.cluster_id), seen);
+        let Manifest { name, spec, .. } = &self.wanted.1;
+        let spec =
+            &record.and_then(|record| follow(&record, &self.wanted.1).ok()).unwrap_or_else(|| spec.clone());
+        let (origin, description) = command::find(&from, Receiver { name, spec, current }).await?;
+        Ok((Data::Ready(origin), description))
     }
 
-    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Origin>, CommandError> {
+    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
         let folder = &self.folder;
         let (lock, record) = cluster_dir::open(folder, &self.wanted, None)?;
         let world = observe(folder).await?;
         let losses = losses(&world, named)?;
-        // Stop members that a killed `quorate up` left running. Without a quorum they serve no clients.
-        Members::new(folder.clone(), Binaries::default()).stop_all().await?;
-        let (programs, _) = self.place.programs(&record).await?;
-        let (work, progress) = (Work::begin(folder.verifying())?, Progress::new());
-        let on_progress = |what, done, total| progress.show(what, done, total);
+        let work = Work::begin(folder.verifying())?;
         let mut candidates = Vec::new();
         for name in losses.survivors {
-            let (data, copy) = (folder.member(&name).data(), work.folder().join(&name.0));
-            fs::create_dir_all(&copy)?;
-            match stoppable(async { Ok(salvage(&programs, &data, &copy, &on_progress).await) }).await? {
-                Ok(saved) => candidates.push(Candidate {
-                    position: Some(("revision", saved.revision)),
-                    data: Origin::Survivor(name.clone(), saved.file),
-                    name,
+            // A killed `quorate up` leaves its members running.
+            let running = world.incarnations.iter().find(|member| member.name == name && member.running());
+            let found = match running {
+                Some(member) => {
+                    Ok((member.report.as_ref().map(|report| report.revision), Data::Running(name.clone())))
+                }
+                None => snapshot(folder, &record, self.place, &work, &name).await?.map(|saved| {
+                    (Some(saved.revision), Data::Ready(Origin::Survivor(name.clone(), saved.file)))
                 }),
+            };
+            match found {
+                Ok((revision, data)) => {
+                    candidates.push(Candidate {
+                        position: revision.map(|revision| ("revision", revision)),
+                        data,
+                        name,
+                    });
+                }
                 Err(error) => exit::note(&format!("cannot use the data of member {name}: {error}")),
             }
         }
         let revision = status::read(folder).ok().and_then(|status| status.revision);
+        let backup = newest_backup(folder, world).await;
         self.recovery = Some((lock, record, work));
-        let backup = world.backups.and_then(|backups| backups.newest);
         Ok(Survivors { candidates, lost: losses.lost, revision, backup })
     }
 
-    async fn replace(self, origin: Origin) -> Result<(), CommandError> {
+    async fn replace(self, data: Data) -> Result<(), CommandError> {
         let Self { folder, wanted, file, place, recovery } = self;
-        if recovery.is_none() && file.is_none() && Lock::is_held(&folder) {
-            return replace_while_running(&folder, &origin, place).await;
-        }
-        let (_lock, record, _snapshots) = match recovery {
-            Some((lock, record, work)) => (lock, record, Some(work)),
-            None => cluster_dir::open(&folder, &wanted, file).map(|(lock, record)| (lock, record, None))?,
+        let (_lock, record, work) = match (recovery, &data) {
+            (Some((lock, record, work)), _) => (lock, record, Some(work)),
+            (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&folder) => {
+                return replace_while_running(&folder, origin, place).await;
+            }
+            (None, _) => {
+                cluster_dir::open(&folder, &wanted, file).map(|(lock, record)| (lock, record, None))?
+            }
+        };
+        let port = first_port(&folder, &record, place);
+        // The snapshots of the survivors are kept until the data is replaced.
+        let (origin, _work) = match data {
+            Data::Ready(origin) => (origin, work),
+            Data::Running(name) => {
+                let work = work.map_or_else(|| Work::begin(folder.verifying()), Ok)?;
+                Members::new(folder.clone(), Binaries::default()).stop_all().await?;
+                let saved = snapshot(&folder, &record, place, &work, &name).await??;
+                (Origin::Survivor(name, saved.file), Some(work))
+            }
         };
         replace_data(&folder, &record, &origin, place).await?;
-        exit::print(&format!("next      quorate up --dir {}\n", folder.root().display()))
+        let port = if port == DEFAULT_PORT { String::new() } else { format!(" --port {port}") };
+        exit::print(&format!("next      quorate up --dir {}{port}\n", folder.root().display()))
     }
+}
+
+/// Creates a snapshot of a stopped member's data in `work`. The inner error concerns only this member.
+async fn snapshot(
+    folder: &Folder,
+    record: &RecordFile,
+    place: &PlaceArgs,
+    work: &Work,
+    name: &MemberName,
+) -> Result<Result<Salvaged, SalvageError>, CommandError> {
+    let ((programs, _), progress) = (place.programs(record).await?, Progress::new());
+    let on_progress = |what, done, total| progress.show(what, done, total);
+    let (data, copy) = (folder.member(name).data(), work.folder().join(&name.0));
+    fs::create_dir_all(&copy)?;
+    stoppable(async { Ok(salvage(&programs, &data, &copy, &on_progress).await) }).await
+}
+
+fn first_port(folder: &Folder, record: &RecordFile, place: &PlaceArgs) -> u16 {
+    place.port.or_else(|| restore::first_port(folder, record)).unwrap_or(DEFAULT_PORT)
 }
 
 /// Replaces a cluster's data with `origin` and prints a summary. The caller must hold the directory lock.
@@ -196,7 +249,13 @@ async fn load(
         let seen = status::read(folder).ok().and_then(|status| status.revision);
         let progress = Progress::new();
         let on_progress = |what, done, total| progress.show(what, done, total);
-        let seed = restore::Request { origin, programs, binaries, first_port: place.port, seen };
+        let seed = restore::Request {
+            origin,
+            programs,
+            binaries,
+            first_port: first_port(folder, record, place),
+            seen,
+        };
         Ok(restore::load(folder, record, seed, &on_progress).await?)
     };
     stoppable(load_until_switch(recovered, load)).await

@@ -2,6 +2,7 @@
 //!
 //! The variants that send a request to the operator are in the `kubernetes` module.
 
+pub(super) mod list;
 pub(super) mod local_restorer;
 pub(super) mod pod;
 pub(super) mod recover;

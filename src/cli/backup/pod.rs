@@ -2,17 +2,26 @@
 //!
 //! `quorate backup pod` runs in the Pod of an EtcdBackup, which also has the etcd binaries.
 //! `quorate backup record` runs in the Pod of a cluster's change log recorder.
+//! `quorate backup check` runs in the Pod that checks a cluster's backup store.
 
-use std::path::PathBuf;
+use std::{num::ParseIntError, path::PathBuf};
 
 use clap::Args;
 
 use crate::{
-    backup::in_pod::{PodWork, write_termination_message},
+    backup::{
+        check_store,
+        in_pod::{PodWork, write_termination_message},
+        layout::Owner,
+        pod,
+        store::Store,
+        timeline::{Branch, Lineage, TimelineId},
+    },
     cli::{
         exit::CommandError,
         progress::{Progress, stoppable},
     },
+    plan::{ClusterId, backups::StoreCheck},
     shutdown::StopSignals,
     telemetry::logs::{self, Above, LogFormat},
 };
@@ -32,6 +41,36 @@ pub struct MemberArgs {
     /// The etcd binary. etcdutl must be in the same directory.
     #[arg(long, value_name = "PATH")]
     etcd: PathBuf,
+    /// The ID of the cluster.
+    #[arg(long, value_name = "ID", value_parser = cluster_id)]
+    cluster_id: Option<ClusterId>,
+    /// The timeline and the revision that the cluster was restored from.
+    #[arg(long, value_name = "TIMELINE@REVISION")]
+    parent: Option<Branch>,
+    /// The timeline that the cluster was on before it was restored.
+    #[arg(long, value_name = "TIMELINE")]
+    replaces: Option<TimelineId>,
+}
+
+/// The arguments of `quorate backup check`.
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// The cluster whose backups are checked.
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    of: String,
+    /// The URL of the backup store.
+    #[arg(long, value_name = "URL")]
+    to: String,
+    /// The ID of the cluster.
+    #[arg(long, value_name = "ID", value_parser = cluster_id)]
+    cluster_id: ClusterId,
+    /// The location of the newest known backup.
+    #[arg(long, value_name = "URL")]
+    expected: Option<String>,
+}
+
+fn cluster_id(text: &str) -> Result<ClusterId, ParseIntError> {
+    u64::from_str_radix(text, 16).map(ClusterId)
 }
 
 /// The arguments of `quorate backup pod`.
@@ -65,15 +104,27 @@ pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandE
     logs::init(format, Above(None));
     let (work, progress, mut signals) = (args.work(), Progress::new(), StopSignals::listen()?);
     let on_progress = |what, done, total| progress.show(what, done, total);
-    tokio::select! {
-        Err(error) = work.record(&on_progress) => Err(error.into()),
-        () = signals.received() => Ok(()),
-    }
+    Ok(work.record(signals.received(), &on_progress).await?)
+}
+
+/// Checks a cluster's backup store and writes the result to the container's termination message.
+pub async fn check(CheckArgs { of, to, cluster_id, expected }: &CheckArgs) -> Result<(), CommandError> {
+    let checked = match Store::open(to, &pod::settings()?) {
+        Ok(store) => check_store(&store, &Owner::named(of), *cluster_id, expected.clone()).await,
+        Err(error) => StoreCheck::failed(expected.clone(), &error),
+    };
+    Ok(write_termination_message(&serde_json::to_string(&checked)?)?)
 }
 
 impl MemberArgs {
     fn work(&self) -> PodWork {
-        let Self { of, members, to, etcd } = self;
-        PodWork { cluster: of.clone(), members: members.clone(), store: to.clone(), etcd: etcd.clone() }
+        PodWork {
+            cluster: self.of.clone(),
+            members: self.members.clone(),
+            store: self.to.clone(),
+            etcd: self.etcd.clone(),
+            cluster_id: self.cluster_id,
+            lineage: Lineage { parent: self.parent, replaces: self.replaces },
+        }
     }
 }

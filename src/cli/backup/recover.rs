@@ -30,7 +30,7 @@ pub struct RecoverArgs {
 pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RecoverArgs) -> Result<(), CommandError> {
     let Survivors { candidates, lost, revision, backup } = cluster.survivors(args.member.as_deref()).await?;
     let described: Vec<_> = candidates.iter().map(describe).collect();
-    let Candidate { name, data, .. } = most_recent(candidates).ok_or_else(|| {
+    let Candidate { name, data, position } = most_recent(candidates).ok_or_else(|| {
         CommandError::failed(
             "cannot recover: no candidate member has usable data, and no data was changed; restore a backup with \
              `quorate restore --from URL`",
@@ -43,17 +43,36 @@ pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RecoverArgs) 
         format!("  candidate members: {}", described.join(", ")),
     ];
     lines.extend(revision.map(|revision| format!("  last observed revision: {revision}")));
-    lines.extend(backup.map(|VerifiedBackup { revision, time, .. }| {
-        format!("  newest backup: revision {revision}, taken at {time} (to use it, run `quorate restore`)")
-    }));
+    lines.extend(backup.map(|backup| alternative(&backup, position)));
     lines.push(format!(
         "you will LOSE every write that had not reached {name}: the most recent writes, or all writes since that \
          member was stopped or disconnected"
     ));
     lines.extend(subject.current_data.map(str::to_owned));
     subject.warning.iter().for_each(|warning| exit::note(warning));
+    if args.yes {
+        lines.iter().for_each(|line| exit::note(line));
+    }
     confirm(&lines.join("\n"), args.yes)?;
     cluster.replace(data).await
+}
+
+/// Describes what `quorate restore` would return instead of the member at `position`.
+fn alternative(backup: &VerifiedBackup, position: Option<(&str, i64)>) -> String {
+    let (revision, time) = backup
+        .restorable
+        .as_ref()
+        .map_or((backup.revision, &backup.time), |range| (range.until_revision, &range.until));
+    let advice = match position {
+        Some(("revision", own)) if own < revision => {
+            format!(
+                "this is {} revisions AHEAD of the member, so run `quorate restore` instead",
+                revision - own
+            )
+        }
+        _ => "to use it, run `quorate restore`".to_owned(),
+    };
+    format!("  backup store: up to revision {revision}, as of {time} ({advice})")
 }
 
 /// Committed history is the same on every member, so the highest position includes all the lower ones.

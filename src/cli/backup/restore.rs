@@ -6,16 +6,24 @@ use std::{
 };
 
 use clap::Args;
+use jiff::Timestamp;
 
 use super::store::StoreArgs;
 use crate::{
-    api::{BackupPolicy, BackupSource, validate},
-    backup::{FindError, Origin, Programs, RestoreError, Source, layout::Until, store::environment},
+    api::{BackupPolicy, BackupSource, EtcdClusterSpec, validate},
+    backup::{
+        Origin, Programs, RestoreError, SelectError, Source,
+        layout::Until,
+        store::environment,
+        target,
+        timeline::{Refusal, Selection, TimelineId},
+    },
     cli::{
         ClusterArgs,
         client::restorer::Restorer,
         exit::{self, CommandError, ExitCode},
     },
+    plan::ClusterId,
     process::{binaries::Binaries, state::RecordFile},
 };
 
@@ -34,10 +42,17 @@ pub struct RestoreArgs {
     /// Restore a backup of another cluster. Use NAME alone for a cluster in local mode or on hosts.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     of: Option<String>,
-    /// The point to restore to: a time such as 2026-12-19T10:04:59Z, or a revision. Without
-    /// spec.backup.continuous, the newest backup at or before that point is restored.
-    #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = moment)]
+    /// The point to restore to: a revision, a time with a time zone such as "2026-12-19 10:04:59 UTC", or a time
+    /// before now such as -1h.
+    #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = moment, allow_hyphen_values = true)]
     at: Moment,
+    /// Restore the nearest earlier point if the store cannot reach the requested one, for example a time between
+    /// two backups without spec.backup.continuous.
+    #[arg(long)]
+    nearest: bool,
+    /// The timeline to restore, as `quorate backup list` shows it. Defaults to the cluster's own history.
+    #[arg(long, value_name = "ID")]
+    timeline: Option<TimelineId>,
     /// The manifest of a new cluster to create from the backup (not on Kubernetes). Defaults to cluster.yaml
     /// in the cluster directory.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
@@ -60,7 +75,9 @@ impl RestoreArgs {
             store: self.store.store(self.url.as_deref(), policy)?,
             cluster: Some(if of.contains('/') { of.to_owned() } else { format!("_/{of}") }),
             at: self.at.0.map(|until| until.to_string()),
-            ..BackupSource::default()
+            timeline: self.timeline.map(String::from),
+            nearest: self.nearest,
+            optional: false,
         })
     }
 }
@@ -72,9 +89,10 @@ pub struct PlaceArgs {
     /// PATH.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
     pub etcd: Vec<PathBuf>,
-    /// The first port to try for the restored member (local mode).
-    #[arg(long, default_value_t = 2379, value_name = "PORT")]
-    pub port: u16,
+    /// The first port to try for the restored member (local mode). Defaults to the port of the existing cluster, or
+    /// 2379.
+    #[arg(long, value_name = "PORT")]
+    pub port: Option<u16>,
 }
 
 impl PlaceArgs {
@@ -94,14 +112,7 @@ impl PlaceArgs {
 struct Moment(Option<Until>);
 
 fn moment(text: &str) -> Result<Moment, String> {
-    match text {
-        "latest" => Ok(Moment(None)),
-        time => time.parse().map(|time| Moment(Some(time))).map_err(|error| {
-            format!(
-                "{error}; use `latest`, a revision, or a time with a time zone, such as 2026-12-19T10:04:59Z"
-            )
-        }),
-    }
+    target::parse(text, Timestamp::now()).map(Moment)
 }
 
 pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RestoreArgs) -> Result<(), CommandError> {
@@ -124,22 +135,60 @@ pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RestoreArgs) 
     cluster.replace(data).await
 }
 
-/// Finds the data to restore for the cluster `own`, using the store settings in this process's environment.
-pub async fn find(from: &BackupSource, own: &str) -> Result<Origin, CommandError> {
-    let at = from.at.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?;
+/// The cluster that is to receive restored data.
+pub struct Receiver<'r> {
+    pub name: &'r str,
+    pub spec: &'r EtcdClusterSpec,
+    /// The ID of the existing cluster, and the highest revision that it was observed at.
+    pub current: (Option<ClusterId>, Option<i64>),
+}
+
+/// Finds the data to restore, using the store settings in this process's environment. Returns `None` if the
+/// restore is optional and the store has nothing of the cluster.
+pub async fn find_optional(
+    from: &BackupSource,
+    cluster: Receiver<'_>,
+) -> Result<Option<Origin>, CommandError> {
+    let at = from.at.as_deref().map(|at| target::parse(at, Timestamp::now())).transpose();
+    let (replaces, seen) = cluster.current;
     let source = Source {
-        own: own.to_owned(),
+        own: cluster.name.to_owned(),
         url: quorate_hosts::hosts::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
-        at,
-        seen: None,
+        at: at.map_err(CommandError::failed)?.flatten(),
+        seen,
     };
-    Origin::find(&source, &environment()).await.map_err(|error| match error {
-        RestoreError::Find(FindError::Choice(..)) | RestoreError::Several(_) => {
-            CommandError::new(ExitCode::NotFound, error.to_string())
-        }
-        error => error.into(),
-    })
+    let selection = Selection {
+        timeline: from.timeline.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?,
+        replaces,
+        nearest: from.nearest,
+        optional: from.optional,
+        version: validate::check(cluster.name, cluster.spec).ok().map(|desired| desired.version),
+    };
+    let origin = Origin::select(&source, &selection, &environment()).await.map_err(|error| {
+        let code = match &error {
+            SelectError::Refused(
+                _,
+                Refusal::NoBackup(_) | Refusal::NoDirectory | Refusal::NoTimeline(..),
+            )
+            | SelectError::Restore(RestoreError::Several(_)) => ExitCode::NotFound,
+            SelectError::Refused(_, Refusal::Damaged(_)) | SelectError::Restore(_) => ExitCode::Failed,
+            SelectError::Refused(..) => ExitCode::Refused,
+        };
+        CommandError::new(code, error.to_string())
+    })?;
+    if origin.is_none() {
+        exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
+    }
+    Ok(origin)
+}
+
+/// Finds the data of a restore that is not optional, and returns it with its description.
+pub async fn find(from: &BackupSource, cluster: Receiver<'_>) -> Result<(Origin, String), CommandError> {
+    let origin =
+        find_optional(from, cluster).await?.ok_or_else(|| CommandError::failed("no backups found"))?;
+    let description = origin.to_string();
+    Ok((origin, description))
 }
 
 /// Prints `what`, which may have several lines, and asks for confirmation unless `yes` is set.

@@ -39,6 +39,29 @@ impl StoreArgs {
         }
         let mut claim = self.claim.iter().flat_map(|claim| claim.splitn(2, '/')).map(str::to_owned);
         let (url, secret_name) = (url.map(str::to_owned), self.secret.clone());
-        Ok(BackupStore { url, claim_name: claim.next(), path: claim.next(), secret_name })
+        let store = BackupStore { url, claim_name: claim.next(), path: claim.next(), secret_name };
+        let own = policy.map(|policy| &policy.store).filter(|own| same_place(own, &store));
+        Ok(BackupStore { secret_name: self.secret.clone().or_else(|| own?.secret_name.clone()), ..store })
     }
+
+    pub(super) fn has_secret(&self) -> bool {
+        self.secret.is_some()
+    }
+}
+
+/// Returns whether two stores are in the same bucket or on the same PVC, so that the same credentials apply.
+pub(super) fn same_place(one: &BackupStore, other: &BackupStore) -> bool {
+    let bucket =
+        |store: &BackupStore| store.url.as_ref().map(|url| url.split('/').take(3).collect::<String>());
+    (bucket(one), &one.claim_name) == (bucket(other), &other.claim_name)
+}
+
+#[cfg(test)]
+#[test]
+fn a_place_in_the_same_bucket_keeps_the_secret() {
+    let policy = r#"{"store": {"url": "s3://a/etcd", "secretName": "keys"}, "schedule": ""}"#;
+    let policy: BackupPolicy = serde_json::from_str(policy).unwrap();
+    let secret =
+        |url| StoreArgs { secret: None, claim: None }.store(Some(url), Some(&policy)).unwrap().secret_name;
+    assert_eq!((secret("s3://a/other").as_deref(), secret("s3://b/etcd")), (Some("keys"), None));
 }

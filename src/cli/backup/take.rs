@@ -1,24 +1,21 @@
-//! `quorate backup` in local mode and on hosts, and `quorate backup list`.
+//! `quorate backup` in local mode and on hosts.
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use quorate_hosts::hosts::{access::ClusterAccess, backups::back_up};
 
 use super::{
-    pod::{MemberArgs, PodArgs},
-    store::StoreArgs,
+    list::ListArgs,
+    pod::{CheckArgs, MemberArgs, PodArgs},
+    store::{StoreArgs, same_place},
 };
 use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
-    backup::{
-        Outcome, schedule,
-        store::{Store, StoreError, environment},
-    },
+    backup::{Outcome, schedule},
     cli::{
         ClusterArgs, examples,
-        exit::{self, CommandError, ExitCode},
+        exit::{self, CommandError},
         progress::{Progress, stoppable},
-        table,
     },
     plan::status::amount,
 };
@@ -38,7 +35,7 @@ pub struct BackupArgs {
     /// Do not verify the backup with a test restore. An unverified backup may turn out to be unusable.
     #[arg(long)]
     skip_verification: bool,
-    /// After verification, delete this cluster's backups that are older than this, such as 14d or 36h.
+    /// After verification, delete this cluster's backups that are older than this, such as 36h, 14d or 2w.
     #[arg(long, value_name = "TIME", value_parser = keep, conflicts_with = "skip_verification")]
     keep: Option<String>,
     #[command(flatten)]
@@ -46,9 +43,18 @@ pub struct BackupArgs {
 }
 
 impl BackupArgs {
+    /// Returns the flags that select the cluster, or `None` for a command that runs in a Pod.
+    pub(in crate::cli) fn cluster(&mut self) -> Option<&mut ClusterArgs> {
+        match &mut self.command {
+            None => Some(&mut self.which),
+            Some(BackupCommand::List(args)) => Some(&mut args.which),
+            Some(_) => None,
+        }
+    }
+
     /// Returns the spec of the requested backup.
     ///
-    /// A backup to the store in `spec.backup` inherits that policy's Pod template, and with it the identity
+    /// A backup to the bucket or volume of `spec.backup` inherits that policy's Pod template, and with it the identity
     /// that has access to the store.
     pub fn spec(
         &self,
@@ -56,8 +62,9 @@ impl BackupArgs {
         policy: Option<&BackupPolicy>,
     ) -> Result<EtcdBackupSpec, CommandError> {
         let store = self.store.store(self.url.as_deref(), policy)?;
-        let pod_template =
-            policy.filter(|policy| policy.store == store).and_then(|policy| policy.pod_template.clone());
+        let pod_template = policy
+            .filter(|policy| same_place(&policy.store, &store))
+            .and_then(|policy| policy.pod_template.clone());
         Ok(EtcdBackupSpec {
             cluster,
             store,
@@ -71,17 +78,16 @@ impl BackupArgs {
 /// The subcommands of `quorate backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// List the backups in a backup store.
+    /// List the backups, timelines and restorable ranges in a backup store.
     ///
-    /// The store is read directly, with the settings in the environment, such as AWS_ACCESS_KEY_ID. No
-    /// running cluster is needed.
+    /// On Kubernetes, a short-lived Pod reads the cluster's store with the store's Secret or PVC. With --from
+    /// alone, the store is read directly, with the settings in the environment, such as AWS_ACCESS_KEY_ID, and
+    /// no cluster is needed.
     #[command(after_help = examples::BACKUP_LIST)]
-    List {
-        /// The backup store. Append /NAMESPACE/NAME to list one cluster's backups (the namespace is `_` in
-        /// local mode and on hosts).
-        #[arg(long, value_name = "URL")]
-        from: String,
-    },
+    List(ListArgs),
+    /// Check what a store can restore (entry point of a check Pod).
+    #[command(hide = true)]
+    Check(CheckArgs),
     /// Take a backup (entry point of an EtcdBackup's Pod).
     #[command(hide = true)]
     Pod(PodArgs),
@@ -93,7 +99,7 @@ pub enum BackupCommand {
 /// Validates the retention period of `--keep`.
 fn keep(text: &str) -> Result<String, &'static str> {
     let known = schedule::oldest(text, Timestamp::now()).map(|_| text.to_owned());
-    known.ok_or("expected a number of hours or days, such as 36h or 14d")
+    known.ok_or("expected a number of hours, days or weeks, such as 36h, 14d or 2w")
 }
 
 pub async fn run(cluster: &impl ClusterAccess, args: &BackupArgs) -> Result<(), CommandError> {
@@ -117,35 +123,4 @@ pub fn summary(place: &str, revision: i64, size: &str, time: &str, verified: boo
     format!(
         "backup    {place}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n"
     )
-}
-
-/// Runs `quorate backup list`.
-pub async fn list(from: &str) -> Result<(), CommandError> {
-    let store = Store::open(from, &environment())?;
-    let places = store.list().await?;
-    if places.is_empty() {
-        return Err(CommandError::new(ExitCode::NotFound, format!("no backups found in {from}")));
-    }
-    let mut rows = Vec::new();
-    for (place, manifest) in places.iter().zip(store.manifests(&places).await) {
-        let manifest = match manifest {
-            Err(error @ StoreError::Damaged { .. }) => {
-                exit::note(&error.to_string());
-                continue;
-            }
-            read => read?,
-        };
-        let verified = if manifest.bad { "FAILED" } else { manifest.verified.map_or("NO", |_| "yes") };
-        rows.push(vec![
-            place.owner.to_string(),
-            format!("{:.3}", place.time),
-            manifest.revision.to_string(),
-            amount(manifest.size.cast_signed()),
-            manifest.etcd_version,
-            verified.to_owned(),
-            store.address(place),
-        ]);
-    }
-    let header = ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "LOCATION"];
-    exit::print(&table::columns(&header, &rows))
 }

@@ -2,6 +2,9 @@
 //!
 //! Unlike the requests of [`Client`](super::Client), these carry data, and must work without a reconciler.
 
+use futures::future::OptionFuture;
+use quorate_hosts::hosts::{access::ClusterAccess, backups::check};
+
 use crate::{
     api::{BackupPolicy, BackupSource},
     cli::exit::{CommandError, ExitCode},
@@ -51,7 +54,7 @@ pub(in crate::cli) struct Survivors<Data> {
     pub lost: Vec<String>,
     /// The highest revision that was observed.
     pub revision: Option<i64>,
-    /// The newest backup.
+    /// The newest backup, with the range that the store can restore.
     pub backup: Option<VerifiedBackup>,
 }
 
@@ -61,6 +64,18 @@ pub(in crate::cli) struct Candidate<Data> {
     /// How far the member's data goes, as a unit (revision or raft index) and a value.
     pub position: Option<(&'static str, i64)>,
     pub data: Data,
+}
+
+/// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.
+pub(in crate::cli) async fn newest_backup(
+    cluster: &impl ClusterAccess,
+    world: World,
+) -> Option<VerifiedBackup> {
+    let store =
+        cluster.read_record().await.ok().and_then(|record| record.spec.backup).map(|policy| policy.store);
+    let checked =
+        OptionFuture::from(store.as_ref().map(|store| check(cluster, store))).await.and_then(Result::ok);
+    world.backups?.checked(world.record.cluster_id, checked.as_ref()).newest
 }
 
 /// Returns the planner's verdict on a recovery, with the survivors narrowed to the member `named`.

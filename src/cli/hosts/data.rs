@@ -11,10 +11,10 @@ use crate::{
     backup::{Fetched, Origin, Programs, Restored},
     cli::{
         WaitArgs,
-        backup::restore::{self, MOVED_ASIDE},
+        backup::restore::{self, MOVED_ASIDE, Receiver},
         client::{
             hosts::until,
-            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses},
+            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses, newest_backup},
         },
         exit::{self, CommandError},
         progress::{Progress, detachable, stoppable},
@@ -48,6 +48,12 @@ impl<'a> HostsRestorer<'a> {
         Ok(Self { admin, replica: admin.survey().await?.replica, etcd })
     }
 
+    /// Returns the highest revision that a member reports.
+    async fn revision(&self, replica: &Replica) -> Result<Option<i64>, CommandError> {
+        let members = self.admin.world(replica).await?.incarnations;
+        Ok(members.iter().filter_map(|member| Some(member.report.as_ref()?.revision)).max())
+    }
+
     /// Has one host create the new member next to its current member. Returns that host and the new cluster state.
     async fn load(&self, data: &Data) -> Result<(HostEntry, Replica, Restored), CommandError> {
         let admin = self.admin;
@@ -68,9 +74,7 @@ impl<'a> HostsRestorer<'a> {
                 let Fetched { file, notes, newest } =
                     origin.fetch(&Programs::beside(etcd)?, work.folder(), &on_progress).await?;
                 let host = admin.send(&replica, &file, &on_progress).await?;
-                let members = admin.world(&replica).await?.incarnations;
-                let seen = members.iter().filter_map(|member| Some(member.report.as_ref()?.revision)).max();
-                (host, seen.max(newest), notes)
+                (host, self.revision(&replica).await?.max(newest), notes)
             }
         };
         on_progress("restoring", 0, 0);
@@ -106,8 +110,9 @@ impl Restorer for HostsRestorer<'_> {
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
-        let origin = restore::find(&from, &self.replica.register.cluster.name).await?;
-        let description = origin.to_string();
+        let RecordFile { name, spec, record, .. } = &self.replica.register.cluster;
+        let current = (record.cluster_id, self.revision(&self.replica).await?);
+        let (origin, description) = restore::find(&from, Receiver { name, spec, current }).await?;
         Ok((Data::Backup(origin), description))
     }
 
@@ -128,7 +133,7 @@ impl Restorer for HostsRestorer<'_> {
             })
         }));
         let candidates = salvaged.await.into_iter().flatten().collect();
-        let backup = world.backups.and_then(|backups| backups.newest);
+        let backup = newest_backup(self.admin, world).await;
         Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
     }
 

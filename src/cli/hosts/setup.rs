@@ -21,7 +21,7 @@ use crate::{
     },
     cli::{
         Dir, UpArgs, WaitArgs,
-        backup::restore::{self, RestoreArgs},
+        backup::restore::{self, Receiver, RestoreArgs},
         client::hosts::until,
         client::restorer::Restorer,
         exit::{self, CommandError, ExitCode},
@@ -185,7 +185,10 @@ async fn form(
         return join(installation, manifest, etcd).await;
     }
     let origin = match from {
-        Some(from) => Some(restore::find(from, &manifest.name).await?),
+        Some(from) => {
+            let cluster = Receiver { name: &manifest.name, spec: &manifest.spec, current: (None, None) };
+            restore::find_optional(from, cluster).await?
+        }
         None => None,
     };
     let register = if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt) {

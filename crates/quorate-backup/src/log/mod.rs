@@ -1,14 +1,22 @@
 //! The change log, which allows a cluster to be restored to any revision between backups.
 //!
 //! The log holds one transaction for each revision, and is stored in segments. A stored segment is a
-//! [`Segment`] protobuf message followed by its SHA-256.
+//! protobuf message with the fields of [`Segment`] and, since format 2, those of an envelope, followed by its
+//! SHA-256.
 
+mod buffer;
+pub(crate) mod digests;
 mod segments;
 
+use jiff::Timestamp;
 use prost::Message;
 use ring::digest::{SHA256, digest};
 
-pub use self::segments::{Chain, Gap, SegmentName, chain};
+pub(crate) use self::buffer::Buffer;
+pub use self::{
+    digests::Digests,
+    segments::{Chain, Gap, Log, Mark, SegmentName, chain},
+};
 use quorate_etcd::{
     Change,
     snapshot::{HASH, Sum},
@@ -57,10 +65,7 @@ pub struct Lease {
 impl Segment {
     /// Encodes the segment and appends its checksum.
     pub fn write(&self) -> Vec<u8> {
-        let mut bytes = self.encode_to_vec();
-        let hash = digest(&SHA256, &bytes);
-        bytes.extend_from_slice(hash.as_ref());
-        bytes
+        seal(self.encode_to_vec())
     }
 
     /// Decodes a stored segment.
@@ -68,14 +73,77 @@ impl Segment {
     /// # Errors
     /// Returns a description of the damage if the checksum or the encoding is invalid.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
+        Stored::read(bytes).map(|stored| stored.segment)
+    }
+}
+
+/// The fields of a stored segment that describe its changes. Their tags follow those of [`Segment`].
+#[derive(Clone, PartialEq, Message)]
+struct Envelope {
+    /// The revision of the first digest, which is the revision before the segment.
+    #[prost(int64, tag = "3")]
+    first: i64,
+    /// The digests of consecutive revisions.
+    #[prost(fixed32, repeated, tag = "4")]
+    digests: Vec<u32>,
+    /// The transformations of the changes. With any, field 6 holds the encoded [`Segment`].
+    #[prost(string, repeated, tag = "5")]
+    encoding: Vec<String>,
+}
+
+/// A segment, with the digests that tie it to its history.
+pub(crate) struct Stored {
+    pub segment: Segment,
+    /// The digests of the segment's revisions and, since format 2, of the revision before them.
+    pub digests: Digests,
+}
+
+impl Stored {
+    fn new(segment: Segment, previous: Option<u32>) -> Self {
+        let own =
+            segment.revisions.iter().map(|one| (one.revision, one.changes.iter().fold(0, digests::add)));
+        let previous = segment.revisions.first().map(|first| first.revision - 1).zip(previous);
+        Self { digests: own.chain(previous).collect(), segment }
+    }
+
+    /// Returns the segment's name in the timeline directory `life`, or `None` if it has no revisions.
+    pub fn name(&self, life: &str) -> Option<SegmentName> {
+        let (first, last) = (self.segment.revisions.first()?, self.segment.revisions.last()?);
+        let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
+        Some(SegmentName { life: life.to_owned(), first: first.revision, last: last.revision, time })
+    }
+
+    pub fn write(&self) -> Vec<u8> {
+        let first = self.digests.keys().next().copied().unwrap_or_default();
+        let envelope =
+            Envelope { first, digests: self.digests.values().copied().collect(), encoding: Vec::new() };
+        let mut bytes = self.segment.encode_to_vec();
+        bytes.extend(envelope.encode_to_vec());
+        seal(bytes)
+    }
+
+    pub fn read(bytes: &[u8]) -> Result<Self, String> {
         let mut sum = Sum::default();
         sum.add(bytes);
         let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.get(..end));
-        match content.filter(|_| sum.fits()) {
-            Some(content) => Self::decode(content).map_err(|error| error.to_string()),
-            None => Err("the trailing SHA-256 checksum does not match".to_owned()),
+        let content = content.filter(|_| sum.fits()).ok_or("the trailing SHA-256 checksum does not match")?;
+        let Envelope { first, digests, encoding } =
+            Envelope::decode(content).map_err(|error| error.to_string())?;
+        if let Some(encoding) = encoding.first() {
+            return Err(format!("the encoding {encoding:?} requires a newer release of Quorate"));
         }
+        let segment = Segment::decode(content).map_err(|error| error.to_string())?;
+        Ok(match digests.is_empty() {
+            true => Self::new(segment, None),
+            false => Self { segment, digests: (first..).zip(digests).collect() },
+        })
     }
+}
+
+fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
+    let hash = digest(&SHA256, &bytes);
+    bytes.extend_from_slice(hash.as_ref());
+    bytes
 }
 
 #[cfg(test)]
@@ -95,7 +163,11 @@ mod tests {
             leases: vec![Lease { id: 7, time: 60 }],
         };
         let bytes = segment.write();
-        assert_eq!(Segment::read(&bytes), Ok(segment));
+        assert_eq!(Segment::read(&bytes).as_ref(), Ok(&segment));
+        let stored = Stored::new(segment.clone(), Some(17));
+        let read = Stored::read(&stored.write()).unwrap();
+        assert_eq!((read.segment, &read.digests), (segment, &stored.digests));
+        assert_eq!(Stored::read(&bytes).unwrap().digests, [(5, stored.digests[&5])].into(), "format 1");
         for end in [0, 5, bytes.len() - 1] {
             assert!(Segment::read(&bytes[..end]).is_err());
         }

@@ -1,7 +1,8 @@
 //! Names change log segments, and selects by name the segments between a backup and a recovery target.
 //!
 //! ```text
-//! PREFIX/NAMESPACE/NAME/CLUSTER-ID/log/LAST-FIRST_TIME
+//! PREFIX/NAMESPACE/NAME/TIMELINE/log/LAST-FIRST_TIME    a segment
+//! PREFIX/NAMESPACE/NAME/TIMELINE/log/LAST.TIME          a mark, which is an empty object
 //! ```
 //!
 //! The last revision comes first, so that a listing can start after the revision of a backup.
@@ -15,7 +16,7 @@ const LOG_DIR: &str = "/log/";
 /// The name of a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentName {
-    /// The directory of the cluster ID that the segment belongs to.
+    /// The directory of the timeline that the segment belongs to.
     pub life: String,
     /// The first revision in the segment.
     pub first: i64,
@@ -45,7 +46,7 @@ impl SegmentName {
         })
     }
 
-    /// Returns the change log directory inside the cluster ID directory `life`.
+    /// Returns the change log directory inside the timeline directory `life`.
     pub fn folder(life: &str) -> String {
         format!("{life}{}", LOG_DIR.trim_end_matches('/'))
     }
@@ -53,6 +54,58 @@ impl SegmentName {
     /// Returns the listing offset that skips all segments without changes after revision `after`.
     pub fn offset(life: &str, after: i64) -> String {
         format!("{life}{LOG_DIR}{:019}", after.saturating_add(1))
+    }
+
+    /// Returns whether no later segment can contain a change at or before the target.
+    pub(crate) fn reaches(&self, until: Until) -> bool {
+        match until {
+            Until::Revision(revision) => self.last >= revision,
+            // The next segment may hold more changes with the same timestamp.
+            Until::Time(time) => self.time > time,
+        }
+    }
+}
+
+/// States that a cluster had not passed a revision at some time. Without marks, an idle cluster could not be told
+/// from a recorder that has stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mark {
+    /// The cluster's revision.
+    pub revision: i64,
+    /// The time just before the revision was read.
+    pub time: Timestamp,
+}
+
+impl Mark {
+    /// A mark whose key precedes the whole log.
+    pub(crate) const FIRST: Self = Self { revision: 0, time: Timestamp::UNIX_EPOCH };
+
+    /// Returns the mark's key in the timeline directory `life`. The key follows those of all segments that end at
+    /// or before the revision.
+    pub fn key(&self, life: &str) -> String {
+        format!("{life}{LOG_DIR}{:019}.{}", self.revision, format_time(self.time))
+    }
+
+    /// Parses the key of a mark. Returns `None` for any other key.
+    pub fn of(key: &str) -> Option<Self> {
+        let (revision, time) = key.rsplit_once(LOG_DIR)?.1.split_once('.')?;
+        Some(Self { revision: revision.parse().ok()?, time: parse_time(time)? })
+    }
+}
+
+/// The names of the objects in a change log, in any order.
+#[derive(Debug, Clone, Default)]
+pub struct Log {
+    /// The segments.
+    pub segments: Vec<SegmentName>,
+    /// The marks.
+    pub marks: Vec<Mark>,
+}
+
+impl Log {
+    /// Returns the time of the newest entry.
+    pub(crate) fn last_time(&self) -> Option<Timestamp> {
+        self.segments.iter().map(|name| name.time).chain(self.marks.iter().map(|mark| mark.time)).max()
     }
 }
 
@@ -80,7 +133,7 @@ pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Cha
     let mut covered = after;
     let mut segments = Vec::new();
     let done = |segments: &[SegmentName]| match (until, segments.last()) {
-        (Some(until), Some(last)) => reaches(last, until),
+        (Some(until), Some(last)) => last.reaches(until),
         (Some(Until::Revision(revision)), None) => revision <= after,
         _ => false,
     };
@@ -98,15 +151,6 @@ pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Cha
         }
     }
     Chain { gap: (!done(&segments)).then_some(Gap::End), segments }
-}
-
-/// Returns whether no later segment can contain a change at or before the target.
-fn reaches(segment: &SegmentName, until: Until) -> bool {
-    match until {
-        Until::Revision(revision) => segment.last >= revision,
-        // The next segment may hold more changes with the same timestamp.
-        Until::Time(time) => segment.time > time,
-    }
 }
 
 #[cfg(test)]
@@ -127,6 +171,10 @@ mod tests {
         for other in ["a/log/x", "a/log/1-2", "a/_/demo/cdf8/2025-12-17T19-33-20.000Z/manifest.json"] {
             assert_eq!(SegmentName::of(other), None, "{other}");
         }
+        let mark = Mark { revision: 12, time: segment(0, 0, 5).time };
+        let marked = mark.key("a/_/demo/cdf8");
+        assert_eq!((Mark::of(&marked), Mark::of(key), SegmentName::of(&marked)), (Some(mark), None, None));
+        assert!(key < marked.as_str() && marked < segment(13, 13, 0).key());
         let behind = |after| key > SegmentName::offset("a/_/demo/cdf8", after).as_str();
         assert!(behind(0) && behind(11) && !behind(12));
     }

@@ -1,5 +1,7 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
+mod catalog;
+mod manifests;
 mod open;
 
 use std::{
@@ -8,17 +10,18 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutOptions, WriteMultipart, path::Path};
+use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart, path::Path};
 use quorate_etcd::snapshot::{self, Sum};
 use quorate_util::files::{self, FileError};
+use serde::Serialize;
 
 pub use self::open::environment;
 use super::{
     OnProgress,
     cloud::reason,
     flush::{STEP, flush},
-    layout::{FORMAT, Manifest, Place},
-    log::{Segment, SegmentName},
+    layout::{Manifest, Place},
+    log::{Digests, Mark, Segment, SegmentName, Stored, digests::first_difference},
 };
 
 /// S3's minimum part size, and its maximum number of parts in an object.
@@ -66,8 +69,8 @@ pub enum StoreError {
         /// The store's error message, followed by advice where there is any.
         why: String,
     },
-    /// A stored object is corrupt, or has an unsupported format.
-    #[error("{place} is damaged: {why}; use another backup or take a new one")]
+    /// A stored object is corrupt.
+    #[error("{place} is damaged: {why}")]
     Damaged {
         /// The URL or path of the object.
         place: String,
@@ -77,6 +80,14 @@ pub enum StoreError {
     /// A local file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
+}
+
+impl StoreError {
+    /// Returns whether the credentials may not list the store. `object_store` reports this only as text.
+    pub(crate) fn is_listing_denied(&self) -> bool {
+        let denials = ["AccessDenied", "AuthorizationPermissionMismatch", "403 Forbidden"];
+        matches!(self, Self::Failed { doing: "listing", why, .. } if denials.iter().any(|text| why.contains(text)))
+    }
 }
 
 /// A client of a backup store.
@@ -99,65 +110,39 @@ impl Store {
         format!("{}{}", self.base, place.folder)
     }
 
-    /// Lists all backups under the store's URL, sorted by cluster and then oldest first.
-    ///
-    /// # Errors
-    /// Returns an error if the store cannot be listed.
-    pub async fn list(&self) -> Result<Vec<Place>, StoreError> {
-        self.list_below(self.prefix()).await
+    /// Returns whether the store is a directory that does not exist.
+    pub fn is_missing(&self) -> bool {
+        self.base == DISK && !File::new(&self.named(self.prefix())).exists()
     }
 
-    /// Lists the backups under a directory, in the same order as [`Self::list`].
-    pub(super) async fn list_below(&self, dir: &str) -> Result<Vec<Place>, StoreError> {
-        let path = path(dir);
-        let keys = self.inner.list(Some(&path)).map_ok(|object| object.location.to_string());
-        let places = keys.try_filter_map(async |key| Ok(Place::of(&key)));
-        let mut places: Vec<_> = self.bounded("listing", dir, places.try_collect()).await?;
-        places.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
-        Ok(places)
+    /// Reads a small object, or returns `None` if it does not exist.
+    async fn read(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        let path = path(key);
+        self.optional(key, async { Ok(self.inner.get(&path).await?.bytes().await?.into()) }).await
     }
 
-    /// Reads the manifest of a backup.
-    ///
-    /// # Errors
-    /// Returns an error if the manifest cannot be read, is damaged, or has a newer format.
-    pub async fn manifest(&self, place: &Place) -> Result<Manifest, StoreError> {
-        let key = place.manifest();
-        let path = path(&key);
-        let read = async { self.inner.get(&path).await?.bytes().await };
-        let bytes = self.bounded("reading", &key, read).await?;
-        let damaged = |why| StoreError::Damaged { place: self.named(&key), why };
-        let value: serde_json::Value =
-            serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
-        match value.get("format").and_then(serde_json::Value::as_u64) {
-            Some(format) if format > u64::from(FORMAT) => {
-                Err(damaged(format!("format version {format} requires a newer release of Quorate")))
+    async fn optional<T>(
+        &self,
+        key: &str,
+        read: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<Option<T>, StoreError> {
+        let found = async {
+            match read.await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                result => result.map(Some),
             }
-            _ => serde_json::from_value(value).map_err(|error| damaged(error.to_string())),
-        }
+        };
+        self.bounded("reading", key, found).await
     }
 
-    /// Reads the manifests of several backups concurrently, and returns them in the same order.
-    pub async fn manifests(&self, places: &[Place]) -> Vec<Result<Manifest, StoreError>> {
-        futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).collect().await
+    /// Writes a small object atomically.
+    async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
+        self.bounded("writing", key, self.inner.put(&path(key), bytes.into())).await.map(drop)
     }
 
-    /// Writes a manifest, which makes the backup visible. Only a manifest with a verification result may
-    /// overwrite an existing one.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails, or another backup has the same timestamp.
-    pub async fn publish(&self, place: &Place, manifest: &Manifest) -> Result<(), StoreError> {
-        let key = place.manifest();
-        let damaged =
-            |error: serde_json::Error| StoreError::Damaged { place: key.clone(), why: error.to_string() };
-        let text = serde_json::to_vec_pretty(manifest).map_err(damaged)?;
-        let mode =
-            if manifest.verified.is_some() || manifest.bad { PutMode::Overwrite } else { PutMode::Create };
-        let options = PutOptions { mode, ..PutOptions::default() };
-        let path = path(&key);
-        let written = self.inner.put_opts(&path, text.into(), options);
-        self.bounded("writing", &key, written).await.map(drop)
+    async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<(), StoreError> {
+        let text = serde_json::to_vec_pretty(value);
+        self.put(key, text.map_err(|error| self.failed("writing", key, error.to_string()))?).await
     }
 
     /// Lists the keys of all objects under a directory.
@@ -203,30 +188,39 @@ impl Store {
         found.ok().map(|object| object.size).filter(|size| *size > 0)
     }
 
-    /// Lists the segments in the cluster ID directory `life` that have changes after revision `after`.
-    pub(super) async fn log(&self, life: &str, after: i64) -> Result<Vec<SegmentName>, StoreError> {
-        let dir = SegmentName::folder(life);
-        let (below, offset) = (path(&dir), path(&SegmentName::offset(life, after)));
-        let keys = self.inner.list_with_offset(Some(&below), &offset);
-        let names = keys.try_filter_map(async |object| Ok(SegmentName::of(object.location.as_ref())));
-        self.bounded("listing", &dir, names.try_collect()).await
-    }
-
-    /// Writes a segment atomically.
-    pub(super) async fn put_segment(&self, name: &SegmentName, segment: &Segment) -> Result<(), StoreError> {
-        let key = name.key();
+    pub(super) async fn put_segment(&self, name: &SegmentName, segment: &Stored) -> Result<(), StoreError> {
         self.create_dir(&SegmentName::folder(&name.life))?;
-        let path = path(&key);
-        self.bounded("writing", &key, self.inner.put(&path, segment.write().into())).await.map(drop)
+        self.put(&name.key(), segment.write()).await
     }
 
-    /// Reads a segment.
-    pub(super) async fn segment(&self, name: &SegmentName) -> Result<Segment, StoreError> {
+    pub(super) async fn put_mark(&self, life: &str, mark: Mark) -> Result<(), StoreError> {
+        self.create_dir(&SegmentName::folder(life))?;
+        self.put(&mark.key(life), Vec::new()).await
+    }
+
+    pub(super) async fn stored_segment(&self, name: &SegmentName) -> Result<Stored, StoreError> {
         let key = name.key();
-        let path = path(&key);
-        let read = async { self.inner.get(&path).await?.bytes().await };
-        let bytes = self.bounded("reading", &key, read).await?;
-        Segment::read(&bytes).map_err(|why| StoreError::Damaged { place: self.named(&key), why })
+        let damaged = |why| StoreError::Damaged { place: self.named(&key), why };
+        let bytes = self.read(&key).await?.ok_or_else(|| damaged("it does not exist any more".to_owned()))?;
+        Stored::read(&bytes).map_err(damaged)
+    }
+
+    /// Reads the next segment of a replay. `known` holds the digests of the backup or of the segment before.
+    pub(super) async fn next_segment(
+        &self,
+        name: &SegmentName,
+        known: &mut Digests,
+    ) -> Result<Segment, StoreError> {
+        let Stored { segment, digests } = self.stored_segment(name).await?;
+        if let Some(revision) = first_difference(known, &digests) {
+            let why = format!(
+                "it belongs to another history, which differs at revision {revision}, so two copies of the cluster \
+                 wrote to this timeline; choose an earlier point with --at"
+            );
+            return Err(StoreError::Damaged { place: self.named(&name.key()), why });
+        }
+        *known = digests;
+        Ok(segment)
     }
 
     /// Creates a directory if the store is local. Object stores have no directories.

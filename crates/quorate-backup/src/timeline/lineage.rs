@@ -1,64 +1,10 @@
-//! Identifies timelines, and describes where a cluster's data came from.
+//! Describes where a cluster's data came from.
 
 use std::{fmt, str::FromStr};
 
-use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 
-/// Identifies a timeline, and names its directory in the backup store.
-///
-/// The first timeline of an etcd cluster ID is written as that ID. The cluster ID survives a rollback of the data
-/// directories, so each further timeline adds a number: `cdf8`, `cdf8-2`, `cdf8-3`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct TimelineId {
-    /// The etcd cluster ID.
-    pub cluster_id: ClusterId,
-    /// The position among the timelines of that cluster ID, starting at 1.
-    pub number: u32,
-}
-
-impl From<ClusterId> for TimelineId {
-    fn from(cluster_id: ClusterId) -> Self {
-        Self { cluster_id, number: 1 }
-    }
-}
-
-impl fmt::Display for TimelineId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.number {
-            1 => write!(f, "{}", self.cluster_id),
-            number => write!(f, "{}-{number}", self.cluster_id),
-        }
-    }
-}
-
-impl FromStr for TimelineId {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (id, number) = text.split_once('-').unwrap_or((text, "1"));
-        let parsed = u64::from_str_radix(id, 16).ok().zip(number.parse().ok());
-        parsed
-            .map(|(id, number)| Self { cluster_id: ClusterId(id), number })
-            .filter(|id| id.number > 0 && id.to_string() == text)
-            .ok_or_else(|| format!("{text:?} is not a timeline; `quorate backup list` shows the timelines"))
-    }
-}
-
-impl TryFrom<String> for TimelineId {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<TimelineId> for String {
-    fn from(id: TimelineId) -> Self {
-        id.to_string()
-    }
-}
+use super::TimelineId;
 
 /// The point at which a timeline left its parent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +60,11 @@ impl Lineage {
         }
     }
 
+    /// Returns the notes of a restore that replaces the data of the cluster with this ID, if there is one.
+    pub fn replacing(cluster_id: Option<quorate_plan::ClusterId>) -> Vec<(String, String)> {
+        Self { parent: None, replaces: cluster_id.map(TimelineId::from) }.notes()
+    }
+
     /// Returns the notes that [`Self::of`] reads.
     pub fn notes(&self) -> Vec<(String, String)> {
         let parent = self.parent.map(|Branch { timeline, revision }| {
@@ -138,16 +89,6 @@ mod tests {
     use crate::Restored;
 
     #[test]
-    fn a_timeline_has_one_spelling() {
-        for text in ["cdf8", "cdf8-2", "ffffffffffffffff-10"] {
-            assert_eq!(text.parse::<TimelineId>().unwrap().to_string(), text);
-        }
-        for wrong in ["", "log", "cdf8-1", "cdf8-0", "0cdf8", "CDF8", "+1", "cdf8-", "2026-12-20"] {
-            assert!(wrong.parse::<TimelineId>().is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
     fn a_lineage_round_trips_through_the_restored_condition() {
         let (parent, replaces) = (Some("cdf8-2@17".parse().unwrap()), Some("ab".parse().unwrap()));
         for (parent, replaces) in [(None, None), (parent, None), (None, replaces), (parent, replaces)] {
@@ -155,7 +96,8 @@ mod tests {
             for after in [vec![], vec![("revision".to_owned(), "1000000017".to_owned())]] {
                 let notes = [vec![("restored".into(), "s3://a/b".into())], lineage.notes(), after].concat();
                 let id = quorate_plan::MemberId(1);
-                let restored = Restored { cluster_id: ClusterId(1), member_id: id, revision: 1, notes };
+                let restored =
+                    Restored { cluster_id: quorate_plan::ClusterId(1), member_id: id, revision: 1, notes };
                 assert_eq!(Lineage::of(&restored.message()), lineage);
             }
         }

@@ -1,11 +1,32 @@
-//! Timelines: the separate histories of one cluster name in a backup store.
+//! Timelines: the separate histories of one cluster name in a backup store. Does no I/O.
+//!
+//! A revision number identifies a state only within a timeline. A new timeline begins whenever a cluster starts
+//! empty, is restored or recovered, or no longer has the history that the store has of it.
 
 mod lineage;
+#[cfg(test)]
+mod model;
+mod reach;
+mod select;
 
+use jiff::Timestamp;
 use quorate_plan::{ClusterId, EtcdVersion};
 use serde::{Deserialize, Serialize};
 
-pub use self::lineage::{Branch, Lineage, TimelineId};
+pub use self::{
+    lineage::{Branch, Lineage},
+    reach::{Point, Range},
+    select::Refusal,
+};
+pub(crate) use self::{
+    reach::Choice,
+    select::{candidates, route, select, unrelated},
+};
+pub use crate::timeline_id::TimelineId;
+use crate::{
+    layout::{Manifest, Place},
+    log::{Digests, Log},
+};
 
 /// The part of a restore request that chooses among timelines, and permits a substitute.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,4 +42,102 @@ pub struct Selection {
     pub optional: bool,
     /// The etcd version that will run on the restored data.
     pub version: Option<EtcdVersion>,
+}
+
+/// The contents of `timeline.json`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    /// When the first backup of the timeline began.
+    pub started: Timestamp,
+    /// Where the timeline's data came from.
+    #[serde(flatten)]
+    pub lineage: Lineage,
+}
+
+/// What the store has of one timeline.
+#[derive(Debug, Clone)]
+pub struct Timeline {
+    /// The ID of the timeline.
+    pub id: TimelineId,
+    /// The key of the timeline's directory.
+    pub directory: String,
+    /// The header, which a timeline of format 1 lacks.
+    pub header: Option<Header>,
+    /// The backups that were loaded, oldest first.
+    pub backups: Vec<Backup>,
+    /// The part of the change log that was loaded.
+    pub log: Log,
+}
+
+/// A backup whose upload was completed.
+#[derive(Debug, Clone)]
+pub struct Backup {
+    /// The location of the backup.
+    pub place: Place,
+    /// The manifest, or a description of the damage to the manifest or the snapshot.
+    pub manifest: Result<Manifest, String>,
+    /// The digests of the last revisions before the backup. Empty in format 1.
+    pub recent: Digests,
+}
+
+impl Backup {
+    /// Returns the manifest, unless the backup is damaged or failed verification.
+    pub fn usable(&self) -> Option<&Manifest> {
+        self.manifest.as_ref().ok().filter(|manifest| !manifest.bad)
+    }
+}
+
+impl Timeline {
+    /// Returns the backups that can be restored, oldest first.
+    pub fn usable(&self) -> impl DoubleEndedIterator<Item = (&Backup, &Manifest)> {
+        self.backups.iter().filter_map(|backup| Some((backup, backup.usable()?)))
+    }
+
+    /// Describes where the timeline's data came from.
+    pub fn origin(&self) -> String {
+        let Some(Header { lineage: Lineage { parent, replaces }, .. }) = self.header else {
+            return "origin unknown".to_owned();
+        };
+        let branch = parent.map(|Branch { timeline, revision }| match revision {
+            0 => timeline.to_string(),
+            _ => format!("{timeline} at revision {revision}"),
+        });
+        match (branch, replaces) {
+            (None, None) => "no parent".to_owned(),
+            (None, Some(former)) => format!("replaces {former}"),
+            (Some(branch), None) => format!("copied from {branch}"),
+            (Some(branch), Some(former)) if former.cluster_id == self.id.cluster_id => {
+                format!("rolled back to {branch}")
+            }
+            (Some(branch), Some(_)) => format!("restored from {branch}"),
+        }
+    }
+
+    /// Returns whether the store has no data of this timeline.
+    pub fn is_empty(&self) -> bool {
+        self.backups.is_empty() && self.log.segments.is_empty()
+    }
+
+    fn lineage(&self) -> Lineage {
+        self.header.map(|header| header.lineage).unwrap_or_default()
+    }
+
+    /// Returns the highest revision that the store has of this timeline.
+    pub(crate) fn highest_revision(&self) -> Option<i64> {
+        let backups =
+            self.backups.iter().filter_map(|backup| Some(backup.manifest.as_ref().ok()?.highest_revision));
+        backups.chain(self.log.segments.iter().map(|name| name.last)).max()
+    }
+
+    pub(crate) fn started(&self) -> Timestamp {
+        let first_backup = || self.backups.first().map(|backup| backup.place.time);
+        self.header.map(|header| header.started).or_else(first_backup).unwrap_or(Timestamp::MAX)
+    }
+
+    /// Returns the last time at which the timeline's cluster is known to have run.
+    fn last_active(&self) -> Timestamp {
+        let backups = self.backups.iter().map(|backup| backup.place.time);
+        let started = self.header.map(|header| header.started);
+        backups.chain(self.log.last_time()).chain(started).max().unwrap_or(Timestamp::MIN)
+    }
 }

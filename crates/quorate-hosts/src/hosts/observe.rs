@@ -48,7 +48,9 @@ pub(super) fn observed(
         snapshots: Vec::new(),
         orphaned_volumes: Vec::new(),
         successor: None,
-        backups: Some(Backups { newest, failure, recording: None }),
+        backups: Some(
+            Backups { newest, failure, recording: None }.checked(register.cluster.record.cluster_id, None),
+        ),
         restored: register.cluster.restored.as_ref().map(|restored| restored.message.clone()),
         domain: None,
         hosts: register.hosts.iter().zip(heard).map(|(entry, heard)| host(register, entry, heard)).collect(),

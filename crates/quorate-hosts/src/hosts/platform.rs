@@ -15,7 +15,7 @@ use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
     Admission, ClusterId, Incarnation, MemberName, Recipe, Side, Step, Transport, World,
     auth::AuthStore,
-    backups::Recording,
+    backups::{Recording, StoreCheck},
     hosts::{self, Host},
     join::Join,
     quorum,
@@ -62,6 +62,7 @@ pub(super) struct HostsPlatform {
     requested: Notify,
     pub status: RefCell<Option<ClusterStatus>>,
     pub recording: Mutex<Option<Recording>>,
+    pub check: Mutex<Option<StoreCheck>>,
 }
 
 impl HostsPlatform {
@@ -85,6 +86,7 @@ impl HostsPlatform {
             requested: Notify::new(),
             status: RefCell::default(),
             recording: Mutex::default(),
+            check: Mutex::default(),
         }
     }
 
@@ -242,7 +244,9 @@ impl Platform for &HostsPlatform {
         self.unreached.set(if reached { 0 } else { self.unreached.get() + 1 });
         let credentials = observe::credentials(&replica, &self.credentials)?;
         let mut observed = observe::observed(&replica, &heard, credentials, Timestamp::now())?;
-        observed.backups.get_or_insert_default().recording.clone_from(&self.recording.lock());
+        let mut backups = observed.backups.take().unwrap_or_default();
+        backups.recording.clone_from(&self.recording.lock());
+        observed.backups = Some(backups.checked(observed.record.cluster_id, self.check.lock().as_ref()));
         self.seen.replace((observed.hosts.clone(), observed.incarnations.clone()));
         Ok(observed)
     }

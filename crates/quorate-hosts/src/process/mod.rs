@@ -41,7 +41,7 @@ use quorate_pki::Authorities;
 use quorate_plan::{
     Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport, World,
     auth::AuthStore,
-    backups::{Backups, Recording},
+    backups::{Backups, Recording, StoreCheck},
     join::Join,
     status::ClusterStatus,
     transport::{AuthorityId, Listen},
@@ -69,6 +69,8 @@ pub struct ProcessPlatform {
     seen: Mutex<Fingerprint>,
     /// The state of the change log recorder, which the recorder keeps up to date.
     pub recording: Arc<Mutex<Option<Recording>>>,
+    /// The result of the last check of the backup store.
+    pub(crate) check: Arc<Mutex<Option<StoreCheck>>>,
 }
 
 impl ProcessPlatform {
@@ -76,7 +78,14 @@ impl ProcessPlatform {
     /// `first_port`.
     pub fn new(folder: Folder, binaries: Binaries, first_port: u16) -> Self {
         let members = Members::new(folder.clone(), binaries);
-        Self { folder, members, first_port, seen: Mutex::default(), recording: Arc::default() }
+        Self {
+            folder,
+            members,
+            first_port,
+            seen: Mutex::default(),
+            recording: Arc::default(),
+            check: Arc::default(),
+        }
     }
 
     /// Sets the policy that determines the lifetimes of certificates.
@@ -116,6 +125,8 @@ impl ProcessPlatform {
         let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
+        let backups = Backups { newest, failure, recording: self.recording.lock().clone() };
+        let backups = backups.checked(record.record.cluster_id, self.check.lock().as_ref());
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
@@ -128,7 +139,7 @@ impl ProcessPlatform {
             snapshots: self.members.snapshots.seen(),
             orphaned_volumes: Vec::new(),
             successor: None,
-            backups: Some(Backups { newest, failure, recording: self.recording.lock().clone() }),
+            backups: Some(backups),
             hosts: Vec::new(),
             restored: record.restored.map(|restored| restored.message),
             domain: None,

@@ -36,6 +36,11 @@ pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> 
         })
 }
 
+/// Returns the `base` for which [`choose`] tries this client port first.
+pub fn base(client: u16, serial: u64) -> Option<u16> {
+    client.checked_sub(u16::try_from(serial.saturating_sub(1) % u64::from(BLOCKS)).ok()? * STRIDE)
+}
+
 /// Checks that a member's ports are free.
 ///
 /// # Errors

@@ -16,7 +16,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_backup::{OnProgress, Origin, Programs, RestoreError, Restored, Seed};
+use quorate_backup::{OnProgress, Origin, Programs, RestoreError, Restored, Seed, timeline::Lineage};
 use quorate_engine::{Engine, StepError};
 use quorate_plan::{
     Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, transport::Listen,
@@ -28,7 +28,8 @@ use super::{
     binaries::Binaries,
     folder::Folder,
     observe::readable_members,
-    state::{RecordFile, Restore},
+    ports,
+    state::{MemberFile, RecordFile, Restore},
     work::Work,
 };
 
@@ -87,9 +88,28 @@ pub async fn load(
     let token = format!("{}-{name}", record.uid);
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &place };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
-    let restored = origin.restore(&programs, &seed, seen, on_progress).await?;
+    let mut restored = origin.restore(&programs, &seed, seen, on_progress).await?;
+    restored.notes.extend(Lineage::replacing(record.record.cluster_id));
     engine.platform().record_restored(&name, &token, &restored, record)?;
     Ok((work, restored))
+}
+
+/// Returns the `--port` that the cluster's members were created with, as far as their ports show it.
+pub fn first_port(folder: &Folder, record: &RecordFile) -> Option<u16> {
+    let names =
+        (1..=record.record.serial).map(|serial| (serial, MemberName::nth(&record.name, &record.uid, serial)));
+    let files = names.filter_map(|(serial, name)| {
+        Some((serial, files::read_yaml::<MemberFile>(&folder.member(&name).file()).ok()??))
+    });
+    files.filter_map(|(serial, file)| ports::base(file.ports.client, serial)).min()
+}
+
+/// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
+pub fn clear_abandoned(folder: &Folder) {
+    for place in [folder.restoring(), folder.verifying()].into_iter().filter(|place| place.exists()) {
+        // This fails, as intended, while a command is working in the directory.
+        drop(Work::begin(place));
+    }
 }
 
 /// Reserves the first member by running the planner as for a new cluster.

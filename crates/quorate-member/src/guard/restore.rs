@@ -3,9 +3,13 @@
 //! The volume is marked before the data is moved into place. If the guard crashes in between, the operator
 //! sees a member that lost its data before the cluster formed, and starts over.
 
-use std::{error::Error, fs, time::Duration};
+use std::{env, error::Error, fs, time::Duration};
 
-use quorate_backup::{Origin, Programs, Restored, Seed, Source, pod, progress_text};
+use quorate_backup::{
+    Origin, Programs, RestoreError, Restored, Seed, SelectError, Source, SourceError, pod, progress_text,
+    store::StoreError,
+    timeline::{Lineage, Refusal, Selection},
+};
 use quorate_util::files;
 
 use super::{protocol::Phase, run::Guard};
@@ -14,11 +18,23 @@ use super::{protocol::Phase, run::Guard};
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
 
 impl Guard {
-    /// Restores the member's data from a backup, and retries until it succeeds.
-    pub(super) async fn restore(&self, source: &Source) {
+    /// Restores the member's data from a backup, and retries until it succeeds. Returns `false` if the restore is
+    /// optional and the store has nothing of the cluster.
+    pub(super) async fn restore(&self, source: &Source) -> bool {
         loop {
             let why = match self.try_restore(source).await {
-                Ok(restored) => return tracing::info!("{}", restored.message()),
+                Ok(Some(restored)) => {
+                    tracing::info!("{}", restored.message());
+                    return true;
+                }
+                Ok(None) => {
+                    tracing::info!(
+                        store = source.url,
+                        "starting empty, because the store has no backup of the cluster"
+                    );
+                    return false;
+                }
+                Err(error) if is_refusal(&*error) => format!("{}{error}", pod::REFUSED),
                 Err(error) => format!("cannot restore the backup: {error}; retrying"),
             };
             self.state.set_phase(Phase::Waiting, Some(why));
@@ -26,12 +42,26 @@ impl Guard {
         }
     }
 
-    async fn try_restore(&self, source: &Source) -> Result<Restored, Box<dyn Error>> {
+    async fn try_restore(&self, source: &Source) -> Result<Option<Restored>, Box<dyn Error>> {
         let (state, assignment) = (&self.state, &self.state.assignment);
+        let selection: Selection =
+            env::var(pod::SELECTION).map_or(Ok(Selection::default()), |text| serde_json::from_str(&text))?;
+        let origin = match Origin::select(source, &selection, &pod::settings()?).await {
+            // The kubelet has mounted the PVC, so a missing directory on it shows that there is no backup.
+            Err(SelectError::Refused(url, Refusal::NoDirectory))
+                if selection.optional && selection.timeline.is_none() && url.starts_with(pod::VOLUME) =>
+            {
+                None
+            }
+            selected => selected?,
+        };
+        let Some(origin) = origin else {
+            self.mark(true)?;
+            return Ok(None);
+        };
         let dir = state.markers.restoring();
         files::make_empty(&dir)?;
         let programs = Programs::beside(&self.etcd)?;
-        let origin = Origin::find(source, &pod::settings()?).await?;
         let admission = state.admission();
         let mut peers = admission.iter().flat_map(|admission| &admission.initial_cluster);
         let own = peers.find(|peer| peer.name == assignment.name.0);
@@ -44,7 +74,8 @@ impl Guard {
         let show = |what, done, total| {
             state.set_phase(Phase::Waiting, Some(format!("{}: {origin}", progress_text(what, done, total))));
         };
-        let restored = origin.restore(&programs, &seed, source.seen, &show).await?;
+        let mut restored = origin.restore(&programs, &seed, source.seen, &show).await?;
+        restored.notes.extend(Lineage::replacing(selection.replaces));
         files::write(&state.markers.restored(), &restored.message())?;
         self.mark(true)?;
         let data = state.markers.data();
@@ -52,6 +83,24 @@ impl Guard {
         let _ = fs::remove_dir(&data);
         files::rename(&dir.join("data"), &data)?;
         files::remove_folder(&dir)?;
-        Ok(restored)
+        Ok(Some(restored))
     }
+}
+
+/// Returns whether a restore cannot succeed until the request or the store is changed.
+fn is_refusal(error: &(dyn Error + 'static)) -> bool {
+    let restore = match error.downcast_ref() {
+        Some(SelectError::Refused(..)) => return true,
+        Some(SelectError::Restore(error)) => Some(error),
+        None => error.downcast_ref(),
+    };
+    matches!(
+        restore,
+        Some(
+            RestoreError::Several(_)
+                | RestoreError::OneMoment(_)
+                | RestoreError::Source(SourceError::Damaged(_))
+                | RestoreError::Store(StoreError::Damaged { .. })
+        )
+    )
 }

@@ -131,13 +131,13 @@ impl Guard {
         let ready = match source {
             None => ready,
             Some(source) => {
-                tokio::select! {
+                let restored = tokio::select! {
                     biased;
                     () = signals.received() => return Ok(0),
-                    () = self.restore(source) => {}
-                }
+                    restored = self.restore(source) => restored,
+                };
                 // The restored data is the member's own, so this is no longer a first start.
-                Ready { first: false, ..ready }
+                Ready { first: !restored, ..ready }
             }
         };
         let started = etcd::spawn(&self.etcd, &self.flags(&ready, &self.addresses));

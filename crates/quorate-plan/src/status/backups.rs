@@ -33,7 +33,9 @@ pub(super) fn add(
     match &world.backups {
         Some(backups) => {
             status.backup.clone_from(&backups.newest);
-            let facts = backed_up(backups).into_iter().chain(backups.recording.as_ref().map(recording));
+            let facts = backed_up(backups)
+                .into_iter()
+                .chain(backups.recording.as_ref().map(|state| recording(state, world)));
             status.conditions.extend(facts.map(new));
         }
         None => {
@@ -51,16 +53,21 @@ fn backed_up(backups: &Backups) -> Option<Fact> {
         return Some(Fact::new(BackedUp, false, Reason::BackupFailed, why));
     }
     let newest = backups.newest.as_ref()?;
-    let message = format!(
+    let mut message = format!(
         "backup {} is verified at revision {} ({})",
         newest.place,
         newest.revision,
         amount(newest.bytes)
     );
+    if let Some(range) = newest.restorable.as_ref().filter(|range| !range.other_timelines.is_empty()) {
+        let others = range.other_timelines.join(", ");
+        message +=
+            &format!("; the store also has timelines that this cluster does not descend from: {others}");
+    }
     Some(Fact::new(BackedUp, true, Reason::Verified, message))
 }
 
-fn recording(recording: &backups::Recording) -> Fact {
+fn recording(recording: &backups::Recording, world: &World) -> Fact {
     match recording {
         backups::Recording::Starts => {
             Fact::unknown(Recording, Reason::Starting, "the change log recorder is starting")
@@ -68,6 +75,13 @@ fn recording(recording: &backups::Recording) -> Fact {
         backups::Recording::Works => {
             Fact::new(Recording, true, Reason::Recorded, "changes are being written to the backup store")
         }
-        backups::Recording::Fails(why) => Fact::new(Recording, false, Reason::NotRecorded, why),
+        backups::Recording::Fails(why) => {
+            let reason = match (world.desired.paused, world.desired.asleep) {
+                (true, _) => Reason::SpecPaused,
+                (_, true) => Reason::Asleep,
+                _ => Reason::NotRecorded,
+            };
+            Fact::new(Recording, false, reason, why)
+        }
     }
 }

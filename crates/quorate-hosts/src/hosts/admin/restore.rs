@@ -8,7 +8,7 @@
 use std::path::Path;
 
 use jiff::Timestamp;
-use quorate_backup::{OnProgress, Restored};
+use quorate_backup::{OnProgress, Restored, timeline::Lineage};
 use quorate_plan::{
     Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport,
     transport::{Channel, Listen},
@@ -137,6 +137,7 @@ impl Admin {
         };
         let mut restored: Restored = self.agents.ask(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);
+        restored.notes.extend(Lineage::replacing(register.cluster.record.cluster_id));
         let member = register.member_mut(&order.name)?;
         member.started = true;
         member.admission = Some(Admission {

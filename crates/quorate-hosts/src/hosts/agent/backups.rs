@@ -13,7 +13,7 @@ use crate::{
         Wish,
         access::ClusterAccess,
         admin::Admin,
-        backups::policy,
+        backups::policy::Backups,
         error::{HostsError, Result},
         platform::HostsPlatform,
     },
@@ -33,7 +33,10 @@ impl Agent {
         self.run(async |generation, recording: &_| {
             let Some(platform) = self.leading.borrow().clone() else { return };
             match Admin::open(self.folder.clone()) {
-                Ok(admin) => policy::follow(&Leading { platform, admin }, generation, recording).await,
+                Ok(admin) => {
+                    let cluster = Leading { platform, admin };
+                    Backups::new(&cluster, recording, &cluster.platform.check).follow(generation).await;
+                }
                 Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
             }
         })

@@ -28,6 +28,8 @@ const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an agent must have received no orders before it becomes a stand-in leader. A stand-in has no
 /// lease that would show that it is merely busy.
 const STAND_IN_AFTER: Duration = Duration::from_secs(15);
+/// How long a former leading agent may flush the change log before it campaigns again.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait after a failed reconcile pass.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -98,12 +100,12 @@ impl Agent {
     /// crash between two steps: the next leading agent continues.
     async fn lead(&self, platform: HostsPlatform, beside: &impl Beside) -> Result<()> {
         let platform = Rc::new(platform);
+        let (serves, mut generation) = watch::channel(None);
         let work = async {
             platform.take_over().await?;
             info!("became the leading agent");
             self.leading.replace(Some(Rc::clone(&platform)));
-            let (serves, generation) = watch::channel(None);
-            tokio::join!(self.passes(&platform, serves), Box::pin(beside(generation, &platform.recording)));
+            self.passes(&platform, serves).await;
             Ok(())
         };
         let held = async {
@@ -112,15 +114,32 @@ impl Agent {
                 None => std::future::pending().await,
             }
         };
-        let led = tokio::select! {
-            // On every wakeup, check the lease against the clock before the reconciler continues.
-            biased;
-            () = poll_fn(|_| if platform.leads() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
-            () = held => Ok(()),
-            led = work => led,
+        let led = async {
+            let led = tokio::select! {
+                // On every wakeup, check the lease against the clock before the reconciler continues.
+                biased;
+                () = poll_fn(|_| if platform.leads() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
+                () = held => Ok(()),
+                led = work => led,
+            };
+            self.resign().await;
+            led
         };
-        self.resign().await;
-        led
+        // The backups outlast the leadership for a moment, to flush the change log when the members are stopped.
+        let mut ended = generation.clone();
+        let backups = async {
+            if generation.changed().await.is_ok() {
+                generation.mark_changed();
+                tokio::select! {
+                    () = Box::pin(beside(generation, &platform.recording)) => {}
+                    () = async {
+                        while ended.changed().await.is_ok() {}
+                        sleep(FLUSH_TIMEOUT).await;
+                    } => {}
+                }
+            }
+        };
+        tokio::join!(Box::pin(led), backups).0
     }
 
     /// Gives up leadership if this agent leads. Call this only when no reconcile pass is running.

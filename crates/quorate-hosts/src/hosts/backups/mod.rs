@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use quorate_api::{BackupStore, EtcdBackupSpec};
 use quorate_backup::{
-    Job, OnProgress, Outcome, Programs,
+    Job, OnProgress, Outcome, Programs, check_store,
     layout::Owner,
     store::{Store, environment},
+    timeline::Lineage,
 };
 use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_plan::{Incarnation, Policy};
+use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
 
 use crate::{
     hosts::{HostsError, access::ClusterAccess},
@@ -32,7 +33,9 @@ pub async fn back_up(
     let work = Work::begin_in_turn(cluster.scratch()).await?;
     let outcome = async {
         let store = &open(&spec.store)?;
-        let (member, client) = source(cluster).await?;
+        let (member, client) = source(cluster, false).await?;
+        // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
+        let restored = cluster.read_record().await?.restored;
         // Look for the binaries first, so that a backup that cannot be verified fails before anything is
         // written.
         let programs = (!spec.skip_verification).then(|| programs(cluster, &member)).transpose()?;
@@ -43,7 +46,8 @@ pub async fn back_up(
             scratch: work.folder(),
             keep: spec.keep.as_deref(),
         };
-        job.run(&client, on_progress).await?.proven().map_err(HostsError::Failed)
+        let lineage = restored.map(|restored| Lineage::of(&restored.message)).unwrap_or_default();
+        job.run_with(lineage, &client, on_progress).await?.proven().map_err(HostsError::Failed)
     }
     .await;
     if let Err(error) =
@@ -52,6 +56,20 @@ pub async fn back_up(
         warn(&format!("cannot save the result of this backup in the cluster status: {error}"));
     }
     outcome
+}
+
+/// Checks what a store can restore of a cluster.
+///
+/// # Errors
+/// Returns an error if the cluster cannot be observed. A problem with the store is part of the result.
+pub async fn check(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<StoreCheck, HostsError> {
+    let observed = cluster.observed().await?;
+    let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
+    Ok(match (open(store), observed.record.cluster_id) {
+        (Ok(store), Some(id)) => check_store(&store, &Owner::named(&observed.cluster), id, expected).await,
+        (Ok(_), None) => StoreCheck::default(),
+        (Err(error), _) => StoreCheck::failed(expected, &error),
+    })
 }
 
 /// Returns the URL of a backup store.
@@ -71,13 +89,18 @@ fn open(store: &BackupStore) -> Result<Store, HostsError> {
     Ok(Store::open(&store_url(store)?, &environment())?)
 }
 
-/// Returns the member to take a backup from, and a client for it.
-async fn source(cluster: &impl ClusterAccess) -> Result<(Incarnation, MemberClient), HostsError> {
+/// Returns the member to take a backup from, or if possible the `leader`, and a client for it.
+async fn source(
+    cluster: &impl ClusterAccess,
+    leader: bool,
+) -> Result<(Incarnation, MemberClient), HostsError> {
     let observed = cluster.observed().await?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let world = look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
     let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
-    let chosen = quorate_backup::source(reports)
+    let leads = |(_, report): &(_, &Report)| leader && report.leader == Some(report.id);
+    let chosen = quorate_backup::source(reports.clone().filter(leads))
+        .or_else(|| quorate_backup::source(reports))
         .and_then(|member| Some((member.clone(), endpoints.get(&member.name)?.clone())));
     let (member, endpoint) = chosen.ok_or_else(|| {
         HostsError::NotFound(format!(

@@ -1,28 +1,32 @@
 //! `spec.backup` in local mode and on hosts.
 //!
-//! The process that runs the reconciler also takes the scheduled backups and records the change log.
+//! The process that runs the reconciler also takes the scheduled backups, records the change log and checks the
+//! backup store.
 
-use std::{pin::pin, time::Duration};
+use std::{convert::Infallible, future::pending, time::Duration};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackupSpec};
 use quorate_backup::{
-    Outcome,
+    Flusher, Outcome, check_interval,
     layout::Owner,
     record::Recorder,
     schedule::{self, Due},
     supervise,
 };
 use quorate_plan::{
-    backups::Recording,
+    backups::{Recording, StoreCheck},
     elapsed,
     status::{ClusterStatus, ConditionType},
 };
-use tokio::sync::watch;
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
+};
 use tracing::{error, info, warn};
 
-use super::{back_up, open, source};
+use super::{back_up, check, open, source};
 use crate::{
     hosts::{HostsError, access::ClusterAccess},
     process::state::RecordFile,
@@ -34,116 +38,213 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before retrying a failed read of the spec.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tells [`follow`] about the status of a successful reconcile pass.
+/// Tells [`Backups::follow`] about the status of a successful reconcile pass.
 pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
-    if status.holds(ConditionType::Available) && *generation.borrow() != status.observed_generation {
+    let is_settled = status.holds(ConditionType::Available) || status.holds(ConditionType::Asleep);
+    if is_settled && *generation.borrow() != status.observed_generation {
         generation.send_replace(status.observed_generation);
     }
 }
 
-/// Applies the backup policy of the current spec until the sender of `generation` is dropped.
-///
-/// `generation` is the spec generation of the last reconcile pass that found the cluster available.
-pub async fn follow(
-    cluster: &impl ClusterAccess,
-    mut generation: watch::Receiver<Option<i64>>,
-    recording: &Mutex<Option<Recording>>,
-) {
-    let mut policy: Option<(String, BackupPolicy)> = None;
-    loop {
-        *recording.lock() = None;
-        let work = async {
-            let Some((name, policy)) = &policy else { return };
-            let spec = policy.backup_of(name.to_owned());
-            let changes = async {
-                if policy.continuous {
-                    record_changes(cluster, &spec, recording).await;
+/// The part of a spec that the backups depend on.
+#[derive(Debug, PartialEq)]
+struct Wanted {
+    name: String,
+    policy: BackupPolicy,
+    /// Why nothing is written to the store.
+    halted: Option<&'static str>,
+}
+
+/// Runs the backups of one cluster, and publishes their state for its status.
+pub struct Backups<'b, C> {
+    cluster: &'b C,
+    recording: &'b Mutex<Option<Recording>>,
+    check: &'b Mutex<Option<StoreCheck>>,
+    /// The flusher of the running recorder.
+    flusher: Mutex<Option<Flusher>>,
+    /// Requests a check of the store ahead of time.
+    changed: Notify,
+    closed: watch::Sender<bool>,
+}
+
+impl<'b, C: ClusterAccess> Backups<'b, C> {
+    pub fn new(
+        cluster: &'b C,
+        recording: &'b Mutex<Option<Recording>>,
+        check: &'b Mutex<Option<StoreCheck>>,
+    ) -> Self {
+        Self {
+            cluster,
+            recording,
+            check,
+            flusher: Mutex::default(),
+            changed: Notify::new(),
+            closed: watch::Sender::default(),
+        }
+    }
+
+    /// Applies the backup policy of the current spec until the sender of `generation` is dropped, and then
+    /// flushes the change log.
+    ///
+    /// `generation` is the spec generation of the last reconcile pass that found the cluster available or asleep.
+    pub async fn follow(&self, mut generation: watch::Receiver<Option<i64>>) {
+        let mut wanted = None;
+        loop {
+            let next = async {
+                let next = self.next(wanted.as_ref(), &mut generation).await;
+                let flusher = self.flusher.lock().take();
+                if let Some(flusher) = flusher {
+                    flusher.flush().await;
+                }
+                next
+            };
+            let next = tokio::select! {
+                never = Box::pin(self.run(wanted.as_ref())) => match never {},
+                next = next => next,
+            };
+            *self.recording.lock() = None;
+            let Ok(next) = next else { return };
+            let store = |wanted: &Option<Wanted>| wanted.as_ref().map(|wanted| wanted.policy.store.clone());
+            if store(&wanted) != store(&next) {
+                *self.check.lock() = None;
+            }
+            wanted = next;
+        }
+    }
+
+    /// Prepares for the members to stop: ends the schedule, and flushes the change log. The recorder keeps its
+    /// watch, for the writes that are acknowledged in the meantime.
+    pub async fn close(&self) {
+        self.closed.send_replace(true);
+        let flusher = self.flusher.lock().clone();
+        if let Some(flusher) = flusher
+            && !flusher.close().await
+        {
+            warn!("cannot flush the change log: the latest writes are recorded at the next start");
+        }
+    }
+
+    /// Waits until the backup settings change, and returns the new ones.
+    async fn next(
+        &self,
+        current: Option<&Wanted>,
+        generation: &mut watch::Receiver<Option<i64>>,
+    ) -> Result<Option<Wanted>, watch::error::RecvError> {
+        loop {
+            generation.changed().await?;
+            // The reconcile pass already reports an unreadable cluster record.
+            let Ok(RecordFile { name, spec, .. }) = self.cluster.read_record().await else {
+                sleep(RETRY_INTERVAL).await;
+                generation.has_changed()?;
+                generation.mark_changed();
+                continue;
+            };
+            let halted = match (spec.paused, spec.asleep) {
+                (true, _) => {
+                    Some("no changes are recorded and no backups are taken while spec.paused is true")
+                }
+                (_, true) => Some("the cluster is asleep, so there are no changes to record"),
+                _ => None,
+            };
+            let wanted = spec.backup.map(|policy| Wanted { name, policy, halted });
+            if wanted.as_ref() != current {
+                return Ok(wanted);
+            }
+        }
+    }
+
+    async fn run(&self, wanted: Option<&Wanted>) -> Infallible {
+        let Some(Wanted { name, policy, halted }) = wanted else { return pending().await };
+        let spec = policy.backup_of(name.clone());
+        let scheduled = async {
+            let mut closed = self.closed.subscribe();
+            tokio::select! {
+                () = self.on_schedule(&policy.schedule, &spec), if halted.is_none() => {}
+                _ = closed.wait_for(|closed| *closed) => {}
+            }
+        };
+        let recorded = async {
+            match halted {
+                _ if !policy.continuous => {}
+                Some(why) => *self.recording.lock() = Some(Recording::Fails((*why).to_owned())),
+                None => self.record(&spec).await,
+            }
+        };
+        tokio::join!(self.check_regularly(policy), scheduled, recorded).0
+    }
+
+    async fn check_regularly(&self, policy: &BackupPolicy) -> Infallible {
+        loop {
+            let began = Instant::now();
+            // The reconcile pass already reports a cluster that cannot be observed.
+            if let Ok(checked) = check(self.cluster, &policy.store).await {
+                *self.check.lock() = Some(checked);
+            }
+            let _ = timeout(check_interval(began.elapsed()), self.changed.notified()).await;
+        }
+    }
+
+    /// Takes each backup when it is due, and tries a failed one again. Backups that were missed while no
+    /// reconciler ran result in a single backup.
+    async fn on_schedule(&self, schedule: &str, spec: &EtcdBackupSpec) {
+        let (mut last, mut failures) = (Timestamp::now(), 0);
+        let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
+        let begun = self.cluster.edit_backups(|file| {
+            last = file.scheduled.map_or(last, |before| before.min(last));
+            file.scheduled = Some(last);
+        });
+        begun.await.unwrap_or_else(log_error);
+        let mut retry: Option<Timestamp> = None;
+        loop {
+            let now = Timestamp::now();
+            let due = match schedule::due(schedule, last, now) {
+                Due::Never => return,
+                Due::At(time) => retry.map_or(time, |retry| retry.min(time)),
+                Due::Since(time) => {
+                    failures = 0;
+                    time
                 }
             };
-            tokio::join!(on_schedule(cluster, &policy.schedule, &spec), changes);
-        };
-        let other = {
-            let mut changed = pin!(changed(cluster, policy.as_ref(), &mut generation));
-            tokio::select! {
-                () = Box::pin(work) => changed.await,
-                other = &mut changed => other,
+            if now < due {
+                sleep(elapsed(now, due).min(CLOCK_INTERVAL)).await;
+                continue;
             }
-        };
-        let Ok(other) = other else { return };
-        policy = other;
-    }
-}
-
-/// Waits until the backup policy changes, and returns the cluster name with the new policy.
-async fn changed(
-    cluster: &impl ClusterAccess,
-    policy: Option<&(String, BackupPolicy)>,
-    generation: &mut watch::Receiver<Option<i64>>,
-) -> Result<Option<(String, BackupPolicy)>, watch::error::RecvError> {
-    loop {
-        generation.changed().await?;
-        // The reconcile pass already reports an unreadable cluster record.
-        let Ok(RecordFile { name, spec, .. }) = cluster.read_record().await else {
-            tokio::time::sleep(RETRY_INTERVAL).await;
-            generation.has_changed()?;
-            generation.mark_changed();
-            continue;
-        };
-        let wanted = spec.backup.filter(|_| !spec.paused && !spec.asleep).map(|policy| (name, policy));
-        if wanted.as_ref() != policy {
-            return Ok(wanted);
-        }
-    }
-}
-
-/// Takes each backup when it is due. Backups that were missed while no reconciler ran result in a single
-/// backup.
-async fn on_schedule(cluster: &impl ClusterAccess, schedule: &str, spec: &EtcdBackupSpec) {
-    let mut last = Timestamp::now();
-    let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
-    let begun = cluster.edit_backups(|file| {
-        last = file.scheduled.map_or(last, |before| before.min(last));
-        file.scheduled = Some(last);
-    });
-    begun.await.unwrap_or_else(log_error);
-    loop {
-        let now = Timestamp::now();
-        match schedule::due(schedule, last, now) {
-            Due::Never => return,
-            Due::At(time) => tokio::time::sleep(elapsed(now, time).min(CLOCK_INTERVAL)).await,
-            Due::Since(_) => {
-                match back_up_unattended(cluster, spec).await {
-                    Ok(Outcome { place, older, .. }) => {
-                        info!(location = place, retention = older, "created and verified a scheduled backup");
-                    }
-                    Err(error) => error!(%error, "scheduled backup failed"),
+            match self.back_up(spec).await {
+                Ok(Outcome { place, older, .. }) => {
+                    info!(location = place, retention = older, "created and verified a scheduled backup");
+                    failures = 0;
                 }
-                // Saved only now, so that an interrupted backup is taken again.
-                last = now;
-                cluster.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(log_error);
+                Err(error) => {
+                    error!(%error, "scheduled backup failed");
+                    failures += 1;
+                }
+            }
+            last = now;
+            retry =
+                schedule::retry_delay(failures).and_then(|delay| Timestamp::now().checked_add(delay).ok());
+            // Saved only now, so that an interrupted backup or retry is taken up again.
+            if retry.is_none() {
+                self.cluster.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(log_error);
             }
         }
     }
-}
 
-async fn record_changes(
-    cluster: &impl ClusterAccess,
-    spec: &EtcdBackupSpec,
-    state: &Mutex<Option<Recording>>,
-) {
-    match open(&spec.store) {
-        Ok(store) => {
-            let recorder = Recorder::new(&store, Owner::named(&spec.cluster));
-            let member = async || source(cluster).await.map(|(_, member)| member);
-            supervise(recorder, member, async || back_up_unattended(cluster, spec).await, state).await;
+    async fn record(&self, spec: &EtcdBackupSpec) {
+        match open(&spec.store) {
+            Ok(store) => {
+                let flusher = self.flusher.lock().insert(Flusher::default()).clone();
+                let recorder = Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher);
+                // The leader is the first to apply a write, and the last member to be stopped.
+                let member = async || source(self.cluster, true).await.map(|(_, member)| member);
+                supervise(recorder, member, async || self.back_up(spec).await, self.recording).await;
+            }
+            Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
         }
-        Err(error) => *state.lock() = Some(Recording::Fails(error.to_string())),
     }
-}
 
-async fn back_up_unattended(
-    cluster: &impl ClusterAccess,
-    spec: &EtcdBackupSpec,
-) -> Result<Outcome, HostsError> {
-    back_up(cluster, spec, &|_, _, _| {}, &|warning| warn!("{warning}")).await
+    async fn back_up(&self, spec: &EtcdBackupSpec) -> Result<Outcome, HostsError> {
+        let outcome = back_up(self.cluster, spec, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
+        self.changed.notify_one();
+        outcome
+    }
 }

@@ -1,0 +1,193 @@
+//! Determines which timeline a running cluster is on, by comparing its recent revisions with the store's.
+//!
+//! The cluster ID does not tell, because it survives a rollback or a copy of the data directories.
+
+use std::time::Duration;
+
+use quorate_etcd::{Failure, HistoryError, MemberClient, News};
+use quorate_plan::ClusterId;
+use tokio::time::interval;
+
+use crate::{
+    layout::Owner,
+    log::{Digests, SegmentName, digests},
+    retry::retry_on_timeout,
+    store::{Store, StoreError},
+    timeline::{Branch, Lineage, Point, Timeline, TimelineId},
+};
+
+/// How many revisions are compared at once. One equal revision proves little, since clients repeat writes.
+const WINDOW: usize = 256;
+/// How many segments and backups are read at most to fill a window.
+const SOURCES: usize = 8;
+/// The interval between watch progress requests.
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How a cluster relates to the timelines in the store.
+#[derive(Debug)]
+pub(crate) enum Position {
+    /// The cluster has the history that the store has of this timeline, whose two newest backups are loaded.
+    On(Timeline),
+    /// The end of this timeline has been compacted in the cluster, so the histories cannot be compared. No change
+    /// can connect to that end any more, so it is safe to continue with a new backup.
+    After(TimelineId),
+    /// The cluster's history differs from the store's, and needs this new timeline.
+    Branched(TimelineId, Lineage),
+    /// The store has no timeline of this cluster ID. Holds the timelines of other cluster IDs.
+    New(ClusterId, Vec<TimelineId>),
+}
+
+enum Verdict {
+    Same,
+    Unknown,
+    /// The histories differ after this revision, which is 0 if no shared revision was found.
+    Differs(i64),
+}
+
+/// Finds the timeline that a member's history continues.
+pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
+    store: &Store,
+    owner: &Owner,
+    member: &MemberClient,
+) -> Result<Position, E> {
+    let (cluster_id, _) = retry_on_timeout(|| member.revision()).await?;
+    let all = store.timelines_of(owner).await?;
+    let own = || all.iter().rev().filter(|(id, _)| id.cluster_id == cluster_id);
+    let Some(&(newest, _)) = own().next() else {
+        return Ok(Position::New(cluster_id, all.iter().map(|(id, _)| *id).collect()));
+    };
+    let mut parent = Branch { timeline: newest, revision: 0 };
+    for directory in own() {
+        let mut timeline = store.timeline(directory.clone(), 2).await?;
+        let oldest = timeline.usable().next();
+        let after =
+            oldest.map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time });
+        store.load_log(&mut timeline, after, None).await?;
+        match compare::<E>(store, &timeline, member).await? {
+            Verdict::Same => return Ok(Position::On(timeline)),
+            Verdict::Unknown if timeline.id == newest => return Ok(Position::After(newest)),
+            Verdict::Differs(revision) if revision > parent.revision => {
+                parent = Branch { timeline: timeline.id, revision };
+            }
+            Verdict::Unknown | Verdict::Differs(_) => {}
+        }
+    }
+    let next = TimelineId { number: newest.number.saturating_add(1), ..newest };
+    Ok(Position::Branched(next, Lineage { parent: Some(parent), replaces: Some(newest) }))
+}
+
+enum Source<'t> {
+    Backup(&'t Digests),
+    Segment(&'t SegmentName),
+}
+
+/// Compares the end of a timeline with a member's history. If they differ, goes back until they agree.
+async fn compare<E: From<Failure> + From<StoreError>>(
+    store: &Store,
+    timeline: &Timeline,
+    member: &MemberClient,
+) -> Result<Verdict, E> {
+    // Read after the store was listed, so that a concurrent recorder cannot be ahead of this revision.
+    let (_, current) = retry_on_timeout(|| member.revision()).await?;
+    let backups =
+        timeline.usable().map(|(backup, manifest)| (manifest.revision, Source::Backup(&backup.recent)));
+    let segments = timeline.log.segments.iter().map(|name| (name.last, Source::Segment(name)));
+    let mut sources: Vec<_> = backups.chain(segments).collect();
+    sources.sort_by_key(|(last, _)| *last);
+    let Some(end) = sources.last().map(|(last, _)| *last) else { return Ok(Verdict::Unknown) };
+    // A backup of format 1 has no digests.
+    let mut comparable = sources
+        .iter()
+        .any(|(last, source)| *last == end && !matches!(source, Source::Backup(recent) if recent.is_empty()));
+    let mut differs = (current < end).then_some(current + 1);
+    sources.retain(|(_, source)| !matches!(source, Source::Segment(name) if name.first > current + 1));
+    let (mut stored, mut actual) = (Digests::new(), Digests::new());
+    while !sources.is_empty() {
+        let mut window = Digests::new();
+        for _ in 0..SOURCES {
+            let digests = match sources.pop() {
+                Some((_, Source::Backup(recent))) => recent.clone(),
+                Some((_, Source::Segment(name))) => match store.stored_segment(name).await {
+                    Ok(stored) => stored.digests,
+                    Err(StoreError::Damaged { .. }) => {
+                        // Only a new backup gets past a damaged segment.
+                        comparable &=
+                            timeline.base_point(None).is_some_and(|base| base.revision >= name.last);
+                        continue;
+                    }
+                    Err(error) => return Err(error.into()),
+                },
+                None => break,
+            };
+            // Two clusters that wrote to the same timeline contradict each other.
+            differs = differs.into_iter().chain(digests::first_difference(&window, &digests)).min();
+            window.extend(digests);
+            if window.len() >= WINDOW {
+                break;
+            }
+        }
+        window.retain(|revision, _| *revision <= current);
+        let (Some(&first), Some(&last)) = (window.keys().next(), window.keys().next_back()) else { continue };
+        let found = recent(member, first, last).await?;
+        let (difference, compacted) =
+            (digests::first_difference(&window, &found), !found.contains_key(&first));
+        differs = differs.into_iter().chain(difference).min();
+        stored.extend(window);
+        actual.extend(found);
+        if difference.is_none() || compacted {
+            break;
+        }
+    }
+    let shared =
+        |before| actual.range(..before).map(|(revision, _)| *revision).rfind(|one| stored.contains_key(one));
+    Ok(match differs {
+        Some(revision) => Verdict::Differs(shared(revision).unwrap_or(0)),
+        None if comparable && actual.contains_key(&stored.keys().next_back().copied().unwrap_or(end)) => {
+            Verdict::Same
+        }
+        None => Verdict::Unknown,
+    })
+}
+
+/// Returns the digests of a member's revisions from `first` to `last`, except those that have been compacted.
+pub(crate) async fn recent(member: &MemberClient, mut first: i64, last: i64) -> Result<Digests, Failure> {
+    loop {
+        match read(member, first.max(1), last).await {
+            Ok(digests) => return Ok(digests),
+            Err(HistoryError::Compacted(revision)) if revision > last || revision <= first => {
+                return Ok(Digests::new());
+            }
+            Err(HistoryError::Compacted(revision)) => first = revision,
+            Err(HistoryError::Etcd(failure)) => return Err(failure),
+        }
+    }
+}
+
+async fn read(member: &MemberClient, first: i64, last: i64) -> Result<Digests, HistoryError> {
+    let mut history = member.history(first).await?;
+    let mut found = Digests::from([(first, 0)]);
+    let mut ticks = interval(PROGRESS_INTERVAL);
+    loop {
+        let news = tokio::select! {
+            _ = ticks.tick() => {
+                history.ask().await?;
+                continue;
+            }
+            news = history.next() => news?,
+        };
+        match news {
+            News::Changes(changes) => {
+                for (revision, change) in changes {
+                    if revision > last {
+                        return Ok(found);
+                    }
+                    let digest = found.entry(revision).or_default();
+                    *digest = digests::add(*digest, &change);
+                }
+            }
+            // Behind a Service, the watch may have reached a member that lags.
+            News::UpToDate if history.revision() < last => {}
+            News::UpToDate => return Ok(found),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The changes that the recorder has received but not stored yet. Does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_etcd::Change;
+
+use super::{Lease, Mark, Revision, Segment, Stored, digests};
+
+/// A revision is late unless it is known to have been committed at most this long before it was read.
+const LATE: SignedDuration = SignedDuration::from_secs(3);
+/// The memory that a change takes in addition to its key and value.
+const OVERHEAD: usize = 128;
+
+pub struct Buffer {
+    /// The last revision that was taken out of the buffer to be stored.
+    pub done: i64,
+    /// The approximate size of the changes.
+    pub bytes: usize,
+    /// The digest of the revision `done`.
+    previous: u32,
+    revisions: Vec<Revision>,
+    /// Whether the last revision may continue in the next message of the watch.
+    open: bool,
+    /// The TTL of each lease that was looked up, or `None` if the lease had expired.
+    leases: BTreeMap<i64, Option<i64>>,
+    /// The recent linearizable reads of the cluster's revision, oldest first.
+    reads: VecDeque<Mark>,
+}
+
+impl Buffer {
+    /// Creates a buffer for a watch that starts at the stored revision `done`.
+    pub fn after(done: i64) -> Self {
+        let (revisions, leases, reads) = Default::default();
+        Self { done, bytes: 0, previous: 0, revisions, open: true, leases, reads }
+    }
+
+    /// Adds a change that was read at `now`.
+    ///
+    /// # Errors
+    /// Returns the last revision if `revision` does not follow it.
+    pub fn add(&mut self, revision: i64, change: Change, now: Timestamp) -> Result<(), i64> {
+        self.open = true;
+        if revision <= self.done {
+            self.previous = digests::add(self.previous, &change);
+            return Ok(());
+        }
+        self.bytes += OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Vec::len);
+        let (last, time) = self.revisions.last().map_or((self.done, 0), |last| (last.revision, last.time));
+        match self.revisions.last_mut() {
+            Some(open) if open.revision == revision => open.changes.push(change),
+            _ if revision == last + 1 => {
+                let bounds = |read: &Mark| read.revision < revision && now.duration_since(read.time) <= LATE;
+                let late = !self.reads.iter().any(bounds);
+                // Keep times monotonic, so that a clock that is set back cannot make changes unreachable.
+                let time = now.as_millisecond().max(time);
+                self.revisions.push(Revision { revision, time, changes: vec![change], late });
+            }
+            _ => return Err(last),
+        }
+        Ok(())
+    }
+
+    /// Notes that the member has sent all changes so far.
+    pub fn close(&mut self) {
+        self.open = false;
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.open
+    }
+
+    /// Returns the last revision of which all changes were received.
+    pub fn complete(&self) -> i64 {
+        self.revisions.last().map_or(self.done, |last| last.revision - i64::from(self.open))
+    }
+
+    /// Notes the result of a linearizable read of the cluster's revision.
+    pub fn confirm(&mut self, read: Mark) {
+        self.reads.retain(|earlier| read.time.duration_since(earlier.time) <= LATE);
+        self.reads.push_back(read);
+    }
+
+    /// Returns the last read that the revisions taken out of the buffer cover.
+    pub fn mark(&self) -> Option<Mark> {
+        self.reads.iter().rfind(|read| read.revision <= self.done).copied()
+    }
+
+    /// Returns the leases whose TTL has not been looked up.
+    pub fn unknown_leases(&self) -> BTreeSet<i64> {
+        let ids = self.revisions.iter().flat_map(|revision| &revision.changes).map(|change| change.lease);
+        ids.filter(|id| *id != 0 && !self.leases.contains_key(id)).collect()
+    }
+
+    pub fn learn_lease(&mut self, id: i64, time: Option<i64>) {
+        self.leases.insert(id, time);
+    }
+
+    /// Removes and returns the complete revisions, if there are any.
+    pub fn take(&mut self) -> Option<Stored> {
+        let open = if self.open { self.revisions.pop() } else { None };
+        let revisions = std::mem::replace(&mut self.revisions, open.into_iter().collect());
+        self.bytes = 0;
+        self.done = revisions.last()?.revision;
+        // An expired lease is omitted. The deletion of its keys is recorded as a change of its own.
+        let leases = std::mem::take(&mut self.leases).into_iter();
+        let leases = leases.filter_map(|(id, time)| Some(Lease { id, time: time? })).collect();
+        let stored = Stored::new(Segment { revisions, leases }, Some(self.previous));
+        self.previous = stored.digests.get(&self.done).copied().unwrap_or_default();
+        Some(stored)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn change() -> Change {
+        Change { key: "key".into(), value: Some("value".into()), lease: 0 }
+    }
+
+    #[test]
+    fn only_complete_and_consecutive_revisions_are_stored() {
+        let mut buffer = Buffer::after(4);
+        for (revision, second) in [(4, 9), (5, 10), (5, 10), (6, 8), (7, 12)] {
+            buffer.add(revision, change(), at(second)).unwrap();
+        }
+        assert_eq!(buffer.add(9, change(), at(12)), Err(7));
+        let numbers = |stored: &Stored| {
+            let all = stored.segment.revisions.iter();
+            all.map(|one| (one.revision, one.changes.len(), one.time / 1000)).collect::<Vec<_>>()
+        };
+        let first = buffer.take().unwrap();
+        assert_eq!(numbers(&first), [(5, 2, 10), (6, 1, 10)]);
+        assert_eq!(first.digests[&4], digests::add(0, &change()));
+        buffer.add(7, change(), at(13)).unwrap();
+        assert!(buffer.take().is_none() && buffer.complete() == 6);
+        buffer.close();
+        let second = buffer.take().unwrap();
+        assert_eq!((numbers(&second), buffer.done), (vec![(7, 2, 12)], 7));
+        assert_eq!(second.digests[&6], first.digests[&6], "a segment names the revision before it");
+    }
+
+    #[test]
+    fn a_revision_is_late_unless_a_recent_read_preceded_it() {
+        let mut buffer = Buffer::after(4);
+        let mut read = |confirmed: Option<(i64, i64)>, revision, second| {
+            confirmed
+                .into_iter()
+                .for_each(|(revision, time)| buffer.confirm(Mark { revision, time: at(time) }));
+            buffer.add(revision, change(), at(second)).unwrap();
+            buffer.revisions.last().unwrap().late
+        };
+        assert!(read(Some((5, 10)), 5, 10), "committed before the recorder started");
+        assert!(!read(None, 6, 11));
+        assert!(read(None, 7, 30), "the process was suspended");
+        assert!(read(Some((8, 30)), 8, 30));
+        assert!(!read(Some((9, 31)), 9, 31), "the read of a second earlier still bounds it");
+    }
+}

@@ -1,0 +1,158 @@
+//! Finds and loads timelines. Only directories are listed, so the cost does not depend on the length of the log.
+
+use std::{collections::BTreeSet, pin::pin};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::ObjectStoreExt;
+
+use super::{DISK, READS, Store, StoreError, path};
+use crate::{
+    layout::{Owner, Place, Until, header_key, owner_directory},
+    log::{Log, Mark, SegmentName},
+    timeline::{Backup, Header, Point, Timeline, TimelineId},
+};
+
+/// How many directories may lie between the URL of a store and a timeline.
+const MAX_DEPTH: usize = 12;
+
+impl Store {
+    /// Lists all backups under the store's URL, sorted by cluster and then oldest first.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be listed.
+    pub async fn list(&self) -> Result<Vec<Place>, StoreError> {
+        let complete = stream::iter(self.discover().await?)
+            .map(async |place| Ok::<_, StoreError>(self.size(&place.manifest()).await?.map(|_| place)));
+        complete.buffered(READS).try_filter_map(async |place| Ok(place)).try_collect().await
+    }
+
+    /// Returns the backup directories at any depth under the store's URL, including those of unfinished uploads,
+    /// sorted by cluster and then oldest first.
+    pub(crate) async fn discover(&self) -> Result<Vec<Place>, StoreError> {
+        if let Some(place) = Place::of_folder(self.prefix()) {
+            return Ok(vec![place]);
+        }
+        let (mut places, mut pending) = (Vec::new(), vec![(self.prefix().to_owned(), 0)]);
+        while let Some((dir, depth)) = pending.pop() {
+            let children = match self.directories(&dir).await {
+                Ok(children) => children,
+                // A directory of another user, such as lost+found, is not a backup.
+                Err(_) if depth > 0 && self.is_foreign(&dir) => continue,
+                Err(error) => return Err(error),
+            };
+            let found = places.len();
+            places.extend(children.iter().filter_map(|child| Place::of_folder(child)));
+            if places.len() == found && depth < MAX_DEPTH {
+                pending.extend(children.into_iter().map(|child| (child, depth + 1)));
+            }
+        }
+        places.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
+        Ok(places)
+    }
+
+    fn is_foreign(&self, dir: &str) -> bool {
+        let denied = |error: std::io::Error| error.kind() == std::io::ErrorKind::PermissionDenied;
+        self.base == DISK && std::fs::read_dir(self.named(dir)).is_err_and(denied)
+    }
+
+    /// Returns the directories of a cluster's timelines, as new backups would be written.
+    pub(crate) async fn timelines_of(&self, owner: &Owner) -> Result<Vec<(TimelineId, String)>, StoreError> {
+        Ok(with_ids(self.directories(&owner_directory(self.prefix(), owner)).await?))
+    }
+
+    /// Returns the directories of the timelines that these backups are in.
+    pub(crate) fn timelines_around<'p>(places: impl Iterator<Item = &'p Place>) -> Vec<(TimelineId, String)> {
+        with_ids(places.map(|place| place.life().to_owned()).collect::<BTreeSet<_>>())
+    }
+
+    /// Loads a timeline's header and its newest backups, until `usable` of them can be restored.
+    pub(crate) async fn timeline(
+        &self,
+        (id, directory): (TimelineId, String),
+        usable: usize,
+    ) -> Result<Timeline, StoreError> {
+        let header = self.header(&directory).await?;
+        let mut timeline = Timeline { id, directory, header, backups: Vec::new(), log: Log::default() };
+        if usable == 0 {
+            return Ok(timeline);
+        }
+        let children = self.directories(&timeline.directory).await?;
+        let mut places: Vec<_> = children.iter().filter_map(|child| Place::of_folder(child)).collect();
+        places.sort_by_key(|place| std::cmp::Reverse(place.time));
+        let mut backups = stream::iter(places).map(|place| self.backup(place)).buffered(READS.min(usable));
+        let mut wanted = usable;
+        while wanted > 0
+            && let Some(backup) = backups.try_next().await?
+        {
+            wanted -= usize::from(backup.as_ref().and_then(Backup::usable).is_some());
+            timeline.backups.extend(backup);
+        }
+        timeline.backups.reverse();
+        Ok(timeline)
+    }
+
+    /// Returns a timeline's header. A damaged header counts as missing, which only makes a restore more cautious.
+    async fn header(&self, directory: &str) -> Result<Option<Header>, StoreError> {
+        Ok(self.read(&header_key(directory)).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    /// Writes the header of a new timeline, unless a concurrent backup has done so.
+    pub(crate) async fn begin_timeline(&self, directory: &str, header: &Header) -> Result<(), StoreError> {
+        if self.header(directory).await?.is_some() {
+            return Ok(());
+        }
+        self.create_dir(directory)?;
+        self.put_json(&header_key(directory), header).await
+    }
+
+    /// Adds to a timeline the part of its change log from `after` to the target `until`, or to the end.
+    pub(crate) async fn load_log(
+        &self,
+        timeline: &mut Timeline,
+        after: Option<Point>,
+        until: Option<Until>,
+    ) -> Result<(), StoreError> {
+        let dir = SegmentName::folder(&timeline.directory);
+        let start = after.map_or(Mark::FIRST, |Point { revision, time }| Mark { revision, time });
+        let (below, offset) = (path(&dir), path(&start.key(&timeline.directory)));
+        let Timeline { log, .. } = timeline;
+        let listed = async {
+            let mut objects = pin!(self.inner.list_with_offset(Some(&below), &offset));
+            let mut covered = start.revision;
+            while let Some(object) = objects.try_next().await? {
+                log.marks.extend(Mark::of(object.location.as_ref()));
+                let Some(name) = SegmentName::of(object.location.as_ref()) else { continue };
+                let connects = name.first <= covered + 1;
+                covered = if connects { covered.max(name.last) } else { covered };
+                let done = connects && until.is_some_and(|until| name.reaches(until));
+                log.segments.push(name);
+                // Object stores list in the order of the keys, but a directory is listed in any order.
+                if done && self.base != DISK {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        self.bounded("listing", &dir, listed).await
+    }
+
+    /// Returns the keys of the directories immediately below `dir`.
+    async fn directories(&self, dir: &str) -> Result<Vec<String>, StoreError> {
+        let listed = self.bounded("listing", dir, self.inner.list_with_delimiter(Some(&path(dir)))).await?;
+        Ok(listed.common_prefixes.iter().map(ToString::to_string).collect())
+    }
+
+    /// Returns the size of an object, or `None` if it does not exist.
+    pub(super) async fn size(&self, key: &str) -> Result<Option<u64>, StoreError> {
+        let path = path(key);
+        self.optional(key, async { Ok(self.inner.head(&path).await?.size) }).await
+    }
+}
+
+fn with_ids(directories: impl IntoIterator<Item = String>) -> Vec<(TimelineId, String)> {
+    let with_id = |dir: String| Some((dir.rsplit('/').next()?.parse().ok()?, dir));
+    let mut found: Vec<(TimelineId, String)> = directories.into_iter().filter_map(with_id).collect();
+    found.sort();
+    found.dedup_by_key(|(id, _)| *id);
+    found
+}

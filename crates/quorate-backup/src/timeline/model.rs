@@ -1,0 +1,367 @@
+//! Checks [`select`] against a model of clusters that are written to, copied, rolled back, lost and recreated.
+//!
+//! The model knows what each cluster really held. A restore must produce exactly that, or refuse.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use quorate_plan::ClusterId;
+
+use super::{Backup, Branch, Header, Lineage, Refusal, Selection, Timeline, TimelineId, select};
+use crate::{
+    layout::{Manifest, Owner, Place, Until},
+    log::{Log, Mark, Revision, SegmentName},
+};
+
+const SEEDS: u64 = 400;
+const STEPS: usize = 60;
+/// The revisions that a restore skips.
+const BUMP: i64 = 1_000_000;
+
+/// A database, as the identities of the writes in it.
+type Data = Vec<u64>;
+
+/// A directory with a cluster in it. Its data can be replaced, but users think of it as one cluster.
+#[derive(Clone)]
+struct Cluster {
+    id: ClusterId,
+    lineage: Lineage,
+    /// The timeline that the store has of the current data.
+    timeline: Option<TimelineId>,
+    /// The last revision that a rolled back cluster shares with that timeline.
+    rolled_back: Option<i64>,
+    /// The time and the data of each revision since the cluster ID began.
+    revisions: BTreeMap<i64, (i64, Data)>,
+    /// What the cluster held at each time, across restores and rollbacks.
+    past: BTreeMap<i64, Data>,
+    /// The last revision in the change log, while the recorder is running.
+    recorded: Option<i64>,
+    /// Whether this is the cluster that a restore after a loss is meant to bring back.
+    production: bool,
+}
+
+impl Cluster {
+    fn current(&self) -> (i64, &Data) {
+        self.revisions.last_key_value().map(|(revision, (_, data))| (*revision, data)).unwrap()
+    }
+}
+
+#[derive(Default)]
+struct Model {
+    seed: u64,
+    random: u64,
+    now: i64,
+    continuous: bool,
+    clusters: Vec<Cluster>,
+    /// The production cluster, while it is lost and nobody has decided what replaces it.
+    lost: Option<Cluster>,
+    timelines: Vec<Timeline>,
+    snapshots: BTreeMap<String, Data>,
+    /// The revisions of each segment, with their writes.
+    segments: BTreeMap<String, Vec<(Revision, u64)>>,
+    outcomes: BTreeMap<&'static str, u32>,
+}
+
+fn time(second: i64) -> Timestamp {
+    Timestamp::from_second(second).unwrap()
+}
+
+impl Model {
+    /// `SplitMix64`.
+    fn next(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    fn below(&mut self, limit: usize) -> usize {
+        usize::try_from(self.next() % limit as u64).unwrap()
+    }
+
+    fn tick(&mut self) -> i64 {
+        self.now += 1;
+        self.now
+    }
+
+    fn create(&mut self, data: Data, revision: i64, lineage: Lineage, production: bool) -> Cluster {
+        let now = self.tick();
+        let (past, revisions) = ([(now, data.clone())].into(), [(revision, (now, data))].into());
+        let id = ClusterId(self.next());
+        Cluster {
+            id,
+            lineage,
+            timeline: None,
+            rolled_back: None,
+            revisions,
+            past,
+            recorded: None,
+            production,
+        }
+    }
+
+    fn timeline(&mut self, id: TimelineId) -> &mut Timeline {
+        self.timelines.iter_mut().find(|timeline| timeline.id == id).unwrap()
+    }
+
+    fn back_up(&mut self, cluster: &mut Cluster) {
+        let (started, (revision, data)) = (time(self.tick()), cluster.current());
+        let data = data.clone();
+        let (id, lineage) = match (cluster.timeline, cluster.rolled_back.take()) {
+            (None, _) => (cluster.id.into(), Some(cluster.lineage)),
+            (Some(id), None) => (id, None),
+            (Some(id), Some(revision)) => {
+                let lineage = Lineage { parent: Some(Branch { timeline: id, revision }), replaces: Some(id) };
+                (TimelineId { number: id.number + 1, ..id }, Some(lineage))
+            }
+        };
+        let place = Place::on_timeline("", Owner::named("demo"), id, started);
+        self.timelines.extend(lineage.map(|lineage| Timeline {
+            id,
+            directory: place.life().to_owned(),
+            header: Some(Header { started, lineage }),
+            backups: Vec::new(),
+            log: Log::default(),
+        }));
+        let manifest = serde_json::json!({
+            "format": 2, "time": started, "sha256": "", "size": 1, "revision": revision, "highestRevision": revision,
+            "etcdVersion": "3.6.16", "clusterId": cluster.id,
+        });
+        let manifest: Manifest = serde_json::from_value(manifest).unwrap();
+        self.snapshots.insert(place.folder.clone(), data);
+        self.timeline(id).backups.push(Backup { place, manifest: Ok(manifest), recent: [].into() });
+        cluster.timeline = Some(id);
+    }
+
+    /// Writes the new revisions, or a mark, as the recorder does every ten seconds.
+    fn record(&mut self, cluster: &mut Cluster) {
+        if cluster.recorded.is_none() {
+            self.back_up(cluster);
+        }
+        let (id, (last, _)) = (cluster.timeline.unwrap(), cluster.current());
+        let first = cluster.recorded.replace(last).unwrap_or(last) + 1;
+        let mark = Mark { revision: last, time: time(self.tick()) };
+        if first > last {
+            return self.timeline(id).log.marks.push(mark);
+        }
+        let entry = |(revision, (second, data)): (&i64, &(i64, Data))| {
+            (
+                Revision { revision: *revision, time: second * 1000, changes: Vec::new(), late: false },
+                data[data.len() - 1],
+            )
+        };
+        let entries = cluster.revisions.range(first..).map(entry).collect();
+        let life = self.timeline(id).directory.clone();
+        let name = SegmentName { life, first, last, time: time(cluster.revisions[&last].0) };
+        self.segments.insert(name.key(), entries);
+        self.timeline(id).log.segments.push(name);
+    }
+
+    /// Runs the selection, and replays its result.
+    fn restore(&self, at: Option<Until>, selection: &Selection) -> Result<(Data, Branch), Refusal> {
+        let mut choice = select(&self.timelines, at, selection)?;
+        if let Some(last) = choice.segments.last() {
+            let revisions: Vec<_> = self.segments[&last.key()].iter().map(|(one, _)| one.clone()).collect();
+            choice.narrow(&revisions, selection.nearest)?;
+        }
+        let (mut data, mut revision) =
+            (self.snapshots[&choice.backup.place.folder].clone(), choice.manifest.revision);
+        for (entry, write) in choice.segments.iter().flat_map(|name| &self.segments[&name.key()]) {
+            if (revision + 1..=choice.end.revision).contains(&entry.revision) {
+                assert_eq!(entry.revision, revision + 1, "the log has a hole");
+                data.push(*write);
+                revision += 1;
+            }
+        }
+        assert_eq!(revision, choice.end.revision);
+        Ok((data, Branch { timeline: choice.timeline.id, revision }))
+    }
+
+    fn count(&mut self, outcome: &'static str) {
+        *self.outcomes.entry(outcome).or_default() += 1;
+    }
+
+    /// Checks restores in place, to a random time and a random revision of the cluster's past and to the end.
+    fn check(&mut self, cluster: &Cluster) {
+        let Some(timeline) = cluster.timeline.filter(|_| cluster.rolled_back.is_none()) else { return };
+        let own = Selection { replaces: Some(cluster.id), ..Selection::default() };
+        let began = *cluster.past.keys().next().unwrap();
+        let second =
+            began + i64::try_from(self.below(usize::try_from(self.now + 2 - began).unwrap())).unwrap();
+        // Before its first backup, a copy has only the history of the cluster that it was copied from.
+        let own_from = self
+            .timelines
+            .iter()
+            .filter(|one| one.id.cluster_id == cluster.id)
+            .map(Timeline::started)
+            .min()
+            .unwrap();
+        if cluster.production || time(second) >= own_from {
+            match self.restore(Some(Until::Time(time(second))), &own) {
+                Ok((data, _)) => {
+                    assert_eq!(
+                        &data,
+                        cluster.past.range(..=second).next_back().unwrap().1,
+                        "seed {}, time {second}",
+                        self.seed
+                    );
+                    self.count("time");
+                }
+                Err(_) => self.count("time refused"),
+            }
+        }
+        let position = self.below(cluster.revisions.len());
+        let (revision, (_, expected)) = cluster.revisions.iter().nth(position).unwrap();
+        match self.restore(Some(Until::Revision(*revision)), &own) {
+            Ok((data, _)) => {
+                assert_eq!(&data, expected, "seed {}, revision {revision}", self.seed);
+                self.count("revision");
+            }
+            Err(_) => self.count("revision refused"),
+        }
+        assert!(
+            self.restore(Some(Until::Revision(cluster.current().0 + 1)), &own).is_err(),
+            "beyond the end"
+        );
+        let timeline = self.timeline(timeline).clone();
+        let intact = timeline.backups.iter().all(|backup| backup.manifest.is_ok());
+        match self.restore(None, &own) {
+            Ok((data, Branch { revision, .. })) => {
+                assert_eq!(data, cluster.revisions[&revision].1);
+                let newest = &self.snapshots[&timeline.backups.last().unwrap().place.folder];
+                assert!(
+                    data.len() >= newest.len() && Some(revision) >= cluster.recorded,
+                    "older data than stored"
+                );
+                self.count("latest");
+            }
+            Err(Refusal::Ambiguous(_)) if timeline.highest_revision() <= Some(1) => {
+                self.count("blank refused")
+            }
+            Err(refusal) => assert!(!intact, "seed {}: an intact history was refused: {refusal}", self.seed),
+        }
+    }
+
+    /// Restores production into a new cluster, as after a disaster. A refusal is answered by naming the timeline.
+    fn recreate(&mut self, lost: &Cluster) -> Option<Cluster> {
+        let named = Selection { timeline: lost.timeline, ..Selection::default() };
+        let expected = self.restore(None, &named).ok()?;
+        match self.restore(None, &Selection::default()) {
+            Ok(found) => {
+                assert_eq!(found, expected, "seed {}: another timeline was restored", self.seed);
+                self.count("disaster");
+            }
+            Err(_) => self.count("disaster refused"),
+        }
+        let (data, parent) = expected;
+        Some(self.create(data, self.now * BUMP, Lineage { parent: Some(parent), replaces: None }, true))
+    }
+
+    fn step(&mut self) {
+        if let Some(lost) = self.lost.take() {
+            // The manifest may first be applied without its restore, and the empty cluster be deleted again.
+            if self.below(3) == 0 {
+                let mut empty = self.create(Vec::new(), 1, Lineage::default(), false);
+                self.back_up(&mut empty);
+                self.check(&empty);
+            }
+            let Some(mut cluster) = self.recreate(&lost) else { return };
+            self.back_up(&mut cluster);
+            self.clusters.push(cluster);
+        }
+        if self.clusters.is_empty() {
+            return;
+        }
+        let position = self.below(self.clusters.len());
+        let mut cluster = self.clusters.swap_remove(position);
+        let own = Selection { replaces: Some(cluster.id), ..Selection::default() };
+        let is_stored = cluster.timeline.is_some() && cluster.rolled_back.is_none();
+        match self.below(24) {
+            0..=2 => self.back_up(&mut cluster),
+            // The recorder is down until the changes have been compacted.
+            3 => cluster.recorded = None,
+            4 if is_stored => {
+                let backups = &mut self.timeline(cluster.timeline.unwrap()).backups;
+                backups.last_mut().unwrap().manifest = Err("damaged".into());
+                cluster.recorded = None;
+            }
+            // A drill, which leaves production running.
+            5 if is_stored && cluster.production => {
+                if let Ok((data, parent)) = self.restore(None, &own) {
+                    let mut drill = self.create(
+                        data,
+                        self.now * BUMP,
+                        Lineage { parent: Some(parent), replaces: None },
+                        false,
+                    );
+                    self.back_up(&mut drill);
+                    self.clusters.push(drill);
+                }
+            }
+            6 if is_stored => {
+                let position = self.below(cluster.revisions.len());
+                let at = cluster.revisions.keys().nth(position).copied().map(Until::Revision);
+                if let Ok((data, parent)) = self.restore(at, &own) {
+                    let lineage = Lineage { parent: Some(parent), replaces: cluster.timeline };
+                    let mut restored = self.create(data, self.now * BUMP, lineage, cluster.production);
+                    restored.past.append(&mut cluster.past);
+                    cluster = restored;
+                }
+            }
+            7 if is_stored => {
+                let position = self.below(cluster.revisions.len());
+                let revision = *cluster.revisions.keys().nth(position).unwrap();
+                cluster.revisions.retain(|kept, _| *kept <= revision);
+                let data = cluster.current().1.clone();
+                cluster.past.insert(self.tick(), data);
+                (cluster.rolled_back, cluster.recorded) = (Some(revision), None);
+            }
+            8 if is_stored => {
+                self.lost = cluster.production.then_some(cluster).or(self.lost.take());
+                return;
+            }
+            _ => {
+                let (revision, data) = cluster.current();
+                let data = [data.clone(), vec![self.next()]].concat();
+                let now = self.tick();
+                cluster.past.insert(now, data.clone());
+                cluster.revisions.insert(revision + 1, (now, data));
+            }
+        }
+        self.clusters.push(cluster);
+    }
+
+    /// Lets ten seconds pass, in which each recorder writes once.
+    fn pass_time(&mut self) {
+        for mut cluster in std::mem::take(&mut self.clusters) {
+            if self.continuous {
+                self.record(&mut cluster);
+            }
+            self.check(&cluster);
+            self.clusters.push(cluster);
+        }
+        self.now += 6;
+    }
+}
+
+#[test]
+fn a_restore_returns_what_the_cluster_held_or_refuses() {
+    let mut outcomes = BTreeMap::new();
+    for seed in 0..SEEDS {
+        let mut model = Model { seed, random: seed, continuous: seed % 4 != 0, outcomes, ..Model::default() };
+        let first = model.create(Vec::new(), 1, Lineage::default(), true);
+        model.clusters.push(first);
+        for step in 0..STEPS {
+            model.step();
+            if step % 2 == 1 {
+                model.pass_time();
+            }
+        }
+        outcomes = model.outcomes;
+    }
+    for outcome in ["time", "revision", "disaster"] {
+        let refused = format!("{outcome} refused");
+        assert!(outcomes[outcome] > 100 && outcomes[&*refused] > 100, "the model is one-sided: {outcomes:?}");
+    }
+    assert!(outcomes["latest"] > 100 && outcomes["blank refused"] > 10, "{outcomes:?}");
+}

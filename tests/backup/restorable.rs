@@ -1,0 +1,179 @@
+//! The status shows what can be restored, and a restore never substitutes other data silently.
+
+use std::{fs, time::Duration};
+
+use jiff::Timestamp;
+use quorate::plan::{status::ClusterStatus, version::Minor};
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{
+    ask,
+    continuous::{log, marks, policy, recorded, wait_recorded},
+    manifests, put, restore, restored, serve, succeeds, with,
+};
+use crate::{
+    bad_input::{ends, says, wait_for},
+    common::{
+        HANG_TIMEOUT,
+        etcd::{binary, wait_until},
+        up::Up,
+    },
+    formats::keys,
+};
+
+fn restorable_until(status: &ClusterStatus) -> Option<i64> {
+    Some(status.backup.as_ref()?.restorable.as_ref()?.until_revision)
+}
+
+#[test]
+fn the_change_log_is_flushed_before_the_members_stop() {
+    let store = tempfile::tempdir().unwrap();
+    let up = recorded(Minor::V3_6, store.path());
+    let recorded = || log(store.path()).iter().map(|segment| segment.last).max();
+    let reason =
+        |value| wait_for(&up, "Recording", value, &[]).condition("Recording").unwrap().reason.clone();
+
+    let revision = put(&up, "before the pause");
+    with(&up, &format!("{}, paused: true", policy(store.path())));
+    assert_eq!((&*reason("False"), recorded()), ("SpecPaused", Some(revision)));
+    with(&up, &policy(store.path()));
+    reason("True");
+
+    let revision = put(&up, "before the sleep");
+    with(&up, &format!("{}, asleep: true", policy(store.path())));
+    wait_for(&up, "Recording", "False", &["the cluster is asleep"]);
+    assert_eq!((&*reason("False"), recorded()), ("Asleep", Some(revision)));
+    up.wait("the status has the range", HANG_TIMEOUT, |status| restorable_until(status) == Some(revision));
+    says(&up.succeed(&["status"]), &["RESTORABLE FROM", &format!("1-{revision}")]);
+    with(&up, &policy(store.path()));
+    reason("True");
+
+    let revision = put(&up, "before the shutdown");
+    let (moment, logged) = (Timestamp::now(), up.log().len());
+    up.succeed(&["down"]);
+    assert_eq!(recorded(), Some(revision));
+    assert!(marks(store.path()).iter().any(|mark| mark.revision == revision && mark.time > moment));
+    assert!(!up.log()[logged..].contains("WARN"), "{}", up.log());
+}
+
+#[test]
+fn a_store_that_loses_data_is_noticed() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("store");
+    let (up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
+    wait_recorded(&store, put(&up, "first"));
+
+    // The recorder fills a hole from etcd's history, and replaces a lost base backup.
+    let hole = log(&store).remove(0);
+    wait_recorded(&store, put(&up, "second"));
+    fs::remove_file(format!("/{}", hole.key())).unwrap();
+    wait_until("the hole is filled", || log(&store).iter().any(|segment| segment.first == hole.first));
+    fs::rename(&store, folder.path().join("unmounted")).unwrap();
+    put(&up, "third");
+    wait_until("a new base backup is verified", || {
+        store.exists() && manifests(&store).first().is_some_and(|(_, manifest)| manifest.verified.is_some())
+    });
+    assert_eq!(restored(&up, &url, "latest").0, ask(&up, keys::all));
+
+    // Without a recorder, the status reports the loss until the next backup.
+    with(&up, &policy(&store).replace(", continuous: true", ""));
+    up.wait("the recorder has stopped", HANG_TIMEOUT, |status| status.condition("Recording").is_none());
+    fs::remove_dir_all(&store).unwrap();
+    let status = wait_for(&up, "BackedUp", "False", &["is missing from the backup store"]);
+    assert_eq!(restorable_until(&status), None);
+    up.succeed(&["backup"]);
+    wait_for(&up, "BackedUp", "True", &[]);
+}
+
+#[test]
+fn a_damaged_backup_is_passed_over_only_if_the_log_makes_up_for_it() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
+    put(&up, "first");
+    up.succeed(&["backup"]);
+    put(&up, "second");
+    let before = ask(&up, keys::all);
+    assert_eq!(up.interrupt(), Some(0));
+    let (newest, _) = manifests(store.path()).pop().unwrap();
+    let bytes = fs::read(newest.snapshot()).unwrap();
+
+    fs::write(newest.snapshot(), &bytes[..100]).unwrap();
+    says(&up.succeed(&["backup", "list"]), &["DAMAGED"]);
+    says(&ends(&restore(&up, &url, &[]), 3), &["will be REPLACED", "because it is damaged"]);
+    // This damage shows only once the snapshot has been downloaded.
+    let mut flipped = bytes;
+    flipped[5000] ^= 1;
+    fs::write(newest.snapshot(), flipped).unwrap();
+    let (found, said) = restored(&up, &url, "latest");
+    assert_eq!(found, before);
+    says(&said, &["because it is damaged", "plus the change log"]);
+
+    fs::remove_dir_all(format!("{}/log", newest.life())).unwrap();
+    let new = Up::prepare(&up.binary, 3);
+    says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db is damaged", "--nearest"]);
+    says(&succeeds(&restore(&new, &url, &["--nearest"])), &["nearest earlier point"]);
+}
+
+#[test]
+fn a_point_between_backups_and_a_later_etcd_version_are_refused() {
+    let up = Up::start(&binary(Minor::V3_7), 3);
+    up.wait_ready(3);
+    let store = tempfile::tempdir().unwrap();
+    let url = store.path().to_str().unwrap();
+    let back_up = || up.succeed(&["backup", "--to", url, "--skip-verification"]);
+    let prompt = |flags: &[&str]| ends(&restore(&up, url, flags), 3);
+    put(&up, "first");
+    back_up();
+    let idle = Timestamp::now().to_string();
+    back_up();
+    let (between, busy) = (put(&up, "second").to_string(), Timestamp::now().to_string());
+    put(&up, "third");
+    back_up();
+    says(&prompt(&["--at", &idle]), &["will be REPLACED", "the store has a newer backup, of revision 4"]);
+    for at in [&between, &busy] {
+        says(&prompt(&["--at", at]), &["is in a gap", "to restore revision 2 of", "--nearest"]);
+        says(&prompt(&["--at", at, "--nearest"]), &["will be REPLACED", "nearest earlier point"]);
+    }
+    // A Unix time is no revision, and the present is later than the last backup.
+    for at in ["1798270395", "-1ms"] {
+        says(&prompt(&["--at", at]), &["cannot be reached: nothing was recorded after revision 4"]);
+    }
+    says(&up.succeed(&["backup", "list", "--from", url]), &["restorable", "gap", "no parent"]);
+
+    let older = Up::prepare(&binary(Minor::V3_5), 3);
+    says(&ends(&restore(&older, url, &[]), 3), &[&format!("set spec.version to {}", up.binary.version)]);
+}
+
+#[test]
+fn a_time_at_which_the_recorder_was_suspended_is_refused() {
+    let store = tempfile::tempdir().unwrap();
+    let (up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
+    let signal = |signal| kill_process(Pid::from_raw(up.pid().cast_signed()).unwrap(), signal).unwrap();
+    signal(Signal::STOP);
+    let revisions = [put(&up, "first"), put(&up, "second")];
+    let moment = Timestamp::now().to_string();
+    std::thread::sleep(Duration::from_secs(4));
+    signal(Signal::CONT);
+    wait_recorded(store.path(), revisions[1]);
+    let said = ends(&restore(&up, &url, &["--yes", "--at", &moment]), 3);
+    says(&said, &["was down or delayed", &format!("revisions {} to {}", revisions[0], revisions[1])]);
+}
+
+#[test]
+fn recover_advises_a_restore_when_the_change_log_is_ahead_of_the_survivor() {
+    let store = tempfile::tempdir().unwrap();
+    let mut up = recorded(Minor::V3_6, store.path());
+    let (survivor, names) = (up.status().members.pop().unwrap().name, up.names());
+    assert_eq!(up.interrupt(), Some(0));
+    let (data, old) = (up.member_dir(&survivor).join("data"), store.path().join("old"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &old]).status().unwrap().success());
+    serve(&mut up);
+    wait_for(&up, "Recording", "True", &[]);
+    let last = (0..5).map(|number| put(&up, &format!("key-{number}"))).max().unwrap();
+    assert_eq!(up.interrupt(), Some(0));
+    names.iter().for_each(|name| up.delete_data(name));
+    let _ = fs::remove_dir_all(&data);
+    fs::rename(&old, &data).unwrap();
+    let output = up.command(&["recover", "--yes", "--etcd", up.binary.path.to_str().unwrap()]);
+    says(&ends(&output, 0), &[&format!("up to revision {last}"), "5 revisions AHEAD", "you will LOSE"]);
+}

@@ -1,0 +1,180 @@
+//! Clusters that are copied, rolled back, lost and recreated share one store. A restore returns the cluster's own
+//! data, or refuses.
+
+use std::{fs, path::Path, process::Command};
+
+use jiff::Timestamp;
+use quorate::plan::version::Minor;
+
+use super::{
+    ask,
+    continuous::{policy, recorded, wait_recorded},
+    manifests, put, restore, restored, serve, succeeds, with,
+};
+use crate::{
+    bad_input::{ends, says, wait_for},
+    common::{etcd::binary, up::Up},
+    formats::keys,
+};
+
+/// Writes `count` keys with a prefix, and returns the last revision.
+fn write(up: &Up, prefix: &str, count: usize) -> i64 {
+    (0..count).map(|number| put(up, &format!("{prefix}{number}"))).max().unwrap()
+}
+
+fn id(up: &Up) -> String {
+    up.status().cluster_id.unwrap()
+}
+
+#[test]
+fn a_restore_drill_does_not_take_the_place_of_production() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut production, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
+    let branch = put(&production, "/config");
+    wait_recorded(store.path(), branch);
+
+    let mut drill = Up::prepare(&production.binary, 3);
+    with(&drill, &policy(store.path()));
+    succeeds(&restore(&drill, &url, &[]));
+    serve(&mut drill);
+    wait_for(&drill, "Recording", "True", &[]);
+    put(&drill, "/drill");
+    let (own, copy) = (id(&production), id(&drill));
+    drill.succeed(&["down", "--wipe"]);
+
+    wait_recorded(&store.path().join("_/demo").join(&own), write(&production, "/orders/", 20));
+    let (orders, moment) = (ask(&production, keys::all), Timestamp::now().to_string());
+    std::thread::sleep(std::time::Duration::from_millis(5));
+    put(&production, "/mistake");
+    assert_eq!(production.interrupt(), Some(0));
+    says(
+        &production.succeed(&["backup", "list"]),
+        &[&copy, &format!("copied from {own} at revision {branch}")],
+    );
+
+    // A new cluster has no history of its own to follow.
+    let new = Up::prepare(&production.binary, 3);
+    says(
+        &ends(&restore(&new, &url, &[]), 3),
+        &["several timelines could be meant", "--timeline", &own, &copy],
+    );
+    says(&ends(&restore(&new, &url, &["--timeline", "abc"]), 4), &["timeline abc not found", &own]);
+    says(&succeeds(&restore(&new, &url, &["--timeline", &copy])), &[&format!("/{copy}/")]);
+
+    // The command finds the cluster's port by itself.
+    let etcd = production.binary.path.to_str().unwrap();
+    let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
+    says(&said, &[&format!("replaces  timeline {own}"), &format!(" --port {}", production.port)]);
+    serve(&mut production);
+    assert_eq!(ask(&production, keys::all), orders, "{said}");
+}
+
+#[test]
+fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
+    write(&up, "key-", 50);
+    let (before, lost) = (ask(&up, keys::all), id(&up));
+    up.succeed(&["down", "--wipe"]);
+    up.join();
+
+    serve(&mut up);
+    wait_for(&up, "BackedUp", "True", &["does not descend from", &lost]);
+    let new = Up::prepare(&up.binary, 3);
+    for cluster in [&new, &up] {
+        says(&ends(&restore(cluster, &url, &["--yes"]), 3), &["several timelines", &lost, &id(&up)]);
+    }
+    succeeds(&restore(&up, &url, &["--yes", "--timeline", &lost]));
+    assert_eq!(ask(&up, keys::all), before);
+
+    // The restored cluster succeeds the lost one, and has a backup of its own.
+    let restored = id(&up);
+    wait_for(&up, "BackedUp", "True", &[&restored]);
+    says(&up.succeed(&["backup", "list"]), &[&format!("restored from {lost} at revision 51")]);
+}
+
+#[test]
+fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = folder.path().join("store");
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let from =
+        format!("bootstrap: {{from: {{store: {{url: 'file://{}'}}, optional: true}}}}", store.display());
+    with(&up, &format!("{}, {from}", policy(&store)));
+    up.run();
+    assert_eq!(up.join(), Some(4), "the store may be a volume that is not mounted");
+    says(&up.log(), &["the path does not exist"]);
+
+    // The backups of another cluster in the same store are not this cluster's.
+    let other = store.join("_/other/cdf8/2026-01-01T00-00-00.000Z");
+    fs::create_dir_all(&other).unwrap();
+    fs::write(other.join("manifest.json"), "{}").unwrap();
+    serve(&mut up);
+    says(&up.log(), &["starting empty"]);
+    wait_for(&up, "Recording", "True", &[]);
+    write(&up, "key-", 5);
+    let before = ask(&up, keys::all);
+    up.succeed(&["down", "--wipe"]);
+    up.join();
+    serve(&mut up);
+    assert_eq!(ask(&up, keys::all), before);
+    up.succeed(&["down", "--wipe"]);
+    up.join();
+
+    fs::remove_dir_all(store.join("_/other")).unwrap();
+    for (place, _) in manifests(&store) {
+        fs::write(place.manifest(), "").unwrap();
+    }
+    up.run();
+    assert_ne!(up.join(), Some(0), "damaged backups are no reason to start empty");
+}
+
+fn copy(from: &Path, to: &Path) {
+    let _ = fs::remove_dir_all(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+#[test]
+fn a_cluster_that_is_rolled_back_starts_a_new_timeline() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, saved) = (folder.path().join("store"), folder.path().join("saved"));
+    let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
+    let (shared, first) = (write(&up, "/shared/", 3), id(&up));
+    assert_eq!(up.interrupt(), Some(0));
+    copy(&up.dir(), &saved);
+    serve(&mut up);
+    wait_for(&up, "Recording", "True", &[]);
+    let undone = write(&up, "/undone/", 20);
+    // The last revision is the same in both histories, as a heartbeat would be.
+    put(&up, "/heartbeat");
+    assert_eq!(up.interrupt(), Some(0));
+
+    // By the time that the recorder starts, the cluster has passed the end of the log.
+    copy(&saved, &up.dir());
+    with(&up, "paused: false");
+    serve(&mut up);
+    write(&up, "/kept/", 20);
+    put(&up, "/heartbeat");
+    with(&up, &policy(&store));
+    wait_for(&up, "Recording", "True", &[]);
+    says(&up.log(), &["starting a new timeline"]);
+    write(&up, "/later/", 10);
+    let kept = ask(&up, keys::all);
+    assert_eq!(up.interrupt(), Some(0));
+    says(
+        &up.succeed(&["backup", "list"]),
+        &[&format!("{first}-2"), &format!("rolled back to {first} at revision {shared}")],
+    );
+    assert_eq!(restored(&up, &url, "latest").0, kept);
+    says(
+        &ends(&restore(&up, &url, &["--at", &undone.to_string()]), 3),
+        &["--nearest", &format!("revision {shared} of")],
+    );
+    let abandoned = restore(&up, &url, &["--at", &undone.to_string(), "--timeline", &first]);
+    says(&ends(&abandoned, 3), &["will be REPLACED", &format!("up to revision {undone}")]);
+
+    // This time, the cluster is behind the end of the log.
+    copy(&saved, &up.dir());
+    serve(&mut up);
+    wait_for(&up, "BackedUp", "True", &[&format!("/{first}-3/")]);
+}
