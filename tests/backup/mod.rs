@@ -1,16 +1,21 @@
 //! Backup and restore in local mode, with real etcd and real backup stores.
 
+mod bucket;
 mod continuous;
 mod crashes;
 mod held_up;
+mod history;
 mod member;
 mod recover;
 mod restorable;
+mod replay;
 mod restore;
 mod retention;
 mod schedule;
+mod store_settings;
 mod stores;
 mod timelines;
+mod strict_stores;
 mod verification;
 
 use std::{fs, path::Path};

@@ -35,6 +35,7 @@ pub mod schedule;
 pub mod store;
 mod supervise;
 mod take;
+pub mod target;
 pub mod timeline;
 mod timeline_id;
 mod verify;
