@@ -7,12 +7,14 @@ mod held_up;
 mod history;
 mod member;
 mod recover;
+mod restorable;
 mod replay;
 mod restore;
 mod retention;
 mod schedule;
 mod store_settings;
 mod stores;
+mod timelines;
 mod strict_stores;
 mod verification;
 
@@ -55,6 +57,12 @@ fn put(up: &Up, key: &str) -> i64 {
 /// Writes the manifest of a three-member cluster with these additional spec fields.
 fn with(up: &Up, fields: &str) {
     up.write_manifest(&format!("{{size: 3, version: {}, {fields}}}", up.binary.version));
+}
+
+/// Starts `up` and waits until all members are ready.
+fn serve(up: &mut Up) {
+    up.run();
+    up.wait_ready(3);
 }
 
 /// Restores a new cluster to the point in time `at`. Returns its keys and the output of `quorate restore`.

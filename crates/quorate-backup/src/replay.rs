@@ -19,8 +19,7 @@ use quorate_util::files::{self, FileError};
 use self::leases::Leases;
 use super::{
     Alone, OnProgress, Programs, ToolError,
-    layout::Until,
-    log::{Segment, SegmentName},
+    log::{Digests, Segment, SegmentName},
     restore::{
         DATABASE,
         database::{self, SUSPENDED_TTL},
@@ -74,37 +73,23 @@ pub struct Replayed {
     pub revision: i64,
     /// The time at which that revision was recorded, or `None` if it came from the backup.
     pub time: Option<Timestamp>,
-    /// The time at which the next revision was recorded, if it was read late and may therefore have been
-    /// committed before the target time.
-    pub unsure: Option<Timestamp>,
 }
 
 impl fmt::Display for Replayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "up to revision {}", self.revision)?;
-        if let Some(time) = self.time {
-            write!(f, ", recorded at {time}")?;
-        }
-        if let Some(unsure) = self.unsure {
-            write!(
-                f,
-                ". The next revision may also predate the target: the recorder was down or delayed, and read \
-                 it only at {unsure}. To include it, restore with --at {}",
-                self.revision + 1
-            )?;
-        }
-        Ok(())
+        self.time.map_or(Ok(()), |time| write!(f, ", recorded at {time}"))
     }
 }
 
-/// Applies the change log up to `until` to the snapshot in `file`, and replaces that file. Creates the
-/// directory `work`, and deletes it on success.
+/// Applies the change log up to the revision `until` to the snapshot in `file`, and replaces that file. `known`
+/// holds the digests of the snapshot's last revisions. Creates the directory `work`, and deletes it on success.
 ///
 /// # Errors
 /// Returns an error if the change log cannot be read, or etcd does not reproduce the recorded revisions.
 pub async fn replay(
-    (store, segments): (&Store, &[SegmentName]),
-    until: Option<Until>,
+    (store, segments, mut known): (&Store, &[SegmentName], Digests),
+    until: i64,
     programs: &Programs,
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
@@ -114,20 +99,17 @@ pub async fn replay(
     let mut leases = Leases::new(leases, keys);
     let (mut alone, mut budget) = begin_round(programs, file, work).await?;
     let begin = alone.report().await?.revision;
-    let mut reached = Replayed { revision: begin, time: None, unsure: None };
-    let last = segments.last().map_or(begin, |last| last.last);
-    let total = u64::try_from(last - begin).unwrap_or_default();
+    let mut reached = Replayed { revision: begin, time: None };
+    let total = u64::try_from(until - begin).unwrap_or_default();
     for name in segments {
         if budget == 0 {
             end_round(alone, reached.revision, file, work).await?;
             (alone, budget) = begin_round(programs, file, work).await?;
         }
-        let segment = store.segment(name).await?;
+        let segment = store.next_segment(name, &mut known).await?;
         on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
         budget = budget.saturating_sub(size(&segment));
-        if !replay_segment(alone.client(), segment, until, &mut leases, &mut reached).await? {
-            break;
-        }
+        replay_segment(alone.client(), segment, until, &mut leases, &mut reached).await?;
     }
     end_round(alone, reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
@@ -169,21 +151,17 @@ fn size(segment: &Segment) -> u64 {
     segment.revisions.iter().flat_map(|revision| &revision.changes).map(size).sum::<usize>() as u64
 }
 
-/// Replays one segment. Returns `false` once a revision is past the recovery target.
+/// Replays the revisions of one segment, up to the revision `until`.
 async fn replay_segment(
     etcd: &MemberClient,
     segment: Segment,
-    until: Option<Until>,
+    until: i64,
     leases: &mut Leases,
     reached: &mut Replayed,
-) -> Result<bool, ReplayError> {
+) -> Result<(), ReplayError> {
     let time = |milliseconds| Timestamp::from_millisecond(milliseconds).unwrap_or_default();
     let mut revisions = segment.revisions;
-    revisions.retain(|recorded| recorded.revision > reached.revision);
-    let past = revisions.iter().position(|recorded| {
-        until.is_some_and(|until| until.is_before(recorded.revision, time(recorded.time)))
-    });
-    let next = past.and_then(|past| revisions.drain(past..).next());
+    revisions.retain(|recorded| (reached.revision + 1..=until).contains(&recorded.revision));
     let calls = leases.advance(&mut revisions, &segment.leases);
     for_each_lease(calls.grant, |id| etcd.ensure_lease(id, SUSPENDED_TTL)).await?;
     for recorded in revisions {
@@ -191,12 +169,9 @@ async fn replay_segment(
         if revision != recorded.revision {
             return Err(ReplayError::Shifted(recorded.revision, revision));
         }
-        *reached = Replayed { revision, time: Some(time(recorded.time)), unsure: None };
+        *reached = Replayed { revision, time: Some(time(recorded.time)) };
     }
-    for_each_lease(calls.revoke, |id| etcd.forget_lease(id)).await?;
-    let unsure = next.as_ref().filter(|next| next.late && matches!(until, Some(Until::Time(_))));
-    reached.unsure = unsure.map(|next| time(next.time));
-    Ok(next.is_none())
+    Ok(for_each_lease(calls.revoke, |id| etcd.forget_lease(id)).await?)
 }
 
 async fn for_each_lease<F>(ids: Vec<i64>, call: impl Fn(i64) -> F) -> Result<(), Failure>
