@@ -55,15 +55,15 @@ spec:
                   rule: size(self) > 0
               keep:
                 description: >-
-                  Retention period for the other backups of this cluster, in hours or days, such
-                  as 36h or 14d. Older backups are deleted after this backup is verified. If unset,
-                  no backups are deleted.
+                  Retention period for the other backups of this cluster, in hours, days or
+                  weeks, such as 36h, 14d or 2w. Older backups are deleted after this backup is
+                  verified. If unset, no backups are deleted.
                 maxLength: 16
                 nullable: true
                 type: string
                 x-kubernetes-validations:
-                - message: use a number of hours or days, such as 36h or 14d
-                  rule: self.matches('^[1-9][0-9]{0,4}[hd]$')
+                - message: use a number of hours, days or weeks, such as 36h, 14d or 2w
+                  rule: self.matches('^[1-9][0-9]{0,4}[hdw]$')
               podTemplate:
                 description: >-
                   Customizes the backup Pod. The metadata and spec are applied to the generated
@@ -135,13 +135,13 @@ spec:
                     - message: a name must be 1 to 253 characters
                       rule: size(self) > 0
                   url:
-                    description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY selects a local directory. Exactly one of url and claimName must be set."
+                    description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
                     maxLength: 1024
                     nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: "not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY"
-                      rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
+                      rule: self.matches('^((?i:s3|gs|az)://[^/ ]+(/[^ ]*)?$|((?i:file)://)?/[^/])')
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of url (an object store) and claimName (a PVC)
@@ -154,6 +154,8 @@ spec:
             - message: cluster and store cannot be changed; create another EtcdBackup
               rule: self.cluster == oldSelf.cluster && self.store == oldSelf.store
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the backup.
             nullable: true
             properties:
@@ -196,6 +198,11 @@ spec:
                   - type
                   type: object
                 type: array
+              observedGeneration:
+                description: Generation of the resource that this status describes.
+                format: int64
+                nullable: true
+                type: integer
               place:
                 description: Location of the backup in the store.
                 nullable: true

@@ -112,6 +112,8 @@ spec:
             - message: cluster and clusterNamespace cannot be changed; create a new EtcdUser
               rule: "self.cluster == oldSelf.cluster && (has(self.clusterNamespace) ? self.clusterNamespace : '') == (has(oldSelf.clusterNamespace) ? oldSelf.clusterNamespace : '')"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the user.
             nullable: true
             properties:
@@ -155,6 +157,11 @@ spec:
                   thirds of its lifetime.
                 nullable: true
                 type: string
+              observedGeneration:
+                description: Generation of the resource that this status describes.
+                format: int64
+                nullable: true
+                type: integer
             type: object
         required:
         - spec

@@ -57,15 +57,15 @@ spec:
                   rule: size(self) > 0
               keep:
                 description: >-
-                  Retention period for the other backups of this cluster, in hours or days, such
-                  as 36h or 14d. Older backups are deleted after this backup is verified. If unset,
-                  no backups are deleted.
+                  Retention period for the other backups of this cluster, in hours, days or
+                  weeks, such as 36h, 14d or 2w. Older backups are deleted after this backup is
+                  verified. If unset, no backups are deleted.
                 maxLength: 16
                 nullable: true
                 type: string
                 x-kubernetes-validations:
-                - message: use a number of hours or days, such as 36h or 14d
-                  rule: self.matches('^[1-9][0-9]{0,4}[hd]$')
+                - message: use a number of hours, days or weeks, such as 36h, 14d or 2w
+                  rule: self.matches('^[1-9][0-9]{0,4}[hdw]$')
               podTemplate:
                 description: >-
                   Customizes the backup Pod. The metadata and spec are applied to the generated
@@ -137,13 +137,13 @@ spec:
                     - message: a name must be 1 to 253 characters
                       rule: size(self) > 0
                   url:
-                    description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY selects a local directory. Exactly one of url and claimName must be set."
+                    description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
                     maxLength: 1024
                     nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: "not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY"
-                      rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
+                      rule: self.matches('^((?i:s3|gs|az)://[^/ ]+(/[^ ]*)?$|((?i:file)://)?/[^/])')
                 type: object
                 x-kubernetes-validations:
                 - message: set exactly one of url (an object store) and claimName (a PVC)
@@ -156,6 +156,8 @@ spec:
             - message: cluster and store cannot be changed; create another EtcdBackup
               rule: self.cluster == oldSelf.cluster && self.store == oldSelf.store
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the backup.
             nullable: true
             properties:
@@ -198,6 +200,11 @@ spec:
                   - type
                   type: object
                 type: array
+              observedGeneration:
+                description: Generation of the resource that this status describes.
+                format: int64
+                nullable: true
+                type: integer
               place:
                 description: Location of the backup in the store.
                 nullable: true
@@ -271,6 +278,15 @@ spec:
       jsonPath: .status.db
       name: DB
       type: string
+    - description: The reason of the BackedUp condition.
+      jsonPath: .status.conditions[?(@.type=="BackedUp")].reason
+      name: Backup
+      type: string
+    - description: The age of the newest verified backup.
+      jsonPath: .status.backup.time
+      name: Last Backup
+      priority: 1
+      type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -324,14 +340,14 @@ spec:
                     type: boolean
                   keep:
                     description: >-
-                      Retention period in hours or days, such as 36h or 14d. The newest verified
-                      backup is always kept. If unset, backups are kept indefinitely.
+                      Retention period in hours, days or weeks, such as 36h, 14d or 2w. The newest
+                      verified backup is always kept. If unset, backups are kept indefinitely.
                     maxLength: 16
                     nullable: true
                     type: string
                     x-kubernetes-validations:
-                    - message: use a number of hours or days, such as 36h or 14d
-                      rule: self.matches('^[1-9][0-9]{0,4}[hd]$')
+                    - message: use a number of hours, days or weeks, such as 36h, 14d or 2w
+                      rule: self.matches('^[1-9][0-9]{0,4}[hdw]$')
                   podTemplate:
                     description: >-
                       Customizes the Pods of the backups and of the change log recorder. The metadata
@@ -365,14 +381,21 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     type: object
                   schedule:
-                    description: "Schedule in cron format, in UTC: minute, hour, day of month, month and day of week. For example, \"0 3 * * *\" runs daily at 03:00. A run is skipped if the previous backup has not finished."
+                    description: >-
+                      Schedule in cron format (minute, hour, day of month, month and day of week), or
+                      one of @hourly, @daily, @weekly, @monthly and @yearly. For example, "0 3 * * *"
+                      runs daily at 03:00 UTC, and "CRON_TZ=Europe/Berlin 0 3 * * *" at 03:00 in that
+                      time zone. A run is skipped if the previous backup has not finished.
                     maxLength: 100
                     type: string
                     x-kubernetes-validations:
                     - message: >-
                         use five fields (minute, hour, day of month, month and day of week), such as 0
-                        3 * * *
-                      rule: self.matches('^[0-9A-Za-z*,/?#-]+( +[0-9A-Za-z*,/?#-]+){4}$')
+                        3 * * *, or a macro such as @daily; a time zone goes first, as in
+                        CRON_TZ=Europe/Berlin 0 3 * * *
+                      rule: >-
+                        self.matches('^((CRON_)?TZ=[0-9A-Za-z_/+-]+
+                        +)?(@yearly|@annually|@monthly|@weekly|@daily|@midnight|@hourly|[0-9A-Za-z*,/?#-]+( +[0-9A-Za-z*,/?#-]+){4})$')
                   store:
                     description: Backup store to write the backups to.
                     properties:
@@ -406,13 +429,13 @@ spec:
                         - message: a name must be 1 to 253 characters
                           rule: size(self) > 0
                       url:
-                        description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY selects a local directory. Exactly one of url and claimName must be set."
+                        description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
                         maxLength: 1024
                         nullable: true
                         type: string
                         x-kubernetes-validations:
                         - message: "not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY"
-                          rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
+                          rule: self.matches('^((?i:s3|gs|az)://[^/ ]+(/[^ ]*)?$|((?i:file)://)?/[^/])')
                     type: object
                     x-kubernetes-validations:
                     - message: set exactly one of url (an object store) and claimName (a PVC)
@@ -441,14 +464,19 @@ spec:
                     nullable: true
                     properties:
                       at:
-                        description: "Point in time to restore: an RFC 3339 time such as 2026-12-19T10:04:59Z, or a revision as a quoted string. Without a change log, the newest backup at or before that point is restored. Defaults to the latest available data."
-                        maxLength: 40
+                        description: "Point in time to restore: a time with a time zone, such as 2026-12-19T10:04:59Z, \"2026-12-19 10:04 UTC\" or \"2026-12-19 11:04 Europe/Berlin\", a Unix time such as \"@1798270395\", or a revision as a quoted string. Relative times are not allowed. Defaults to latest, the latest available data."
+                        maxLength: 80
                         nullable: true
                         type: string
                         x-kubernetes-validations:
-                        - message: use a revision, or a time with a time zone such as 2026-12-19T10:04:59Z
+                        - message: >-
+                            use a revision, or a date and a time with a time zone such as
+                            2026-12-19T10:04:59Z or 2026-12-19 11:04 Europe/Berlin; relative times and zone abbreviations
+                            other than UTC are ambiguous
                           rule: >-
-                            self.matches('^([0-9]+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2}))$')
+                            self.matches('^(latest|[0-9]+|@[0-9]{1,11}|[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt
+                            ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?( ?([Zz]|[+-][0-9]{2}(:?[0-9]{2})?)|
+                            (?i:UTC|GMT)| [A-Za-z]+/[0-9A-Za-z_/+-]+))$')
                       cluster:
                         description: >-
                           Cluster that the backup was taken from, as NAMESPACE/NAME. The namespace is _
@@ -460,6 +488,20 @@ spec:
                         x-kubernetes-validations:
                         - message: use NAMESPACE/NAME, with _ as the namespace in local mode
                           rule: self.matches('^[^/ ]+/[^/ ]+$')
+                      nearest:
+                        description: >-
+                          Restores the nearest earlier point if the store cannot reach the requested one.
+                          Defaults to false, which refuses such a restore.
+                        nullable: true
+                        type: boolean
+                      optional:
+                        description: >-
+                          Starts the cluster empty if the store has no backup of it, so that one manifest
+                          is right both on the first day and after a disaster. The cluster never starts
+                          empty because the store is unreachable or its backups are unusable. Defaults to
+                          false.
+                        nullable: true
+                        type: boolean
                       store:
                         description: Backup store that holds the backup.
                         properties:
@@ -493,17 +535,30 @@ spec:
                             - message: a name must be 1 to 253 characters
                               rule: size(self) > 0
                           url:
-                            description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY selects a local directory. Exactly one of url and claimName must be set."
+                            description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
                             maxLength: 1024
                             nullable: true
                             type: string
                             x-kubernetes-validations:
                             - message: "not a backup store URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY"
-                              rule: self.matches('^(s3://|gs://|az://|file:///)[^/ ]+(/[^ ]*)?$')
+                              rule: self.matches('^((?i:s3|gs|az)://[^/ ]+(/[^ ]*)?$|((?i:file)://)?/[^/])')
                         type: object
                         x-kubernetes-validations:
                         - message: set exactly one of url (an object store) and claimName (a PVC)
                           rule: has(self.url) != has(self.claimName)
+                      timeline:
+                        description: >-
+                          Timeline to restore, as `quorate backup list` shows it, in quotes. Required
+                          only if the store has several timelines of the cluster and none of them succeeds all
+                          the others.
+                        maxLength: 80
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            use a timeline as `quorate backup list` shows it, such as cdf818194e3a8c32 or
+                            cdf818194e3a8c32-2
+                          rule: self.matches('^(0|[1-9a-f][0-9a-f]{0,15})(-([2-9]|[1-9][0-9]{1,8}))?$')
                     required:
                     - store
                     type: object
@@ -1324,6 +1379,8 @@ spec:
                 update, then set the new mode
               rule: "(has(oldSelf.tls) && has(oldSelf.tls.client) && has(oldSelf.tls.client.mode) ? oldSelf.tls.client.mode : 'Managed') == (has(self.tls) && has(self.tls.client) && has(self.tls.client.mode) ? self.tls.client.mode : 'Managed') || (has(oldSelf.tls) && has(oldSelf.tls.client) && has(oldSelf.tls.client.mode) ? oldSelf.tls.client.mode : 'Managed') == 'Disabled' || (has(self.tls) && has(self.tls.client) && has(self.tls.client.mode) ? self.tls.client.mode : 'Managed') == 'Disabled'"
           status:
+            default:
+              observedGeneration: -1
             description: The status of an EtcdCluster.
             nullable: true
             properties:
@@ -1340,6 +1397,44 @@ spec:
                     default: ""
                     description: The location of the backup in the backup store.
                     type: string
+                  restorable:
+                    description: What the backup store could restore when it was last checked.
+                    nullable: true
+                    properties:
+                      checked:
+                        default: ""
+                        description: When the backup store was checked.
+                        type: string
+                      from:
+                        default: ""
+                        description: The first point in time of the range.
+                        type: string
+                      fromRevision:
+                        default: 0
+                        description: The first revision of the range.
+                        format: int64
+                        type: integer
+                      otherTimelines:
+                        description: >-
+                          Timelines of the same cluster name that this cluster does not descend from,
+                          such as those of a lost cluster or of a restore drill. At most ten are listed.
+                        items:
+                          type: string
+                        type: array
+                      timeline:
+                        default: ""
+                        description: The timeline that the cluster is on.
+                        type: string
+                      until:
+                        default: ""
+                        description: The last point in time of the range.
+                        type: string
+                      untilRevision:
+                        default: 0
+                        description: The last revision of the range.
+                        format: int64
+                        type: integer
+                    type: object
                   revision:
                     default: 0
                     description: The etcd revision of the backup.
@@ -1627,7 +1722,9 @@ spec:
                 type: object
               ready:
                 default: ""
-                description: The number of ready members and the number of desired members, such as `3/3`.
+                description: >-
+                  The number of ready members and the number of desired members, such as `3/3`.
+                  It is `?/3` while the cluster cannot be observed.
                 type: string
               readyMembers:
                 default: 0
@@ -1680,7 +1777,7 @@ spec:
           rule: self.metadata.name == oldSelf.metadata.name
         - fieldPath: .spec.storage.volumeClaimTemplate.spec.resources.requests.storage
           message: a volume cannot shrink; keep the previous size or use a larger one
-          rule: "!(has(self.spec.storage) && has(self.spec.storage.volumeClaimTemplate) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.volumeClaimTemplate)) || !isQuantity(string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)) || !isQuantity(string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)) || quantity(string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)).compareTo(quantity(string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage))) >= 0 || (has(self.status) && self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))"
+          rule: "!(has(self.spec.storage) && has(self.spec.storage.volumeClaimTemplate) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.volumeClaimTemplate)) || !isQuantity(string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)) || !isQuantity(string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)) || quantity(string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)).compareTo(quantity(string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage))) >= 0 || (has(self.status) && has(self.status.conditions) && self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))"
     served: true
     storage: true
     subresources:
@@ -1958,6 +2055,8 @@ spec:
             - message: cluster and clusterNamespace cannot be changed; create a new EtcdUser
               rule: "self.cluster == oldSelf.cluster && (has(self.clusterNamespace) ? self.clusterNamespace : '') == (has(oldSelf.clusterNamespace) ? oldSelf.clusterNamespace : '')"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the user.
             nullable: true
             properties:
@@ -2001,6 +2100,11 @@ spec:
                   thirds of its lifetime.
                 nullable: true
                 type: string
+              observedGeneration:
+                description: Generation of the resource that this status describes.
+                format: int64
+                nullable: true
+                type: integer
             type: object
         required:
         - spec

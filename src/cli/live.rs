@@ -41,7 +41,7 @@ impl LiveView {
     pub(super) fn show(&mut self, status: &ClusterStatus) {
         self.head.set_message(format!(
             "ready {}/{}  version {}  {}",
-            status.ready_members,
+            super::status::ready_members(status),
             status.size,
             status.version.as_deref().unwrap_or("-"),
             status.get(ConditionType::Ready).map_or("-", |member| member.reason.as_str())

@@ -137,13 +137,18 @@ fn etcdctl_list<'a>(status: &'a ClusterStatus, members: &[&'a MemberStatus]) -> 
     }
 }
 
+/// Returns the number of ready members, or `?` if the cluster could not be observed.
+pub(super) fn ready_members(status: &ClusterStatus) -> String {
+    if status.ready.starts_with('?') { "?".to_owned() } else { status.ready_members.to_string() }
+}
+
 fn status_table(status: &ClusterStatus, wide: bool) -> String {
     let dash = || "-".to_owned();
     let mut text = format!(
         "cluster {}  version {}  ready {}/{}  leader {}  term {}\n\n",
         status.cluster_id.as_deref().unwrap_or("(forming)"),
         status.version.as_deref().unwrap_or("-"),
-        status.ready_members,
+        ready_members(status),
         status.size,
         status.leader.as_deref().unwrap_or("-"),
         status.term.map_or_else(dash, |term| term.to_string()),

@@ -123,6 +123,7 @@ fn hide_local_flags(command: clap::Command) -> clap::Command {
 
 /// Decides whether the command acts on Kubernetes, and rejects arguments that contradict that.
 fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(), &'static str> {
+    let has_file = matches!(command, Command::Restore(args) if args.file.is_some());
     let (target, named) = match command {
         Command::Status { which, all_namespaces, .. } => {
             which.target.on_kubernetes = *all_namespaces;
@@ -165,6 +166,9 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
     // QUORATE_DIR may be set for other commands in the same shell, so only an explicit --dir is a conflict.
     let folder = innermost.value_source("dir") == Some(ValueSource::CommandLine);
     match target.on_kubernetes {
+        true if has_file => {
+            Err("-f cannot be used on Kubernetes: set spec.bootstrap.from in the manifest, and apply it")
+        }
         true if folder => Err(
             "--dir cannot be used for a cluster on Kubernetes: remove either --dir or the Kubernetes options",
         ),
@@ -234,6 +238,7 @@ mod tests {
             ("quorate scale demo 5", "add -n NAMESPACE"),
             ("quorate status --dir x -n a", "--dir cannot be used for a cluster on Kubernetes"),
             ("kubectl-quorate status --dir x", "--dir cannot be used for a cluster on Kubernetes"),
+            ("quorate restore -n a -f x", "-f cannot be used on Kubernetes"),
             ("quorate status -A -n a", "cannot be used with"),
             ("quorate scale three", "invalid value 'three'"),
             ("quorate scale demo -n prod five", "invalid value 'five'"),

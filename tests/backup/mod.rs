@@ -7,15 +7,15 @@ mod held_up;
 mod history;
 mod member;
 mod recover;
-mod restorable;
 mod replay;
+mod restorable;
 mod restore;
 mod retention;
 mod schedule;
 mod store_settings;
 mod stores;
-mod timelines;
 mod strict_stores;
+mod timelines;
 mod verification;
 
 use std::{fs, path::Path};

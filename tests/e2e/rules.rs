@@ -182,7 +182,11 @@ fn kubectl_shows_the_status_columns_and_explains_the_fields() {
     for name in ["etcd", "etcdclusters"] {
         let table = namespace.must(&["get", name], "");
         let rows: Vec<Vec<_>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert_eq!(rows[0], ["NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "AGE"], "{table}");
+        assert_eq!(
+            rows[0],
+            ["NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "BACKUP", "AGE"],
+            "{table}"
+        );
         assert_eq!(rows[1][..6], ["demo", "2/3", "3.6.16", "demo-x4k2p", "MemberDown", "20Ki"], "{table}");
     }
     let wide = namespace.must(&["get", "etcd", "--output=wide"], "");

@@ -62,8 +62,8 @@ use super::{
     printcolumn(
         name = "Status",
         type_ = "string",
-        json_path = ".status.conditions[0].reason",
-        description = "The reason of the Ready condition, or Asleep."
+        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#,
+        description = "The reason of the Ready condition."
     ),
     printcolumn(
         name = "DB",

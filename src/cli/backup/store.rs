@@ -50,7 +50,7 @@ impl StoreArgs {
 }
 
 /// Returns whether two stores are in the same bucket or on the same PVC, so that the same credentials apply.
-pub(super) fn same_place(one: &BackupStore, other: &BackupStore) -> bool {
+fn same_place(one: &BackupStore, other: &BackupStore) -> bool {
     let bucket =
         |store: &BackupStore| store.url.as_ref().map(|url| url.split('/').take(3).collect::<String>());
     (bucket(one), &one.claim_name) == (bucket(other), &other.claim_name)

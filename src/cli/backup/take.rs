@@ -7,7 +7,7 @@ use quorate_hosts::hosts::{access::ClusterAccess, backups::back_up};
 use super::{
     list::ListArgs,
     pod::{CheckArgs, MemberArgs, PodArgs},
-    store::{StoreArgs, same_place},
+    store::StoreArgs,
 };
 use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
@@ -54,17 +54,14 @@ impl BackupArgs {
 
     /// Returns the spec of the requested backup.
     ///
-    /// A backup to the bucket or volume of `spec.backup` inherits that policy's Pod template, and with it the identity
-    /// that has access to the store.
+    /// The backup inherits the Pod template of `spec.backup`, with its identity and its resource limits.
     pub fn spec(
         &self,
         cluster: String,
         policy: Option<&BackupPolicy>,
     ) -> Result<EtcdBackupSpec, CommandError> {
         let store = self.store.store(self.url.as_deref(), policy)?;
-        let pod_template = policy
-            .filter(|policy| same_place(&policy.store, &store))
-            .and_then(|policy| policy.pod_template.clone());
+        let pod_template = policy.and_then(|policy| policy.pod_template.clone());
         Ok(EtcdBackupSpec {
             cluster,
             store,

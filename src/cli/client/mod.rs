@@ -93,10 +93,8 @@ impl Request {
         let Poll { status, current, pending } = poll;
         let mut members = status.members.iter();
         let shown = match self {
-            Self::Scale(size) => status.size == spec_size(*size) && status.holds(ConditionType::Ready),
-            Self::Replace(name) => {
-                members.all(|member| member.name != name.0) && status.holds(ConditionType::Ready)
-            }
+            Self::Scale(size) => status.size == spec_size(*size) && status.members_are_ready(),
+            Self::Replace(name) => members.all(|member| member.name != name.0) && status.members_are_ready(),
             // A restart must also complete in a cluster that is not ready for another reason.
             Self::Restart(_) => {
                 members.all(|member| member.ready || receipt.members.iter().all(|name| name.0 != member.name))

@@ -24,7 +24,6 @@ use super::{
 use crate::{
     api::manifest::hosts::HostSpec,
     hosts::{Wish, admin::Admin},
-    plan::status::ConditionType,
     telemetry::logs::LogFormat,
 };
 
@@ -180,6 +179,5 @@ async fn remove_host(
         .member_on(host)
         .map(|member| format!("; member {} will be replaced on a spare host", member.name));
     exit::print(&format!("host {name} will be removed{}\n", member.unwrap_or_default()))?;
-    until(admin, wait, |register, status| register.host(name).is_err() && status.holds(ConditionType::Ready))
-        .await
+    until(admin, wait, |register, status| register.host(name).is_err() && status.members_are_ready()).await
 }

@@ -101,7 +101,7 @@ impl KubernetesRestorer {
             )));
         }
         let status = now.status.clone().unwrap_or_default();
-        let settled = status.holds(ConditionType::Ready) || status.holds(ConditionType::Asleep);
+        let settled = status.members_are_ready() || status.holds(ConditionType::Asleep);
         let Some(id) =
             status.cluster_id.as_ref().filter(|_| settled && status.cluster_id != self.status.cluster_id)
         else {
@@ -115,7 +115,7 @@ impl KubernetesRestorer {
                 &format!("source    {} {claim}\n", if of_member { "the volume of member" } else { "PVC" });
         }
         text.extend(status.get(ConditionType::Restored).map(|restored| labeled_lines(&restored.message)));
-        let state = if status.holds(ConditionType::Ready) { "ready" } else { "asleep" };
+        let state = if status.members_are_ready() { "ready" } else { "asleep" };
         text += &format!("cluster   {name} is {state} with the restored data and the new cluster ID {id}\n");
         if !self.in_empty_dirs() {
             text += &format!(

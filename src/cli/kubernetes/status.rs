@@ -35,7 +35,8 @@ pub(in crate::cli) async fn status_of_all(target: &Target, output: Output) -> Re
 /// Returns the cluster's status, and warns on standard error if it does not reflect the latest spec.
 pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
-    let status = cluster.status.as_ref().ok_or_else(|| {
+    // The CRD gives a new cluster a status with the generation -1.
+    let status = cluster.status.as_ref().filter(|status| status.observed_generation != Some(-1)).ok_or_else(|| {
         CommandError::failed(format!(
             "EtcdCluster {name} in namespace {namespace} has no status yet; check that the operator is running with \
              `kubectl -n quorate-system get pods`"
@@ -67,7 +68,7 @@ fn list(all: &[Cluster]) -> Vec<Value> {
 
 /// Formats clusters with the columns of `kubectl get etcd -A`.
 fn lines(all: &[Cluster], wide: bool, now: Timestamp) -> String {
-    let mut header = vec!["NAMESPACE", "NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "AGE"];
+    let mut header = vec!["NAMESPACE", "NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "BACKUP", "AGE"];
     if wide {
         header.insert(3, "SIZE");
     }
@@ -87,6 +88,7 @@ fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
         text(status.and_then(|status| status.leader.as_deref())),
         text(status.and_then(|status| status.get(ConditionType::Ready)).map(|ready| ready.reason.as_str())),
         text(status.map(|status| status.db.as_str())),
+        text(status.and_then(|status| status.get(ConditionType::BackedUp)).map(|one| one.reason.as_str())),
         created.map_or_else(|| "-".to_owned(), |created| age(now.as_second() - created.as_second())),
     ];
     if wide {
@@ -131,9 +133,9 @@ mod tests {
         let now: Timestamp = "2026-11-22T18:30:00Z".parse().unwrap();
         assert_eq!(
             lines(&all, false, now),
-            "NAMESPACE  NAME   READY  VERSION  LEADER      STATUS   DB    AGE\n\
-             a          demo   2/3    3.6.16   demo-x4k2p  Recover  20Ki  3h\n\
-             b          young  -      -        -           -        -     3h\n"
+            "NAMESPACE  NAME   READY  VERSION  LEADER      STATUS   DB    BACKUP  AGE\n\
+             a          demo   2/3    3.6.16   demo-x4k2p  Recover  20Ki  -       3h\n\
+             b          young  -      -        -           -        -     -       3h\n"
         );
         let wide = lines(&all, true, now);
         assert!(wide.starts_with("NAMESPACE  NAME   READY  SIZE  VERSION"), "{wide}");

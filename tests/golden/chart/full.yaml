@@ -124,7 +124,7 @@ rules:
   verbs: [patch]
 - apiGroups: [quorate.dev]
   resources: [etcdbackups]
-  verbs: [list, watch, create, delete]
+  verbs: [list, watch, create, patch, delete]
 - apiGroups: [quorate.dev]
   resources: [etcdbackups/status]
   verbs: [patch]

@@ -117,7 +117,10 @@ pub async fn run(context: Context) -> Result<(), RunError> {
         Box::pin(user::run::run(Arc::clone(&shared), Arc::clone(&queue), client.clone(), events.clone())),
     );
     let backups = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
-    spawn("backups", Box::pin(backup::run::run(backups, client, context.namespaces)));
+    spawn(
+        "backups",
+        Box::pin(backup::run::run_with_events(backups, Some(events.clone()), client, context.namespaces)),
+    );
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };
     spawn("clusters", Box::pin(cluster::run(controller, clusters, workers)));
     Err(task_error(tasks.join_next().await))

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, ConditionType, conditions};
+use super::{ClusterStatus, conditions};
 
 /// Returns the status for a cluster that could not be observed: the previous status, with conditions that
 /// report the error `why`. No member counts as ready, because none is known to be.
@@ -23,7 +23,6 @@ pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> Clu
             None => status.conditions.push(condition),
         }
     }
-    status.conditions.sort_by_key(|condition| condition.kind() != Some(ConditionType::Ready));
     status
 }
 
@@ -57,7 +56,7 @@ mod tests {
         assert_eq!((&*degraded.status, &*degraded.reason), ("True", "NotObserved"));
         assert_eq!(degraded.message, "cannot reconcile the cluster: record.yaml is damaged");
         assert_eq!(degraded.last_transition_time, "1970-01-01T00:00:09Z");
-        assert_eq!((&*now.conditions[0].kind, now.is("Ready")), ("Ready", false));
+        assert!(!now.is("Ready"));
         assert_eq!((&*now.ready, now.ready_members, now.members[0].ready), ("?/3", 0, false));
     }
 }

@@ -39,7 +39,6 @@ const NEW: Duration = Duration::from_secs(10);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
 
-/// Returns the conditions. `kubectl get` shows the reason of the first one, which is Ready if that is present.
 pub(super) fn all(
     view: &View<'_>,
     confirmed: bool,
@@ -56,15 +55,8 @@ pub(super) fn all(
                 "spec.asleep is true: all members are stopped and keep their data",
             )
         };
-        let asleep = [Available, Progressing, Degraded, QuorumLost, Asleep].map(fact);
-        // kstatus, which Helm and Flux use, waits for as long as a Ready condition is present and not True. So
-        // Ready is present only while there is something to wait for.
-        let not_applied = &view.world.desired.not_applied;
-        let ready = match not_applied.is_empty() {
-            true => view.world.successor.is_some().then(|| fact(Ready)),
-            false => Some(Fact::new(Ready, false, Reason::NotApplied, not_applied.join("; "))),
-        };
-        return ready.into_iter().chain(asleep).chain([certificates(view), paused(view)]).collect();
+        let asleep = [Ready, Available, Progressing, Degraded, QuorumLost, Asleep].map(fact);
+        return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
     }
     if view.world.is_abandoned() {
         let fact = |kind| {

@@ -93,7 +93,7 @@ pub struct ClusterStatus {
     pub operation: Option<OperationStatus>,
     /// The conditions Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and
     /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep and Joined are present only when they
-    /// apply. Ready is absent while the cluster is asleep as its spec requests.
+    /// apply.
     pub conditions: Vec<Condition>,
     /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,

@@ -217,10 +217,6 @@ fn a_cluster_that_sleeps_is_not_repaired() {
     let stopped = asleep(3).dead(1).dead(2).dead(3).no_quorum();
     let status = stopped.status();
     assert!(status.is("Asleep") && !status.is("Degraded") && !status.is("QuorumLost"));
-    // kstatus would wait for a Ready condition, and kubectl shows the first reason.
-    assert_eq!((status.condition("Ready"), &*status.conditions[0].reason), (None, "Asleep"));
-    let refused = stopped.clone().with(|world| world.desired.not_applied = vec!["no".into()]);
-    assert_eq!(refused.condition("Ready").reason, "NotApplied");
     check([
         ("all go", asleep(5), "Stop 2, Stop 3, Stop 1"),
         ("half done", asleep(3).dead(2), "Stop 3, Stop 1"),

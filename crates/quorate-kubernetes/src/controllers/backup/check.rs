@@ -236,7 +236,7 @@ mod tests {
     fn found(time: &str, checked: i64) -> StoreCheck {
         let range = Restorable { checked: at(checked).to_string(), ..Restorable::default() };
         StoreCheck {
-            newest: Some(VerifiedBackup { restorable: Some(range), ..backup(time) }),
+            newest: Some(VerifiedBackup { restorable: Some(Box::new(range)), ..backup(time) }),
             ..StoreCheck::default()
         }
     }
