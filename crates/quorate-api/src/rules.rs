@@ -39,6 +39,7 @@ pub(super) const SCHEDULE_MACROS: [&str; 7] =
 pub(super) const SCHEDULE_FORMAT: &str = "use five fields (minute, hour, day of month, month and day of week), such as 0 3 * * *, or a macro such as \
      @daily; a time zone goes first, as in CRON_TZ=Europe/Berlin 0 3 * * *";
 pub(super) const RETENTION_FORMAT: &str = "use a number of hours, days or weeks, such as 36h, 14d or 2w";
+pub(super) const WINDOW_FORMAT: &str = "use 1 to 999 seconds, minutes or hours, such as 90s, 10m or 24h";
 pub(super) const TIMELINE_FORMAT: &str =
     "use a timeline as `quorate backup list` shows it, such as cdf818194e3a8c32 or cdf818194e3a8c32-2";
 /// The values of `spec.imagePullPolicy`.
@@ -245,6 +246,10 @@ pub(super) fn schedule() -> Rule {
     let (zone, field) = ("(CRON_)?TZ=[0-9A-Za-z_/+-]+ +", "[0-9A-Za-z*,/?#-]+");
     let macros = SCHEDULE_MACROS.join("|");
     rule(format!("self.matches('^({zone})?({macros}|{field}( +{field}){{4}})$')"), SCHEDULE_FORMAT)
+}
+
+pub(super) fn rotation_window() -> Rule {
+    rule("self.matches('^[1-9][0-9]{0,2}[smh]$')", WINDOW_FORMAT)
 }
 
 pub(super) fn retention() -> Rule {

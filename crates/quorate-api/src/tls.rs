@@ -1,6 +1,6 @@
 //! `spec.tls`: peer TLS and client TLS, and the source of their certificates.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use kube::KubeSchema;
 use quorate_plan::{Side, certificates::Source};
@@ -19,6 +19,13 @@ pub struct Tls {
     /// TLS for connections from clients to members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<ClientTls>,
+    /// How long clients have to load their new files during the rotation of a managed CA, such as 90s, 10m or
+    /// 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA
+    /// is no longer trusted. Defaults to 2m, and to 5s in local mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::WORD_LENGTH))]
+    #[x_kube(validation = rules::rotation_window())]
+    pub rotation_window: Option<String>,
 }
 
 /// TLS for connections between members.
@@ -199,6 +206,15 @@ impl Tls {
         names
             .map(|name| name.parse::<IpAddr>().map_or_else(|_| name.clone(), |address| address.to_string()))
             .collect()
+    }
+
+    /// Returns `rotationWindow`, or `None` if it is unset or invalid.
+    pub fn rotation_window(spec: Option<&Self>) -> Option<Duration> {
+        let text = spec?.rotation_window.as_deref()?;
+        let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+        let seconds = [("s", 1), ("m", 60), ("h", 3600)].into_iter().find(|(name, _)| *name == unit)?.1;
+        let valid = digits.len() <= 3 && digits.starts_with(|first| matches!(first, '1'..='9'));
+        Some(Duration::from_secs(digits.parse::<u64>().ok().filter(|_| valid)? * seconds))
     }
 
     /// Returns whether clients are served in plaintext in addition to TLS.

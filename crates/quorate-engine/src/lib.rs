@@ -283,7 +283,9 @@ impl<P: Platform> Engine<P> {
         }
         self.collect_comparison().await;
         self.maintenance.collect().await;
-        let mut world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
+        let spread = self.platform.rotation_window().unwrap_or(self.policy.spread);
+        let policy = Policy { spread, ..self.policy };
+        let mut world = look(observed, &mut self.clients, policy, self.divergence.clone()).await;
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
         self.compare(&world);

@@ -5,6 +5,7 @@ use std::{
     error::Error,
     future::Future,
     sync::Arc,
+    time::Duration,
 };
 
 use quorate_etcd::{Credentials, Endpoint};
@@ -69,6 +70,10 @@ pub trait Platform {
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
+    /// Returns `spec.tls.rotationWindow`, which overrides the `spread` of the reconciler's policy.
+    fn rotation_window(&self) -> Option<Duration> {
+        None
+    }
     /// Records the first start of members. From then on, an empty volume means that data was lost.
     fn record_starts(&self, members: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>>;
     /// Persists `serial`, then allocates the resources of a new member from the member template `recipe`.

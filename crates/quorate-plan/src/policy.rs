@@ -95,6 +95,11 @@ impl Policy {
         }
     }
 
+    /// Returns the policy for several hosts, where clients on other machines need time to fetch new files.
+    pub fn hosts() -> Self {
+        Self { spread: Duration::from_secs(120), ..Self::default() }
+    }
+
     /// Returns the backoff before restarting a member that exited `failures` times in a row: none after the
     /// first exit, then 1 s, 2 s, 4 s and so on.
     pub fn restart_after(&self, failures: u32) -> Duration {

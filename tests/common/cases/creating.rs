@@ -49,6 +49,13 @@ pub fn creating(cases: &mut Vec<Case>) {
     create("{size: 3, version: 3.6.1234567890123}", Malformed("a version must be at most 16 characters"));
     create("{size: 3, version: 3.6}", Malformed("write it in quotes, \"3.6\""));
 
+    for window in ["1s", "90s", "10m", "999h"] {
+        create(&format!("{{size: 3, tls: {{rotationWindow: {window}}}}}"), Accepted);
+    }
+    for window in ["\"\"", "0s", "\"120\"", "1000s", "1h30m", "2d", "-1m", "+1m", "1é"] {
+        create(&format!("{{size: 3, tls: {{rotationWindow: {window}}}}}"), Refused("such as 90s, 10m or 24h"));
+    }
+
     for token in ["a", "prod-1", "A.b_c-9"] {
         create(&format!("{{size: 3, bootstrap: {{token: {token}}}}}"), Accepted);
     }

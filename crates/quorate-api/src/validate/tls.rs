@@ -41,6 +41,9 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
             }
         }
     }
+    if tls.rotation_window.is_some() && Tls::rotation_window(Some(tls)).is_none() {
+        problems.add("spec.tls.rotationWindow", rules::WINDOW_FORMAT);
+    }
     if let Some(names) = tls.client.as_ref().map(|client| &client.extra_names)
         && (names.len() > rules::MAP_SIZE || !names.iter().all(|name| is_name(name)))
     {
