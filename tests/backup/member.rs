@@ -46,7 +46,7 @@ fn a_member_bootstraps_from_a_backup() {
         let why = || guard.state().and_then(|state| state.why).unwrap_or_default();
         wait_until(words, || why().contains(words));
     };
-    says(&guard, "no backups found; retrying");
+    says(&guard, "the restore is refused: ");
     guard.kill();
 
     // A restore that is killed halfway starts over.

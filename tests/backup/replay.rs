@@ -66,7 +66,7 @@ fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
     assert_eq!([2, 4, 6, 8].map(|id| ttl(&etcd, id)), [4_002, 4_004, 4_006, 4_008].map(Some));
     wait_until("only the long leases are left", || lease_ids(&etcd) == [2, 4, 6, 8]);
     let revision = runtime().block_on(client(&etcd).report()).unwrap().revision;
-    assert_eq!(revision, target + 1_000_000_000 + 2, "each short lease deleted its key");
+    assert_eq!(revision, history.revision + 1_000_000_000 + 2, "each short lease deleted its key");
 }
 
 #[test]

@@ -407,7 +407,7 @@ fn a_folder_that_is_full_read_only_or_damaged_is_reported() {
     for (damaged, words) in [(flipped(&data), "SHA-256"), (data[..data.len() / 2].to_vec(), "bytes")] {
         fs::write(&file, damaged).unwrap();
         let new = Up::prepare(&up.binary, 3);
-        says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db", words, "use another backup"]);
+        says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db", words, "no usable backup"]);
         assert!(!Path::new(&new.dir()).join(".restore").exists(), "the staging directory is removed");
     }
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");

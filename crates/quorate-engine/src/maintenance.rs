@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use jiff::Timestamp;
 use quorate_etcd::{Call, Failure, MemberClient};
 use quorate_plan::{
-    ClusterId, Incarnation, MemberName, World, comparison, elapsed,
-    maintenance::{Findings, Sample, Syncs, is_due},
+    ClusterId, Incarnation, MemberName, World, comparison,
+    defragmentation::is_due,
+    elapsed,
+    maintenance::{Findings, Sample, Syncs},
 };
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, info, warn};

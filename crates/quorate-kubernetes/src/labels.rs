@@ -1,5 +1,7 @@
 //! The labels, annotations and names that identify the objects of a cluster.
 
+use std::collections::BTreeMap;
+
 use quorate_plan::Side;
 
 /// The operator's field manager name for server-side apply.
@@ -132,3 +134,12 @@ pub fn issued_client_secret(cluster: &str) -> String {
 /// Annotation on an EtcdMember: its volume is the only one left of its cluster, so the member drops the other
 /// members from the membership when it starts.
 pub const ALONE: &str = "quorate.dev/alone";
+
+/// The labels that Velero sets on every object that it restores.
+pub(crate) const VELERO: [&str; 2] = ["velero.io/backup-name", "velero.io/restore-name"];
+
+/// Returns the names of the Velero backup and restore that created an object with these labels.
+pub(crate) fn restore_of(labels: &BTreeMap<String, String>) -> Option<String> {
+    let [backup, restore] = VELERO.map(|name| labels.get(name));
+    Some(format!("{}/{}", backup?, restore?))
+}

@@ -22,6 +22,7 @@ pub mod certificates;
 mod changes;
 pub mod comparison;
 mod decision;
+pub mod defragmentation;
 pub mod divergence;
 pub mod evidence;
 pub mod hosts;

@@ -4,11 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{
-    name::MemberName,
-    options::EtcdOptions,
-    world::{Incarnation, Report, World, waited},
-};
+use super::{name::MemberName, options::EtcdOptions};
 
 /// The alarm that etcd raises when a member's database file reaches the quota.
 pub const NOSPACE: &str = "NOSPACE";
@@ -16,15 +12,6 @@ pub const NOSPACE: &str = "NOSPACE";
 pub const DEFAULT_QUOTA: i64 = 2 << 30;
 /// The shortest period over which growth is estimated. Hourly compaction makes the size follow a sawtooth.
 const MIN_GROWTH_SPAN: SignedDuration = SignedDuration::from_hours(4);
-/// The minimum database file size for defragmentation, in bytes. This is OpenShift's threshold.
-const MIN_FILE_SIZE: i64 = 100_000_000;
-/// The minimum percentage of free space for defragmentation. This is OpenShift's threshold.
-const MIN_FREE_PERCENT: i64 = 45;
-/// The minimum percentage of free space for another defragmentation while NOSPACE is raised.
-const MIN_FREE_PERCENT_WHEN_FULL: i64 = 5;
-/// The minimum interval between routine defragmentations of a member, and before retrying a failed one.
-const PAUSE: Duration = Duration::from_secs(600);
-
 /// The entry of [`Findings::defragmented`] for a member that is left out because it sends a snapshot.
 const SENDS_SNAPSHOT: &str = "it is sending a snapshot";
 
@@ -97,44 +84,8 @@ pub fn quota(options: &EtcdOptions) -> Option<i64> {
     }
 }
 
-/// Returns whether a member should be defragmented, either routinely or to clear the NOSPACE alarm.
-pub fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
-    member.report.as_ref().is_some_and(|report| {
-        is_fragmented(world, member, report, now) || may_make_space(world, member, report, now)
-    })
-}
-
-/// Returns whether a member has enough free space for a routine defragmentation.
-pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
-    world.desired.maintenance.defragment
-        && report.db_size >= MIN_FILE_SIZE
-        && free(report) >= MIN_FREE_PERCENT
-        && world.findings.defragmented.get(&member.name).is_none_or(|(at, _)| waited(*at, now) >= PAUSE)
-}
-
-/// Returns whether defragmenting a member may help to clear the NOSPACE alarm.
-pub(crate) fn may_make_space(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
-    let may_help = match world.findings.defragmented.get(&member.name) {
-        // etcd counts pages as free only after a later write, and writes are blocked, so defragment regardless.
-        None => true,
-        Some((at, Some(_failure))) => waited(*at, now) >= PAUSE,
-        Some((_, None)) => free(report) >= MIN_FREE_PERCENT_WHEN_FULL,
-    };
-    world.desired.maintenance.make_space && world.is_full() && is_near_quota(member, report) && may_help
-}
-
-/// Returns the percentage of the database file that is not in use.
-pub(crate) fn free(report: &Report) -> i64 {
-    ((report.db_size - report.db_size_in_use) * 100).checked_div(report.db_size).unwrap_or_default()
-}
-
-/// Returns whether the database file has reached 90% of the member's quota.
-pub(crate) fn is_near_quota(member: &Incarnation, report: &Report) -> bool {
-    quota(&member.options).is_some_and(|quota| report.db_size >= quota / 10 * 9)
-}
-
 impl Findings {
-    /// Postpones the defragmentation of a member that [`is_due`] and has been sending a snapshot since `since`.
+    /// Postpones the defragmentation of a member that is due and has been sending a snapshot since `since`.
     /// etcd would wait for the snapshot while it holds all locks, and the member would respond to nothing.
     pub fn postpone(&mut self, member: MemberName, since: Timestamp) {
         self.defragmented.insert(member, (since, Some(SENDS_SNAPSHOT.into())));

@@ -8,7 +8,11 @@ use quorate_pki::{Authorities, Certificate, Password, SecretKey, in_use, kept};
 use quorate_plan::{Policy, Scheme, Side};
 
 use super::{CACHE_TTL, ClusterCertificates, SecretView};
-use crate::{cache::users::UserView, labels, platform::velero::evidence::restore_of, render};
+use crate::{
+    cache::users::UserView,
+    labels::{self, restore_of},
+    render,
+};
 
 /// The inputs that the Secrets of all users of a cluster share.
 pub(crate) struct UserSource {

@@ -3,6 +3,7 @@
 //! Usually these are only PVCs. After `kubectl delete --cascade=orphan`, the members are still running, and
 //! are adopted without a restart.
 
+use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_plan::{Admission, Desired, MemberName, Recipe, Transport, joining};
 use serde_json::json;
@@ -15,10 +16,15 @@ use crate::{
     },
     certificates::Secrets,
     error::KubernetesError,
-    labels,
-    platform::velero,
-    render,
+    labels, render,
 };
+
+/// Returns whether Velero created an EtcdMember and it has not had a Pod of its own since.
+pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool {
+    let pod = objects.pod(&member.identity.name);
+    labels::restore_of(member.object.labels()).is_some()
+        && pod.is_none_or(|pod| pod.owner.as_ref() != Some(&member.identity.uid))
+}
 
 /// The settings for a member that is created on an orphaned volume.
 pub(crate) struct OverVolume<'d> {
@@ -42,7 +48,7 @@ pub(crate) async fn adopt(
     let claim = objects.claim(&name.0);
     match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
         // Velero created the EtcdMember during this pass. The next pass deletes it and adopts the PVC.
-        (Some(member), _) if velero::is_restored(objects, member) => return Ok(()),
+        (Some(member), _) if is_restored(objects, member) => return Ok(()),
         (Some(member), _) => adopt_member(objects, secrets, &cluster, member).await?,
         // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}

@@ -10,7 +10,7 @@ use crate::{
         roll::lagging,
     },
     decision::{Decision, Operation, OperationKind},
-    maintenance::{free, is_fragmented, is_near_quota, may_make_space},
+    defragmentation::{free, is_fragmented, is_near_quota, may_make_space},
     step::Step,
     view::{Seat, View},
     world::{Incarnation, Report, waited},

@@ -4,19 +4,18 @@
 //! The difference is that Velero labels an object with each new restore. A formed cluster therefore records in
 //! [`ORIGIN`] which restore it has already seen, and only a later restore counts.
 
-use std::collections::BTreeMap;
-
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_plan::join::{Join, JoinPhase};
 
-use crate::{labels, platform::formed::formed};
+use crate::{
+    labels::{self, restore_of},
+    platform::formed::formed,
+};
 
 /// Annotation on a formed EtcdCluster: its namespace and, if Velero restored it, the names of the Velero
 /// backup and restore, separated by slashes.
 pub(crate) const ORIGIN: &str = "quorate.dev/origin";
-/// The labels that Velero sets on every object that it restores.
-const VELERO_LABELS: [&str; 2] = ["velero.io/backup-name", "velero.io/restore-name"];
 
 /// The cluster that a restored EtcdCluster was when Velero backed it up.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,12 +24,6 @@ pub(crate) struct Former<'c> {
     pub(crate) uid: &'c str,
     /// Unknown if an earlier release managed the cluster.
     pub(crate) namespace: Option<&'c str>,
-}
-
-/// Returns the names of the Velero backup and restore that created an object with these labels.
-pub(crate) fn restore_of(labels: &BTreeMap<String, String>) -> Option<String> {
-    let [backup, restore] = VELERO_LABELS.map(|name| labels.get(name));
-    Some(format!("{}/{}", backup?, restore?))
 }
 
 /// Returns the value of [`ORIGIN`] for a formed cluster.
@@ -65,7 +58,7 @@ mod tests {
         }))
         .unwrap();
         let entry = |(name, value): (&str, Option<&str>)| Some((name.to_owned(), value?.to_owned()));
-        let velero = VELERO_LABELS.into_iter().zip([restore.and(Some("nightly")), restore]);
+        let velero = labels::VELERO.into_iter().zip([restore.and(Some("nightly")), restore]);
         cluster.labels_mut().extend(velero.filter_map(entry));
         cluster
             .annotations_mut()

@@ -30,6 +30,7 @@ use crate::{
     },
     error::KubernetesError,
     labels, render,
+    resources::adopt::is_restored,
 };
 
 /// Returns whether the volumes are adopted although the spec does not ask for it. This requires a restore into
@@ -38,13 +39,6 @@ pub(crate) fn adopts(objects: &ClusterObjects, cluster: &EtcdCluster) -> bool {
     evidence::former(cluster).is_some_and(|former| {
         former.namespace == Some(&objects.namespace) && volumes(objects, &former).is_some()
     })
-}
-
-/// Returns whether Velero created an EtcdMember and it has not had a Pod of its own since.
-pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool {
-    let runs = |pod: Arc<PodView>| pod.owner.as_ref() == Some(&member.identity.uid);
-    evidence::restore_of(member.object.labels()).is_some()
-        && !objects.pod(&member.identity.name).is_some_and(runs)
 }
 
 /// Returns whether a Pod has a cluster's label but no owner, as a restored member Pod does.
