@@ -1,23 +1,40 @@
 #!/bin/sh
-# `quorate up` and `quorate host add` run this script on a host, over SSH and as root. Every command is
-# idempotent.
+# Quorate runs this script on a host, over SSH and as root. Every command is idempotent.
 #
 #   inspect           prints the state of the host without changing anything
 #   put PATH SUM      installs the binary from standard input if its `cksum` output is SUM
 #   start UNIT        stores the agent CA from standard input, and starts the agent now and at every boot
 #   withdraw          deletes the agent CA, unless the host belongs to a cluster
+#   uninstall         stops the agent and its member, deletes what Quorate created, and prints what remains
 set -eu
 umask 022
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 program=/usr/local/bin/quorate lib=/usr/local/lib/quorate dir=/var/lib/quorate unit=/etc/systemd/system/quorate.service
+# Lists what the host had before the first installation, which `uninstall` keeps.
+preexisting=$lib/preexisting
 
 die() { echo "$*" >&2; exit 1; }
 runs() { [ -e $dir/lock ] && ! flock -sn $dir/lock true; }
 # Succeeds if the binary of a running process has been replaced since it started.
 outdated() { [ "$(readlink "/proc/$1/exe")" = "$program (deleted)" ]; }
+has_service() { [ -e $unit ] || [ -e $lib/agent ]; }
+created() { ! grep -qsxF "$1" $preexisting; }
+
+record_preexisting() {
+  if [ -e $preexisting ] || has_service; then return; fi
+  mkdir -p $lib
+  {
+    for path in $program $dir $dir/members /etc/rc.local; do [ ! -e "$path" ] || echo "$path"; done
+    ! id quorate >/dev/null 2>&1 || echo user
+  } >$preexisting.new
+  mv $preexisting.new $preexisting
+}
 
 inspect() {
+  # The login shell may have printed an incomplete line.
+  echo
   echo "processor $(uname -m)"
+  $program version </dev/null 2>/dev/null | sed 's/^/build /'
   cksum $program $lib/etcd/*/* 2>/dev/null | sed 's/^/program /'
   # Without a cluster state, agents.pem is left over from an `up` that did not create a cluster.
   if [ -e $dir/register.json ] && [ -e $dir/agents.pem ]; then sed 's/^/authority /' $dir/agents.pem; fi
@@ -26,6 +43,7 @@ inspect() {
 }
 
 put() {
+  record_preexisting
   new=$1.new
   trap 'rm -f "$new"' EXIT
   mkdir -p "${1%/*}"
@@ -39,8 +57,9 @@ put() {
 
 start() {
   [ ! -e $dir/record.yaml ] || die "cannot start the agent: $dir is the directory of a local cluster"
+  record_preexisting
   # An agent that is run some other way, such as in a container, already has a directory. Only its CA is set.
-  if [ -e $unit ] || [ -e $lib/agent ] || [ ! -e $dir/agent.yaml ]; then ours=yes; else ours=; fi
+  if has_service || [ ! -e $dir/agent.yaml ]; then ours=yes; else ours=; fi
   if [ -n "$ours" ]; then
     id quorate >/dev/null 2>&1 || useradd --system --user-group --home-dir $dir --shell /usr/sbin/nologin quorate
     mkdir -p $dir
@@ -58,7 +77,7 @@ withdraw() { [ -e $dir/register.json ] || rm -f $dir/agents.pem; }
 
 by_systemd() {
   verb=start
-  if ! printf %s "$1" | cmp -s - $unit; then
+  if [ "$(cat $unit 2>/dev/null)" != "$(printf %s "$1")" ]; then
     printf %s "$1" >$unit
     systemctl daemon-reload
     verb=restart
@@ -93,6 +112,77 @@ AGENT
   pid=$(cat /run/quorate-agent.pid 2>/dev/null || echo 0)
   if outdated "$pid"; then kill "$pid"; fi
   setsid -f $lib/agent
+}
+
+uninstall() {
+  [ ! -e $dir/record.yaml ] || die "cannot uninstall: $dir is the directory of a local cluster"
+  if ! has_service; then
+    [ -e $preexisting ] || [ -e $dir/agent.yaml ] || return 0
+    ! runs || die "cannot uninstall: Quorate did not start the agent in $dir; stop the agent or its container first"
+    record_preexisting
+  fi
+  # This file is deleted last, so that an interrupted run continues where it stopped.
+  mkdir -p $lib
+  touch $preexisting
+  stop_service
+  end agent_processes
+  rm -f $unit $lib/agent $lib/agent.new /run/quorate-agent.pid /run/quorate-agent.lock /var/log/quorate.log
+  [ ! -d /run/systemd/system ] || systemctl daemon-reload
+  delete_state
+  if created user && [ "$(getent passwd quorate | cut -d: -f6)" = $dir ]; then
+    # The next user with the same ID must not inherit the files that remain.
+    [ ! -e $dir ] || chown -hR --from=quorate root: $dir/
+    userdel quorate
+  fi
+  ! created $program || rm -f $program
+  rm -f $program.new $lib/etcd/*/etcd $lib/etcd/*/etcdutl $lib/etcd/*/*.new $preexisting
+  rmdir $lib/etcd/* $lib/etcd $lib 2>/dev/null || true
+  for path in $program $lib $dir /etc/default/quorate $unit.d; do [ ! -e "$path" ] || echo "kept $path"; done
+}
+
+stop_service() {
+  if [ -e $unit ] && [ -d /run/systemd/system ]; then systemctl disable --quiet --now quorate; fi
+  if grep -qsxF "setsid -f $lib/agent" /etc/rc.local; then
+    sed -i --follow-symlinks "\\|^setsid -f $lib/agent\$|d" /etc/rc.local
+    if created /etc/rc.local && [ ! -L /etc/rc.local ] && [ "$(cat /etc/rc.local)" = '#!/bin/sh' ]; then rm /etc/rc.local; fi
+  fi
+  end supervisor
+}
+
+supervisor() { find /proc/[0-9]*/fd/9 -maxdepth 0 -lname /run/quorate-agent.lock 2>/dev/null | cut -d/ -f3; }
+
+# The owner alone does not identify these processes, because a user in a container can have the same ID.
+agent_processes() {
+  grep -lszE "^($program\$|$lib/etcd/|--data-dir=$dir/)" /proc/[0-9]*/cmdline | cut -d/ -f3 | while read -r pid; do
+    [ "$(stat -c %U "/proc/$pid" 2>/dev/null)" != quorate ] || echo "$pid"
+  done
+}
+
+# Ends the processes that the function $1 prints. They have about ten seconds to exit cleanly.
+end() {
+  for signal in TERM KILL; do
+    for pid in $($1); do kill -s $signal "$pid" 2>/dev/null || true; done
+    for _ in $(seq 50); do
+      [ -n "$($1)" ] || return 0
+      sleep 0.2
+    done
+  done
+  die "cannot uninstall: these processes do not exit: $($1)"
+}
+
+# Deletes by name, because the directory may also hold a backup store, a mounted disk or the user's own files.
+delete_state() {
+  [ -d $dir ] || return 0
+  cd $dir
+  for member in members/* members/.*.new; do
+    [ -e "$member/member.yaml" ] || continue
+    rm -rf "$member/data"
+    rm -rf "$member"
+  done
+  rm -rf members/.disk members/.removed members/.restore tls users login snapshots .verify .restore .scratch-* \
+    agents.pem agents.new register.json agent.yaml status.yaml backups.yaml ./*.request lock
+  cd /
+  for path in $dir/members $dir; do ! created "$path" || rmdir "$path" 2>/dev/null || true; done
 }
 
 "$@"

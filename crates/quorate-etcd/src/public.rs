@@ -5,7 +5,8 @@ use etcd_client::Txn;
 use quorate_plan::{ClusterId, Listed, MemberId, Report, Side, maintenance::Syncs, version::Minor};
 
 use super::{
-    Call, Endpoint, Failure, MemberClient, client::Result, http::Reply, metrics::Metrics, peer::PeerMember,
+    Call, Class, Endpoint, Failure, MemberClient, client::Result, http::Reply, metrics::Metrics,
+    peer::PeerMember,
 };
 
 /// The metric that counts raft snapshots written to disk, one for each `.snap` file.
@@ -42,6 +43,16 @@ impl MemberClient {
             })
         };
         self.get(Call::Version, Side::Client, &self.inner.endpoint.client_url, "version", read).await
+    }
+
+    /// Returns whether the member serves the v2 API, as etcd 3.5 does with `--enable-v2`.
+    ///
+    /// # Errors
+    /// Fails if the client URL does not respond.
+    pub async fn serves_v2(&self) -> Result<bool> {
+        // Unlike most of the v2 API, this path needs no v2 user and adds nothing to the raft log.
+        let (base_url, path) = (&self.inner.endpoint.client_url, "v2/stats/self");
+        self.get(Call::Status, Side::Client, base_url, path, |reply| Ok(reply.status == 200)).await
     }
 
     /// Returns the number of raft snapshots that the member's process has taken since it started.
@@ -172,6 +183,10 @@ impl MemberClient {
 
     /// Returns the alarm in a `/health` response such as `{"health":"false","reason":"ALARM NOSPACE"}`.
     async fn alarm(&self) -> Option<String> {
+        // With the v2 API, `/health` at the client URL adds an entry to the raft log that crashes etcd 3.6.
+        if self.inner.endpoint.metrics_url.is_none() && self.serves_v2().await.unwrap_or(true) {
+            return None;
+        }
         let read = |reply: &Reply| {
             let text = String::from_utf8_lossy(&reply.body);
             let alarm = text.split_once("ALARM ").and_then(|(_, rest)| rest.split('"').next());
@@ -187,9 +202,14 @@ impl MemberClient {
     /// corrupt member could then never be replaced.
     pub(super) async fn ready(&self) -> bool {
         let (base_url, path) = (self.metrics_url(), "readyz?exclude=data_corruption");
-        let ready =
-            self.get(Call::Ready, Side::Client, base_url, path, |reply| Ok(reply.status == 200)).await;
-        ready.unwrap_or_default()
+        match self.get(Call::Ready, Side::Client, base_url, path, |reply| Ok(reply.status)).await {
+            // The path is missing before etcd 3.5.11, and at a client URL that serves the v2 API. Listing the
+            // members is a linearizable read too, and etcd checks permissions only after that read.
+            Ok(404) => {
+                matches!(Box::pin(self.members()).await, Ok(_) | Err(Failure { class: Class::Forbidden, .. }))
+            }
+            status => matches!(status, Ok(200)),
+        }
     }
 
     /// Returns the base URL for health checks and metrics.

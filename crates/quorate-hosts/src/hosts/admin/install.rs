@@ -118,6 +118,31 @@ impl Installation {
         }
     }
 
+    /// Stops the agent and the member on each host, and deletes everything that Quorate created there,
+    /// **including the member's data**. Reports the paths that remain. Safe to run again.
+    ///
+    /// The caller must first take the hosts out of their cluster, or confirm that the cluster is to be deleted.
+    ///
+    /// # Errors
+    /// Returns an error that lists the hosts that are unreachable, that belong to another cluster, or on which
+    /// the removal failed. The other hosts are uninstalled regardless.
+    pub async fn uninstall(&self, report: &dyn Fn(&str)) -> Result<()> {
+        let on = async |(host, found): &(HostSpec, Result<Inspection>)| {
+            self.check_cluster(&host.name, found.as_ref().map_err(HostsError::clone)?)?;
+            let output = ssh::run(host, &["uninstall"], empty()).await?;
+            let kept: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("kept ")).collect();
+            if !kept.is_empty() {
+                report(&format!(
+                    "kept {} on {}, which the installation did not create",
+                    kept.join(", "),
+                    host.name
+                ));
+            }
+            Ok(())
+        };
+        all(join_all(self.hosts.iter().map(on)).await).map(drop)
+    }
+
     fn reached(&self) -> impl Iterator<Item = (&HostSpec, &Inspection)> {
         self.hosts.iter().filter_map(|(host, found)| Some((host, found.as_ref().ok()?)))
     }
@@ -139,7 +164,7 @@ impl Installation {
         Ok(all(checked)?.into_iter().flatten().collect())
     }
 
-    fn check_host(&self, name: &str, found: &Inspection) -> Result<Option<String>> {
+    fn check_cluster(&self, name: &str, found: &Inspection) -> Result<()> {
         if found.pem.as_ref().is_some_and(|pem| *pem != self.admin.pem) {
             return Err(HostsError::Refused(format!(
                 "{name} has a different agents.pem, so it belongs to another cluster: if the host was \
@@ -148,6 +173,11 @@ impl Installation {
                 self.admin.folder.authority().display()
             )));
         }
+        Ok(())
+    }
+
+    fn check_host(&self, name: &str, found: &Inspection) -> Result<Option<String>> {
+        self.check_cluster(name, found)?;
         let (minutes, direction) = (
             (found.ahead.abs().as_secs() + 30) / 60,
             if found.ahead.is_positive() { "ahead of" } else { "behind" },

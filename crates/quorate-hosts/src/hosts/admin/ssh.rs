@@ -4,27 +4,36 @@ use std::process::Stdio;
 
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_util::programs::quoted;
-use tokio::{io::AsyncRead, process::Command};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt},
+    process::Command,
+};
 
 use crate::hosts::error::{HostsError, Result};
 
 const SCRIPT: &str = include_str!("../../../../../packaging/hosts/install.sh");
+/// The remote command, which runs the script in the first line of its input and leaves the rest of the input
+/// to that script.
+///
+/// The user's login shell parses this command. All shells, including fish and tcsh, agree on single quotes
+/// only if the text in them has no newline, backslash or `!`.
+const COMMAND: &str = r#"sh -c 'read -r mark script && exec $([ "$(id -u)" = 0 ] || echo sudo -n) sh -c "$(printf %b "$script")" install'"#;
 /// The exit code of `ssh` when `ssh` itself fails, rather than the remote command.
 const NO_SESSION: i32 = 255;
 
-/// Runs the script and returns its standard output. Pass secrets in `input`, because all users of both
-/// machines can see the arguments.
+/// Runs the script and returns its standard output. Pass secrets in `input`, because all users of the host
+/// can see the arguments.
 pub(super) async fn run(
     host: &HostSpec,
     arguments: &[&str],
-    mut input: impl AsyncRead + Unpin,
+    input: impl AsyncRead + Unpin,
 ) -> Result<String> {
-    let destination = host.ssh.clone().unwrap_or_else(|| host.address.to_string());
-    let words: Vec<_> = [SCRIPT, "install"].iter().chain(arguments).map(quoted).collect();
+    let (destination, line) = (destination(host), first_line(SCRIPT, arguments));
+    let mut input = line.as_bytes().chain(input);
     let failed = |why: String| HostsError::Failed(format!("{}: {why}", host.name));
     let mut child = Command::new("ssh")
         .args(["-T", "-oBatchMode=yes", "-oConnectTimeout=5", "-oServerAliveInterval=5", "--", &destination])
-        .arg(format!("$([ \"$(id -u)\" = 0 ] || echo sudo -n) sh -c {}", words.join(" ")))
+        .arg(COMMAND)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -44,5 +53,41 @@ pub(super) async fn run(
              install your key with `ssh-copy-id {destination}`"
         ))),
         _ => Err(failed(stderr)),
+    }
+}
+
+/// Returns the host as an argument for `ssh`.
+pub(super) fn destination(host: &HostSpec) -> String {
+    host.ssh.clone().unwrap_or_else(|| host.address.to_string())
+}
+
+/// Encodes a script and its arguments for [`COMMAND`]. The line is a comment, so nothing runs if a login
+/// script starts another shell that reads the input as commands.
+fn first_line(script: &str, arguments: &[&str]) -> String {
+    let words: Vec<_> = arguments.iter().map(quoted).collect();
+    let script = format!("set -- {}\n{script}", words.join(" "));
+    format!("# {}\n", script.replace('\\', r"\\").replace('\n', r"\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn arguments_and_input_reach_the_script_unchanged() {
+        let arguments = ["it's", "two\nlines", r"\n \c \0101 \\", "$HOME `id` !! %s  ü", ""];
+        let line = first_line("printf '%s|' \"$@\"\ncat\n", &arguments);
+        let mut child = std::process::Command::new("sh")
+            .args(["-c", &COMMAND.replace("sudo -n", "")])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        child.stdin.take().unwrap().write_all(format!("{line}\0rest\n").as_bytes()).unwrap();
+        let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+        assert_eq!(output, format!("{}|\0rest\n", arguments.join("|")));
+        assert!(!COMMAND.contains(['\n', '\\', '!']) && line.lines().count() == 1);
     }
 }
