@@ -1,0 +1,55 @@
+//! Decides whether a member's database is worth defragmenting.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::{
+    maintenance::quota,
+    world::{Incarnation, Report, World, waited},
+};
+
+/// The minimum database file size for defragmentation, in bytes. This is OpenShift's threshold.
+const MIN_FILE_SIZE: i64 = 100_000_000;
+/// The minimum percentage of free space for defragmentation. This is OpenShift's threshold.
+const MIN_FREE_PERCENT: i64 = 45;
+/// The minimum percentage of free space for another defragmentation while NOSPACE is raised.
+const MIN_FREE_PERCENT_WHEN_FULL: i64 = 5;
+/// The minimum interval between routine defragmentations of a member, and before retrying a failed one.
+const PAUSE: Duration = Duration::from_secs(600);
+
+/// Returns whether a member should be defragmented, either routinely or to clear the NOSPACE alarm.
+pub fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    member.report.as_ref().is_some_and(|report| {
+        is_fragmented(world, member, report, now) || may_make_space(world, member, report, now)
+    })
+}
+
+/// Returns whether a member has enough free space for a routine defragmentation.
+pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
+    world.desired.maintenance.defragment
+        && report.db_size >= MIN_FILE_SIZE
+        && free(report) >= MIN_FREE_PERCENT
+        && world.findings.defragmented.get(&member.name).is_none_or(|(at, _)| waited(*at, now) >= PAUSE)
+}
+
+/// Returns whether defragmenting a member may help to clear the NOSPACE alarm.
+pub(crate) fn may_make_space(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
+    let may_help = match world.findings.defragmented.get(&member.name) {
+        // etcd counts pages as free only after a later write, and writes are blocked, so defragment regardless.
+        None => true,
+        Some((at, Some(_failure))) => waited(*at, now) >= PAUSE,
+        Some((_, None)) => free(report) >= MIN_FREE_PERCENT_WHEN_FULL,
+    };
+    world.desired.maintenance.make_space && world.is_full() && is_near_quota(member, report) && may_help
+}
+
+/// Returns the percentage of the database file that is not in use.
+pub(crate) fn free(report: &Report) -> i64 {
+    ((report.db_size - report.db_size_in_use) * 100).checked_div(report.db_size).unwrap_or_default()
+}
+
+/// Returns whether the database file has reached 90% of the member's quota.
+pub(crate) fn is_near_quota(member: &Incarnation, report: &Report) -> bool {
+    quota(&member.options).is_some_and(|quota| report.db_size >= quota / 10 * 9)
+}
