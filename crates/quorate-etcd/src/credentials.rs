@@ -2,12 +2,14 @@
 
 use std::{fmt, sync::Arc};
 
-use quorate_pki::{Password, SecretKey};
+use quorate_pki::{Certificate, Password, SecretKey};
 use quorate_plan::Sides;
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier,
     client::Resumption,
+    crypto::ring::sign::any_supported_type,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 
 use super::login::Login;
@@ -38,7 +40,7 @@ pub enum CredentialsError {
     /// The private key is missing or malformed.
     #[error("no usable PEM private key found")]
     Key,
-    /// The TLS library rejected the certificate and key.
+    /// The key is of an unsupported type or does not match the certificate.
     #[error("cannot use the certificate with the private key: {0}")]
     Unusable(String),
 }
@@ -112,16 +114,25 @@ pub fn config(authorities: &str, own: Option<(&str, &SecretKey)>) -> Result<Clie
     let mut config = match own {
         None => builder.with_no_client_auth(),
         Some((certificate, key)) => {
-            let key =
-                PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).map_err(|_| CredentialsError::Key)?;
-            let certificate = certificates(certificate).map_err(CredentialsError::Certificate)?;
-            let with = builder.with_client_auth_cert(certificate, key);
-            with.map_err(|error| CredentialsError::Unusable(error.to_string()))?
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified(certificate, key)?)))
         }
     };
     // All members share one server name but can resume only their own sessions, so a cache would not help.
     config.resumption = Resumption::disabled();
     Ok(config)
+}
+
+/// Pairs a certificate chain with its key. rustls's own check of the pair rejects version 1 certificates, which
+/// etcd accepts and which `openssl x509 -req` issues without extensions.
+fn certified(chain: &str, key: &SecretKey) -> Result<CertifiedKey, CredentialsError> {
+    let der = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).map_err(|_| CredentialsError::Key)?;
+    let parsed = certificates(chain).map_err(CredentialsError::Certificate)?;
+    let signer = any_supported_type(&der).map_err(|error| CredentialsError::Unusable(error.to_string()))?;
+    let own = Certificate::read(chain).map_err(|error| CredentialsError::Certificate(error.to_string()))?;
+    if !own.fits(key) {
+        return Err(CredentialsError::Unusable("the key belongs to another certificate".into()));
+    }
+    Ok(CertifiedKey::new(parsed, signer))
 }
 
 /// Returns a configuration builder for TLS 1.2 and 1.3 with the `ring` provider.

@@ -5,11 +5,11 @@ use std::{net::IpAddr, time::Duration};
 use jiff::Timestamp;
 use quorate_plan::{certificates::BACKDATED, transport::AuthorityId};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, date_time_ymd,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, date_time_ymd,
 };
 
-use super::{Certificate, PkiError, SecretKey, signer::Signer};
+use super::{Certificate, PkiError, SecretKey, issuer::sign, signer::Signer};
 
 /// A certificate authority with its key.
 #[derive(Debug)]
@@ -102,7 +102,6 @@ impl Authority {
     /// Returns an error if a name is neither a DNS name nor an IP address, or if signing fails.
     pub fn issue(&self, request: &Request, now: Timestamp, life: Duration) -> Result<Issued, PkiError> {
         let pair = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate, pair).map_err(generation_error)?;
         let left = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
         let mut params = params(&request.common_name, now, life.min(left));
         params.subject_alt_names =
@@ -114,7 +113,7 @@ impl Authority {
         };
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_error)?;
-        let certificate = params.signed_by(&key, &issuer).map_err(generation_error)?.pem();
+        let certificate = sign(&params, &key, &self.facts, &pair).map_err(generation_error)?;
         Ok(Issued { certificate, key: SecretKey::new(key.serialize_pem()) })
     }
 }

@@ -18,6 +18,7 @@
 mod authorities;
 mod authority;
 mod external;
+mod issuer;
 mod kept;
 mod password;
 mod read;

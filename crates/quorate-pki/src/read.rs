@@ -12,7 +12,7 @@ use rustls::{
 use x509_parser::{
     extensions::{GeneralName, ParsedExtension},
     pem::Pem,
-    prelude::X509Certificate,
+    prelude::{X509Certificate, X509Version},
 };
 
 use super::{PkiError, SecretKey};
@@ -41,9 +41,9 @@ pub struct Certificate {
     /// Whether the extended key usage allows client authentication.
     pub for_clients: bool,
     pub(super) public_key: Vec<u8>,
-    subject: Vec<u8>,
+    pub(super) subject: Vec<u8>,
     issuer: Vec<u8>,
-    key_id: Option<Vec<u8>>,
+    pub(super) key_id: Option<Vec<u8>>,
     issuer_key_id: Option<Vec<u8>>,
 }
 
@@ -119,6 +119,9 @@ fn facts(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiErr
         ParsedExtension::ExtendedKeyUsage(uses) => Some(uses),
         _ => None,
     });
+    // Version 1 has no basic constraints. etcd and rustls accept such a certificate as a root CA.
+    let is_v1_root =
+        parsed.version() == X509Version::V1 && parsed.subject().as_raw() == parsed.issuer().as_raw();
     let hash = digest::digest(&digest::SHA256, der);
     Ok(Certificate {
         id: AuthorityId(hex(hash.as_ref().get(..ID_LENGTH).unwrap_or_default())),
@@ -131,7 +134,7 @@ fn facts(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiErr
         names: names.unwrap_or_default(),
         since: timestamp(parsed.validity().not_before.timestamp())?,
         until: timestamp(parsed.validity().not_after.timestamp())?,
-        is_authority: parsed.is_ca(),
+        is_authority: parsed.is_ca() || is_v1_root,
         for_servers: uses.is_none_or(|uses| uses.any || uses.server_auth),
         for_clients: uses.is_none_or(|uses| uses.any || uses.client_auth),
         public_key: parsed.public_key().raw.to_vec(),
