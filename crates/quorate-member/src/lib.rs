@@ -17,6 +17,7 @@ pub mod guard;
 mod joining;
 mod snapshots;
 mod spelling;
+pub mod v2;
 mod word;
 
 pub use data::{Closing, data_present, has_log};

@@ -16,6 +16,11 @@ const CORRUPTION: &[(&str, &str)] = &[
     ("page already freed", "its database file is corrupt"),
 ];
 
+/// A raft snapshot removes v2 requests from the log, and the flag makes etcd 3.6 ignore v2 keys in that
+/// snapshot. The text must be short enough for [`shorten`].
+const V2_DATA: &str = "detected disallowed v2 data; to discard it, return to 3.5 with spec.etcd.snapshotCount: 1, \
+                       then upgrade with spec.etcd.extraArgs: {v2-deprecation: write-only-skip-check}";
+
 /// Describes the data corruption that a log proves, if any. An unavailable image, a port conflict, a full
 /// disk or an out-of-memory kill is never evidence of corruption.
 pub fn of_corruption(log: &str) -> Option<String> {
@@ -36,17 +41,33 @@ pub fn of_a_full_disk(log: &str) -> bool {
 }
 
 /// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
-/// last line.
+/// last line. If etcd 3.6 rejected v2 data, returns the cause and the remedy instead.
 pub fn telling_line(log: &str) -> Option<&str> {
+    let is_v2 = match alarming_line(log) {
+        Some(line) => {
+            line.contains("disallowed v2 WAL") || line.contains("disallowed custom content in v2store")
+        }
+        // Kubernetes keeps only the last 2 KiB of the log, which is the end of the stack trace.
+        None => log.contains("etcdserver.v2ToV3Request("),
+    };
+    if is_v2 { Some(V2_DATA) } else { last_relevant_line(log) }
+}
+
+fn alarming_line(log: &str) -> Option<&str> {
     const ALARMING: [&str; 4] =
         ["panic: ", "\"level\":\"panic\"", "\"level\":\"fatal\"", "flag provided but not defined"];
-    let lines = || log.lines().rev().filter(|line| !line.trim().is_empty());
-    lines().find(|line| ALARMING.iter().any(|text| line.contains(text))).or_else(|| lines().next())
+    // Go prints the original panic first, and indents the panics that were raised while handling it.
+    let mut lines = log.lines().rev().filter(|line| !line.starts_with("\tpanic: "));
+    lines.find(|line| ALARMING.iter().any(|text| line.contains(text)))
+}
+
+fn last_relevant_line(log: &str) -> Option<&str> {
+    alarming_line(log).or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
 }
 
 /// Returns up to two log lines before the [`telling_line`], as context.
 pub fn lines_before(log: &str) -> Vec<&str> {
-    let Some(telling) = telling_line(log) else { return Vec::new() };
+    let Some(telling) = last_relevant_line(log) else { return Vec::new() };
     let lines: Vec<_> = log.lines().filter(|line| !line.trim().is_empty()).collect();
     let at = lines.iter().rposition(|line| *line == telling).unwrap_or_default();
     lines.into_iter().take(at).skip(at.saturating_sub(2)).collect()
@@ -108,6 +129,25 @@ mod tests {
         assert_eq!(telling_line(log), Some("{\"level\":\"fatal\",\"msg\":\"discovery failed\"}"));
         assert_eq!(telling_line("a\nb\n"), Some("b"));
         assert_eq!(telling_line("\n"), None);
+    }
+
+    #[test]
+    fn the_original_panic_is_preferred() {
+        let log = "panic: cause [recovered]\n\tpanic: execute job failed\n";
+        assert_eq!(telling_line(log), Some("panic: cause [recovered]"));
+    }
+
+    #[test]
+    fn v2_data_is_reported_with_the_remedy() {
+        for log in [
+            "panic: detected disallowed v2 WAL for stage --v2-deprecation=write-only [recovered]\n\tpanic: execute job failed",
+            r#"{"level":"fatal","msg":"discovery failed","error":"detected disallowed custom content in v2store for stage"}"#,
+            "go.etcd.io/etcd/server/v3/etcdserver.v2ToV3Request(_, _)\n\tschedule/schedule.go:101 +0x16f",
+        ] {
+            assert_eq!(telling_line(log).map(shorten).as_deref(), Some(V2_DATA), "{log}");
+            assert_eq!(of_corruption(log), None);
+            assert_eq!(telling_line(&format!("{log}\npanic: a later run")), Some("panic: a later run"));
+        }
     }
 
     #[test]
