@@ -6,6 +6,7 @@
 #   start UNIT        stores the agent CA from standard input, and starts the agent now and at every boot
 #   withdraw          deletes the agent CA, unless the host belongs to a cluster
 #   uninstall         stops the agent and its member, deletes what Quorate created, and prints what remains
+#   PROGRAM ...       runs any other program
 set -eu
 umask 022
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -61,7 +62,9 @@ start() {
   # An agent that is run some other way, such as in a container, already has a directory. Only its CA is set.
   if has_service || [ ! -e $dir/agent.yaml ]; then ours=yes; else ours=; fi
   if [ -n "$ours" ]; then
-    id quorate >/dev/null 2>&1 || useradd --system --user-group --home-dir $dir --shell /usr/sbin/nologin quorate
+    # The group outlives an uninstallation if it has other members.
+    if getent group quorate >/dev/null; then group=--gid=quorate; else group=--user-group; fi
+    id quorate >/dev/null 2>&1 || useradd --system $group --home-dir $dir --shell /usr/sbin/nologin quorate
     mkdir -p $dir
     chmod 700 $dir
     chown -h quorate: $dir
@@ -174,13 +177,13 @@ end() {
 delete_state() {
   [ -d $dir ] || return 0
   cd $dir
-  for member in members/* members/.*.new; do
+  for member in members/*; do
     [ -e "$member/member.yaml" ] || continue
     rm -rf "$member/data"
     rm -rf "$member"
   done
-  rm -rf members/.disk members/.removed members/.restore tls users login snapshots .verify .restore .scratch-* \
-    agents.pem agents.new register.json agent.yaml status.yaml backups.yaml ./*.request lock
+  rm -rf members/.disk members/.removed members/.restore members/.*.new tls users login snapshots .verify .restore .scratch-*
+  rm -f agents.pem register.json agent.yaml listen.json status.yaml backups.yaml ./*.request ./*.new lock
   cd /
   for path in $dir/members $dir; do ! created "$path" || rmdir "$path" 2>/dev/null || true; done
 }

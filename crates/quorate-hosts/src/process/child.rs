@@ -13,7 +13,10 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 use quorate_plan::MemberName;
 use quorate_util::files::identity;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::{
+    io::Errno,
+    process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal},
+};
 use serde::{Deserialize, Serialize};
 
 /// Clock ticks per second in `/proc`, on every architecture that Rust supports.
@@ -75,16 +78,18 @@ impl ProcessId {
         let Some(pid) = Pid::from_raw(self.pid) else { return Ok(()) };
         // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
         // signal.
-        let process = match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(process) => process,
-            Err(rustix::io::Errno::SRCH) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
+        let process = pidfd_open(pid, PidfdFlags::empty());
         if !self.alive() {
             return Ok(());
         }
-        match pidfd_send_signal(process, signal) {
-            Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+        let sent = match process.and_then(|process| pidfd_send_signal(process, signal)) {
+            // Linux has no pidfds before 5.3, and a seccomp filter may hide them behind any error. `kill` reaches
+            // another process only if the PID is reused in the instant after the check.
+            Err(error) if error != Errno::SRCH => kill_process(pid, signal),
+            sent => sent,
+        };
+        match sent {
+            Ok(()) | Err(Errno::SRCH) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }

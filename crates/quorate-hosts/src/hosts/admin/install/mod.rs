@@ -1,11 +1,14 @@
 //! Installs the binaries and the agent CA on hosts, and starts their agents.
 
+mod build;
+mod program;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     env::consts::ARCH,
-    fs, io,
+    fs,
     os::unix::fs::symlink,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use futures::future::join_all;
@@ -14,8 +17,9 @@ use quorate_api::manifest::hosts::HostSpec;
 use quorate_pki::SecretKey;
 use quorate_plan::{CLOCKS_DIFFER, EtcdVersion};
 use quorate_util::files::{self, FileError};
-use tokio::{io::empty, process::Command};
+use tokio::io::empty;
 
+use self::{build::Build, program::Program};
 use super::{Admin, all, ssh};
 use crate::{
     hosts::{
@@ -28,7 +32,8 @@ use crate::{
 };
 
 const PROGRAM: &str = "/usr/local/bin/quorate";
-const UNIT: &str = include_str!("../../../../../packaging/hosts/quorate.service");
+const OWN_PROGRAM: &str = "/proc/self/exe";
+const UNIT: &str = include_str!("../../../../../../packaging/hosts/quorate.service");
 /// The clock skew at which a host is rejected. Certificates are backdated by only two hours. The limit is
 /// slightly less than an hour so that it also catches a wrong time zone.
 const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(55);
@@ -37,6 +42,8 @@ const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(55);
 #[derive(Debug)]
 struct Inspection {
     architecture: String,
+    /// The installed Quorate, if there is one that runs.
+    build: Option<Build>,
     ahead: SignedDuration,
     /// The [`Program::sum`] of each installed binary, by path.
     programs: BTreeMap<String, String>,
@@ -159,7 +166,7 @@ impl Installation {
         let checked = self.hosts.iter().map(|(host, found)| match found {
             Err(error) if known(host) => Ok(Some(format!("skipping installation on {error}"))),
             Err(error) => Err(error.clone()),
-            Ok(found) => self.check_host(&host.name, found),
+            Ok(found) => self.check_host(host, found),
         });
         Ok(all(checked)?.into_iter().flatten().collect())
     }
@@ -176,8 +183,10 @@ impl Installation {
         Ok(())
     }
 
-    fn check_host(&self, name: &str, found: &Inspection) -> Result<Option<String>> {
+    fn check_host(&self, host: &HostSpec, found: &Inspection) -> Result<Option<String>> {
+        let name = &host.name;
         self.check_cluster(name, found)?;
+        build::check_not_newer(host, found)?;
         let (minutes, direction) = (
             (found.ahead.abs().as_secs() + 30) / 60,
             if found.ahead.is_positive() { "ahead of" } else { "behind" },
@@ -193,7 +202,7 @@ impl Installation {
     }
 
     /// Installs the binaries that differ, and starts each agent or restarts it if it is outdated. Does not
-    /// stop any member.
+    /// stop any member. A host with another architecture keeps its binaries, with a warning if its Quorate differs.
     ///
     /// # Errors
     /// Returns an error if a host lacks an etcd version that is not available locally either, or if the
@@ -204,7 +213,7 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        let mut programs = vec![Program::read(Path::new("/proc/self/exe"), PROGRAM.into()).await?];
+        let mut programs = vec![Program::read(Path::new(OWN_PROGRAM), PROGRAM.into()).await?];
         for version in versions {
             let place = |name| format!("{PROGRAMS}/{version}/{name}");
             let Some(etcd) = binaries.get(*version) else {
@@ -220,8 +229,15 @@ impl Installation {
                 programs.push(Program::read(&path, place(name)).await?);
             }
         }
+        let foreign: Vec<_> = self.reached().filter(|(_, found)| found.architecture != ARCH).collect();
+        if !foreign.is_empty() {
+            let own = Build::own().await?;
+            let checked =
+                foreign.iter().map(|(host, found)| build::check_foreign(host, found, &programs, &own));
+            all(checked)?.iter().flatten().for_each(|warning| report(&format!("warning: {warning}")));
+        }
         let on = async |(host, found): (&HostSpec, &Inspection)| {
-            for program in &programs {
+            for program in programs.iter().filter(|_| found.architecture == ARCH) {
                 program.put(host, found, report).await?;
             }
             ssh::run(host, &["start", UNIT], self.admin.pem.reveal().as_bytes()).await
@@ -287,53 +303,10 @@ async fn inspect(host: &HostSpec) -> Result<Inspection> {
     let pem: String = values("authority ").flat_map(|line| [line, "\n"]).collect();
     Ok(Inspection {
         architecture: values("processor ").collect(),
+        build: Build::read(values("build ")),
         ahead: time.duration_since(Timestamp::now()),
         programs: programs.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
         data: values("data ").next().map(str::to_owned),
         pem: (!pem.is_empty()).then(|| SecretKey::new(pem)),
     })
-}
-
-/// A local binary and its installation path on the hosts.
-struct Program {
-    path: PathBuf,
-    /// The CRC and size as printed by `cksum`. They distinguish builds and detect a truncated copy, and SSH
-    /// provides integrity. A SHA-256 of all binaries would take seconds on each host at every `up`.
-    sum: String,
-    place: String,
-}
-
-impl Program {
-    async fn read(path: &Path, place: String) -> Result<Self> {
-        let failed = |error| FileError::io("reading", path, error);
-        let file = fs::File::open(path).map_err(failed)?;
-        let output = Command::new("cksum").stdin(file).output().await;
-        let output = output.map_err(|error| HostsError::Failed(format!("cannot run cksum: {error}")))?;
-        if !output.status.success() {
-            return Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr))).into());
-        }
-        let sum = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        Ok(Self { path: path.to_owned(), sum, place })
-    }
-
-    async fn put(&self, host: &HostSpec, found: &Inspection, report: &dyn Fn(&str)) -> Result<()> {
-        let (Self { path, sum, place }, name) = (self, &host.name);
-        match (found.programs.get(place), found.architecture == ARCH) {
-            (Some(there), fits) if there == sum || !fits => Ok(()),
-            (None, false) => Err(HostsError::Refused(format!(
-                "{name} has architecture {}, but this machine has {ARCH}: install a matching build at \
-                 {place} on the host",
-                found.architecture
-            ))),
-            _ => {
-                report(&format!("installing {place} on {name}"));
-                let file = tokio::fs::File::open(path)
-                    .await
-                    .map_err(|error| FileError::io("reading", path, error))?;
-                ssh::run(host, &["put", place, sum], tokio::io::BufReader::with_capacity(1 << 20, file))
-                    .await
-                    .map(drop)
-            }
-        }
-    }
 }

@@ -1,0 +1,88 @@
+//! Compares the Quorate on a host with the Quorate on this machine.
+
+use std::{env::consts::ARCH, fmt};
+
+use quorate_api::manifest::hosts::HostSpec;
+use quorate_util::programs::quoted;
+use semver::Version;
+use tokio::process::Command;
+
+use super::{Inspection, OWN_PROGRAM, PROGRAM, Program, ssh};
+use crate::hosts::error::{HostsError, Result};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// What `quorate version` reports.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Build {
+    version: Version,
+    commit: Option<String>,
+}
+
+impl Build {
+    /// Parses the lines of `quorate version`.
+    pub fn read<'a>(mut lines: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let version = lines.next()?.strip_prefix("quorate ")?.parse().ok()?;
+        let commit = lines.find_map(|line| line.strip_prefix("commit ")).map(str::trim);
+        Some(Self { version, commit: commit.filter(|commit| *commit != "unknown").map(str::to_owned) })
+    }
+
+    /// Asks the running binary, because the libraries do not know the commit.
+    pub async fn own() -> Result<Self> {
+        let failed = |why: String| HostsError::Failed(format!("cannot run `quorate version`: {why}"));
+        let output = Command::new(OWN_PROGRAM).arg("version").output().await;
+        let output = output.map_err(|error| failed(error.to_string()))?;
+        Self::read(String::from_utf8_lossy(&output.stdout).lines())
+            .ok_or_else(|| failed("it printed no version".into()))
+    }
+}
+
+impl fmt::Display for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (commit {})", self.version, self.commit.as_deref().unwrap_or("unknown"))
+    }
+}
+
+/// Checks that the installation would not replace a newer release, which may have stored state that this one
+/// does not understand. Commits of the same release have no order.
+pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()> {
+    let is_newer = |build: &&Build| Version::parse(VERSION).is_ok_and(|own| build.version > own);
+    match found.build.as_ref().filter(is_newer) {
+        Some(build) if found.architecture == ARCH => Err(HostsError::Refused(format!(
+            "{} has Quorate {}, which is newer than {VERSION} on this machine: upgrade Quorate on this machine; to \
+             downgrade the host instead, run `ssh {} sudo rm {PROGRAM}` and then this command again",
+            host.name,
+            build.version,
+            quoted(ssh::destination(host))
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a host with another architecture has its own builds of `programs`, because nothing can be
+/// copied to it. Returns a warning unless its Quorate is known to be the same as `own`.
+pub(super) fn check_foreign(
+    host: &HostSpec,
+    found: &Inspection,
+    programs: &[Program],
+    own: &Build,
+) -> Result<Option<String>> {
+    let differs =
+        format!("{} has architecture {}, but this machine has {ARCH}", host.name, found.architecture);
+    let is_usable =
+        |place: &&str| found.programs.contains_key(*place) && (*place != PROGRAM || found.build.is_some());
+    let missing: Vec<_> =
+        programs.iter().map(|one| one.place.as_str()).filter(|place| !is_usable(place)).collect();
+    if !missing.is_empty() {
+        return Err(HostsError::Refused(format!(
+            "{differs}: install a matching build at {} on the host",
+            missing.join(", ")
+        )));
+    }
+    Ok(found.build.as_ref().filter(|build| *build != own || own.commit.is_none()).map(|build| {
+        format!(
+            "{differs}, so the host keeps Quorate {build}: to run {own} there, install a matching build at \
+             {PROGRAM} on the host and run this command again"
+        )
+    }))
+}
