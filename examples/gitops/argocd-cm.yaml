@@ -23,6 +23,7 @@ data:
       {"SpecApplied", "False", "NotApplied", "Degraded"},
       {"SpecApplied", "False", "RolloutStopped", "Degraded"},
       {"SpecApplied", "False", "VolumesLeft", "Degraded"},
+      {"Degraded", "True", "MissingVoters", "Progressing"},
       {"Degraded", "True", nil, "Degraded"},
       {"Ready", "True", nil, "Healthy"},
       {"Ready", "False", nil, "Progressing"},

@@ -73,6 +73,10 @@ fn the_health_of_a_cluster() {
             status(2, "Ready=False/MajorityDown QuorumLost=True/MajorityDown"),
             "InProgress Degraded: MajorityDown",
         ),
+        (
+            status(2, "Ready=False/ScaleOut Degraded=True/MissingVoters"),
+            "InProgress Progressing: MissingVoters",
+        ),
         (status(2, "Ready=False/Asleep Asleep=True/Asleep"), "InProgress Suspended: Asleep"),
         (status(2, "Ready=True/AllMembersReady Paused=True/SpecPaused"), "Current Suspended: SpecPaused"),
     ];

@@ -46,7 +46,7 @@ pub struct Observed {
     /// The domain that gives a member its addresses before the member is created. `None` if addresses are
     /// assigned at creation.
     pub domain: Option<PeerDomain>,
-    /// The hosts, each of which runs one member. Empty if the platform places members itself.
+    /// See [`World::hosts`].
     pub hosts: Vec<Host>,
     /// The credentials for connecting to the members.
     pub credentials: Credentials,

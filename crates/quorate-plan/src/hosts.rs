@@ -1,9 +1,9 @@
-//! Member placement on hosts: selects the host for the next member, and checks the spread across zones. Each
-//! host runs at most one member.
+//! The machines that members run on: Linux hosts, each of which runs at most one member, or Kubernetes nodes.
+//! Selects the host for the next member, and checks the spread across zones.
 
 use super::quorum::quorum;
 
-/// The observed state of a host.
+/// The observed state of a host or node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Host {
     /// The host name, which is also the `node` of its member.
@@ -14,7 +14,7 @@ pub struct Host {
     pub occupied: bool,
     /// Whether an administrator is removing the host.
     pub leaving: bool,
-    /// Why the host cannot currently manage a member.
+    /// Why the host cannot currently manage a member, and what to do about it.
     pub trouble: Option<String>,
 }
 

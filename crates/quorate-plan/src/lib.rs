@@ -15,6 +15,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod advice;
 mod answers;
 pub mod auth;
 pub mod backups;
@@ -32,6 +33,7 @@ mod name;
 mod named;
 pub mod options;
 mod policy;
+mod presence;
 mod quorum;
 mod reason;
 pub mod restore;
@@ -55,6 +57,7 @@ pub use decision::{Decision, Operation, OperationKind};
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
+pub use presence::Presence;
 pub use quorum::{ClusterSize, SizeError, quorum};
 pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
 pub use step::Step;

@@ -13,9 +13,9 @@ named_enum! {
         // Ready and Progressing
         AllMembersReady, MembersNotReady, Settled,
         // Available and QuorumLost
-        Forming, MajorityDataLost, MajorityDown, NoLeader, QuorumServes,
+        Forming, MajorityDataLost, MajorityDown, NoLeader, QuorumServes, Unreachable,
         // Degraded
-        AddedByHand, AlarmActive, DataDiverged, HostsUnhealthy, MembersUnhealthy, TooFewVoters,
+        AddedByHand, AlarmActive, DataDiverged, HostsUnhealthy, MembersUnhealthy, MissingVoters, TooFewVoters,
         // SpecApplied
         Applied, CertificatesNotReady, NotApplied, Replacing, RollingOut, VolumesLeft,
         // CertificatesReady
@@ -27,7 +27,7 @@ named_enum! {
         // AuthReady
         Changing, Enabled, EndingWatches, NameTaken, NotRead,
         // AtRisk
-        AuthorityEnds, DefragmentFailed, FillingUp, SlowDisk,
+        AuthorityEnds, DefragmentFailed, FillingUp, MembersShareNode, MembersShareZone, SlowDisk,
         // Joined
         Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
         ;

@@ -121,10 +121,12 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     Ok(Losses { survivors, lost })
 }
 
-/// Returns the problem with a member's host if that host is unreachable. No rule treats this as data loss, but
-/// by requesting a recovery an administrator declares such hosts lost. A reachable host reports its clock.
+/// Returns the problem with a member's host if that host is silent. No rule treats this as data loss, but by
+/// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
+/// it, because its volumes may be usable elsewhere.
 fn unreachable_host(world: &World, member: &Incarnation) -> Option<String> {
-    world.hosts.iter().find(|host| host.name == member.node && member.ahead.is_none())?.trouble.clone()
+    let silent = world.assigns_hosts() && world.silence(member).is_some();
+    silent.then(|| format!("its host {} is silent", member.node))
 }
 
 /// Returns a sentence that tells how to return to the data that a restore has moved aside. It is empty if there

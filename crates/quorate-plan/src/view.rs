@@ -77,7 +77,8 @@ impl<'a> View<'a> {
     /// The quorum check that guards every disruption. Succeeds if the other healthy voters form a quorum of
     /// both the current and the resulting membership. The error names the unhealthy voters.
     pub(super) fn may_lose(&self, leaving: &Seat<'_>) -> Result<(), String> {
-        let left = self.healthy().filter(|seat| seat.listed.id != leaving.listed.id).count();
+        let stays = |seat: &&Seat<'_>| seat.listed.id != leaving.listed.id && seat.dependable(self.world);
+        let left = self.voters.iter().filter(stays).count();
         // The smaller membership never has a larger quorum, so checking the current membership is enough.
         let needed = quorum(self.voters.len());
         // Abandoning a migration can leave a single source member. Both voters then vote for the last
@@ -108,7 +109,7 @@ impl<'a> View<'a> {
         let names: Vec<_> = self
             .voters
             .iter()
-            .filter(|seat| seat.listed.id != except && !seat.healthy(self.world))
+            .filter(|seat| seat.listed.id != except && !seat.dependable(self.world))
             .map(|seat| seat.label())
             .collect();
         if names.is_empty() { String::new() } else { format!("; unhealthy: {}", names.join(", ")) }
@@ -167,6 +168,11 @@ impl<'a> Seat<'a> {
     /// Returns whether the member is serving and has its data.
     pub(super) fn healthy(&self, world: &World) -> bool {
         self.serving(world) && self.data_fault().is_none()
+    }
+
+    /// Returns whether the member is healthy and can be expected to stay so.
+    fn dependable(&self, world: &World) -> bool {
+        self.healthy(world) && self.incarnation.is_none_or(|member| world.lost_node(member).is_none())
     }
 
     /// Returns whether the member keeps failing etcd's initial corruption check, and may be replaced if the

@@ -1,15 +1,22 @@
 //! Counts the voters of a cluster whose member list is not confirmed.
 
-use crate::world::{Incarnation, Listed, World};
+use crate::{
+    presence::Presence,
+    world::{Incarnation, Listed, World},
+};
 
 /// What is known about the voters without a confirmed member list.
 pub struct Voters<'a> {
     /// The number of voters in the unconfirmed member list or, without a list, on the platform.
     pub count: usize,
+    /// Whether a member has returned its member list.
+    pub listed: bool,
     /// The voters that lost their data, each with the evidence.
     pub lost: Vec<(&'a Incarnation, String)>,
-    /// The number of voters that are running with intact data.
+    /// The number of voters that are known to be running with intact data.
     pub running: usize,
+    /// The voters of `intact` that may or may not be running.
+    pub unobserved: Vec<&'a Incarnation>,
     /// The voters without evidence of data loss.
     pub intact: Vec<&'a Incarnation>,
 }
@@ -30,10 +37,13 @@ pub fn voters<'a>(world: &'a World, hearsay: &[Listed]) -> Voters<'a> {
     let lost: Vec<_> =
         here.iter().filter_map(|member| member.data_fault().map(|fault| (*member, fault))).collect();
     let intact: Vec<_> = here.iter().filter(|member| member.data_fault().is_none()).copied().collect();
+    let those = |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
     Voters {
         count: if heard > 0 { heard } else { here.len() },
+        listed: heard > 0,
         lost,
-        running: intact.iter().filter(|member| member.running()).count(),
+        running: those(Presence::Running).count(),
+        unobserved: those(Presence::Unobserved).collect(),
         intact,
     }
 }

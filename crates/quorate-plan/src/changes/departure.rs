@@ -36,6 +36,11 @@ pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> 
     let wait = |reason: String| Decision::wait(operation(), reason);
     let act = |step: Step, reason: String| Decision::act(operation(), vec![step], reason);
 
+    let silence = seat.incarnation.and_then(|member| view.world.silence(member));
+    // The restart would take effect when the machine returns, possibly together with that of another member.
+    if let Some(silence) = silence.filter(|_| purpose == Purpose::Change) {
+        return wait(format!("{why}; waiting because {silence}"));
+    }
     if let Err(refusal) = view.may_lose(seat) {
         return wait(format!("{why}; waiting to protect quorum: {refusal}"));
     }

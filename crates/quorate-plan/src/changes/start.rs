@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use crate::{
     decision::{Decision, Operation, OperationKind},
     evidence::{shorten, telling_line},
+    presence::Presence,
     quorum::quorum,
     step::Step,
     world::{Incarnation, Process, World, waited},
@@ -68,7 +69,8 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
         return false;
     }
     match &member.process {
-        Process::NotStarted => true,
+        // Retrying a start on a silent machine would keep all later rules from running.
+        Process::NotStarted => world.presence(member) != Presence::Unobserved,
         Process::Running { .. } => false,
         // The platform restarts the member on its own.
         Process::Exited { .. } | Process::Blocked { .. } if member.supervised => false,

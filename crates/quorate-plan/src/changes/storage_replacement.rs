@@ -56,8 +56,7 @@ fn replace(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
     let why = due(view.world, seat.incarnation?)?;
     let why = format!("replacing {} because {why} ({})", seat.label(), progress(view.world));
     // If the replacement cannot run on the same host, it needs a spare host.
-    let host =
-        view.world.hosts.iter().find(|host| seat.incarnation.is_some_and(|member| member.node == host.name));
+    let host = view.world.host_of(seat.incarnation?).filter(|_| view.world.assigns_hosts());
     if host.is_some_and(|host| host.leaving || host.trouble.is_some())
         && let Err(none) = hosts::choose(&view.world.hosts)
     {
@@ -89,6 +88,6 @@ pub fn pending(world: &World) -> Option<String> {
 
 fn progress(world: &World) -> String {
     let right = world.incarnations.iter().filter(|member| member.misplaced.is_none()).count();
-    let what = if world.hosts.is_empty() { "have the desired storage" } else { "stay on their hosts" };
+    let what = if world.assigns_hosts() { "stay on their hosts" } else { "have the desired storage" };
     format!("{right} of {} members {what}", world.incarnations.len())
 }

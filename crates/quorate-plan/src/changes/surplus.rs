@@ -1,6 +1,6 @@
 //! Selects the voters to remove when scaling in.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 use super::storage_replacement;
 use crate::{
@@ -21,23 +21,16 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
 }
 
 /// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, already
-/// drained, closed to clients, due for replacement, in the most crowded zone or node, or the youngest.
+/// drained, closed to clients, due for replacement, in the most crowded zone, on the most crowded node, or the youngest.
 fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v Seat<'a>]) -> Option<&'v Seat<'a>> {
-    // Each host runs one member, so on hosts only a zone can be crowded.
-    let place = |member: &'a Incarnation| {
-        view.world
-            .hosts
-            .iter()
-            .find(|host| host.name == member.node)
-            .map_or(&*member.node, |host| &*host.zone)
-    };
-    let mut crowd: BTreeMap<&str, usize> = BTreeMap::new();
-    for member in voters.iter().filter_map(|seat| seat.incarnation) {
-        *crowd.entry(place(member)).or_default() += 1;
-    }
+    let zone = |member: &Incarnation| view.world.host_of(member).map(|host| host.zone.as_str());
+    let members = || voters.iter().filter_map(|seat| seat.incarnation);
     let next = voters.iter().min_by_key(|seat| {
         let member = seat.incarnation;
-        let neighbours = member.and_then(|member| crowd.get(place(member))).copied().unwrap_or_default();
+        let neighbours = member.map(|member| {
+            let in_zone = members().filter(|other| zone(other) == zone(member)).count();
+            (in_zone, members().filter(|other| other.node == member.node).count())
+        });
         (
             seat.healthy(view.world),
             // Drained comes before closed. A drained member no longer counts as closed, and would otherwise

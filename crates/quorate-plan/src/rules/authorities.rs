@@ -158,7 +158,7 @@ fn trusts(member: &Incarnation, side: Side, id: &AuthorityId) -> bool {
 
 /// The progress of a CA rotation.
 pub struct Rotation {
-    /// `Trust`, `Reissue` or `Drop`.
+    /// `Pending`, `Trust`, `Reissue` or `Drop`.
     pub step: &'static str,
     /// A description of the progress within the step.
     pub message: String,
@@ -170,8 +170,9 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     if *view.world.desired.tls.get(side) != Source::Managed {
         return None;
     }
-    let newest =
-        &certificates.authorities.last().filter(|newest| !view.world.record.is_imported_ca(&newest.id))?.id;
+    let issuer =
+        certificates.authorities.last().filter(|newest| !view.world.record.is_imported_ca(&newest.id))?;
+    let newest = &issuer.id;
     let members = listening(view, side).count();
     let only = |member: &&Incarnation| member.transport.get(side).trust.len() <= 1;
     if certificates.issuer.as_ref() != Some(newest) {
@@ -186,10 +187,17 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
         return Some(Rotation { step: "Reissue", message });
     }
     let done = listening(view, side).filter(only).count();
-    (done < members).then(|| Rotation {
-        step: "Drop",
-        message: format!("{done} of {members} members trust only the new {side} CA {newest}"),
-    })
+    if done < members {
+        let message = format!("{done} of {members} members trust only the new {side} CA {newest}");
+        return Some(Rotation { step: "Drop", message });
+    }
+    let (why, wanted) = (due(view.world, issuer, view.now)?, view.world.wanted());
+    let message = format!(
+        "the {side} CA is due for rotation ({why}), which waits until the cluster has {wanted} healthy voters; it \
+         has {}",
+        view.healthy().count()
+    );
+    Some(Rotation { step: "Pending", message })
 }
 
 fn after(since: Timestamp, time: Duration, now: Timestamp, message: String) -> Option<Decision> {

@@ -7,7 +7,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
     view::{Seat, View},
-    world::{Incarnation, Report, elapsed},
+    world::{Incarnation, Process, Report, World, elapsed},
 };
 
 /// The minimum expected transfer rate to a learner, in bytes per second, assuming a slow network and disk.
@@ -23,14 +23,14 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
             format!("removing learner {}: etcd lists it, but the member no longer exists", seat.label()),
         ));
     };
-    if let Some(fault) = member.data_fault() {
+    if let Some(fault) = fault(view.world, member) {
         return Some(remove_learner(
             seat,
             Some(member),
             format!("removing learner {}: {fault}", member.name),
         ));
     }
-    let host_leaves = view.world.hosts.iter().any(|host| host.leaving && host.name == member.node);
+    let host_leaves = view.world.host_of(member).is_some_and(|host| host.leaving);
     if view.own_voters().count() >= view.world.wanted() || host_leaves {
         return Some(remove_learner(
             seat,
@@ -53,6 +53,16 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         ));
     }
     Some(promote(view, seat, member))
+}
+
+/// Returns why a learner is given up without waiting for its timeout. It has no vote and no data of its own.
+fn fault(world: &World, member: &Incarnation) -> Option<String> {
+    let cannot_start = !member.data.started && matches!(member.process, Process::Blocked { .. });
+    member
+        .data_fault()
+        .or_else(|| member.replace_requested.then(|| "its replacement was requested".into()))
+        .or_else(|| world.lost_node(member).map(|_| format!("its node {} is not ready", member.node)))
+        .or_else(|| member.misplaced.clone().filter(|_| cannot_start))
 }
 
 /// Returns how long a learner may take to catch up. The limit grows with the database size.

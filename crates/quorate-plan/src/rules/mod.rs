@@ -28,6 +28,7 @@ use jiff::Timestamp;
 use self::Decide::{AfterFormed, Always, BeforeFormed, Last, Urgent, WithQuorum, WithoutQuorum, Yielding};
 pub use self::phase::Phase;
 use super::{
+    advice,
     changes::{storage_replacement, upgrade},
     decision::Decision,
     view::View,
@@ -435,6 +436,7 @@ pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
             ruling = Ruling { rule: Some(rule), decision };
         }
     }
+    advice::add(world, view.as_ref(), &mut ruling.decision);
     ruling
 }
 

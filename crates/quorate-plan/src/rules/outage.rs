@@ -1,15 +1,18 @@
 //! Diagnoses quorum loss and explains how to recover.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 pub use crate::voters::{Voters, voters};
 use crate::{
     changes::{recipe, recreate, start},
     decision::Decision,
+    presence::Presence,
     quorum::quorum,
     restore,
     view::{Seat, View},
-    world::{Incarnation, Listed, Membership, Process, World},
+    world::{Incarnation, Listed, Membership, World},
 };
 
 /// Waits for quorum, with a reason that explains the outage.
@@ -29,18 +32,28 @@ pub fn wait_after_data_loss(view: &View<'_>) -> Option<Decision> {
 pub enum Outage {
     /// Too few voters have their data to form a quorum. An administrator must intervene.
     DataLost,
-    /// Too few voters are running. They are restarted automatically.
+    /// Too few voters are running, or on machines that respond. They are restarted automatically.
     Down,
-    /// Enough voters are running, but they are electing a leader or cannot reach each other.
+    /// No voter responds, but enough of them may be running. The cluster may well be serving its clients.
+    Unreachable,
+    /// Enough voters may be running, but they are electing a leader or cannot reach each other.
     NoLeader,
 }
 
-pub fn kind(voters: &Voters<'_>) -> Outage {
+pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let needed = quorum(voters.count);
+    let possible = voters.running + voters.unobserved.len();
+    let silent = voters.unobserved.iter().filter(|member| world.silence(member).is_some()).count();
+    // If no voter can be observed, it is more likely the observer that is cut off.
+    let witnessed = voters.unobserved.len() < voters.intact.len();
+    // Without a member list, an even count may include a learner or a member that was just removed.
+    let least = if voters.listed || voters.unobserved.is_empty() { needed } else { quorum(voters.count - 1) };
     if voters.intact.len() < needed {
         Outage::DataLost
-    } else if voters.running < needed {
+    } else if possible < least || (witnessed && silent > 0 && possible - silent < needed) {
         Outage::Down
+    } else if voters.intact.iter().all(|member| member.supervised && member.report.is_none()) {
+        Outage::Unreachable
     } else {
         Outage::NoLeader
     }
@@ -56,7 +69,7 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
         );
     }
     let voters = voters(world, hearsay);
-    let needed = quorum(voters.count);
+    let kind = kind(world, &voters);
     // A restore that was canceled after it removed members may have left only its own new member.
     let is_new = |member: &Incarnation| {
         member
@@ -64,45 +77,83 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             .as_ref()
             .map_or(!member.data.present, |report| Some(report.cluster_id) != world.record.cluster_id)
     };
-    let needs_data = kind(&voters) == Outage::DataLost || world.incarnations.iter().any(is_new);
+    let needs_data = kind == Outage::DataLost || world.incarnations.iter().any(is_new);
     let way_back = if needs_data { restore::way_back(world) } else { String::new() };
-    let outage = match kind(&voters) {
+    let known = format!("{} of {} voters are known to be running", voters.running, voters.count);
+    let outage = match kind {
         Outage::DataLost => data_lost(&voters),
         Outage::Down => {
-            let down: Vec<_> = voters
-                .intact
-                .iter()
-                .filter(|member| !matches!(member.process, Process::Running { .. }))
-                .filter_map(|member| start::obstacle(member))
-                .collect();
-            let held = voters.intact.iter().filter(|member| {
-                !member.running()
-                    && recreate::loses_data(member)
-                    && recipe::difference(world, member).is_some()
-            });
-            let held: Vec<_> = held.map(|member| member.name.0.as_str()).collect();
-            let held = match held.is_empty() {
-                true => String::new(),
-                false => format!(
-                    "; the spec change is not applied to {} until quorum is restored, because recreating \
-                     the Pod would lose its data: fix what keeps the existing Pod from running",
-                    held.join(", ")
-                ),
-            };
-            format!(
-                "quorum lost: {} of {} voters are running and {needed} are needed; restarting the others \
-                 with their existing data: {}{held}",
-                voters.running,
-                voters.count,
-                down.join("; ")
-            )
+            let needed = quorum(voters.count);
+            let details =
+                [stopped(world, &voters), unreached(world, &voters), silent_machines(world, &voters)]
+                    .concat();
+            format!("quorum lost: {known} and {needed} are needed{details}")
         }
-        Outage::NoLeader => format!(
-            "{} of {} voters are running, but none can confirm the member list yet: {why}",
-            voters.running, voters.count
+        Outage::Unreachable => format!(
+            "cannot tell whether the cluster is serving: {why}; if this lasts, check that the members' machines \
+             are up, and that NetworkPolicies and firewalls let Quorate and the members reach each other{}",
+            silent_machines(world, &voters)
         ),
+        Outage::NoLeader => {
+            let details = [unreached(world, &voters), silent_machines(world, &voters)].concat();
+            format!("{known}, but none can confirm the member list yet: {why}{details}")
+        }
     };
     outage + &way_back
+}
+
+/// Describes the voters that are down, as a continuation of a message.
+fn stopped(world: &World, voters: &Voters<'_>) -> String {
+    let down = || voters.intact.iter().filter(|member| world.presence(member) == Presence::Down);
+    let mut message = String::new();
+    let obstacles: Vec<_> = down().filter_map(|member| start::obstacle(member)).collect();
+    if !obstacles.is_empty() {
+        message = format!("; restarting the others with their existing data: {}", obstacles.join("; "));
+    }
+    if down().any(|member| member.keeps_ending().is_some()) {
+        message += "; if a change of the spec makes etcd exit, revert it";
+    }
+    let held =
+        down().filter(|member| recreate::loses_data(member) && recipe::difference(world, member).is_some());
+    let held: Vec<_> = held.map(|member| member.name.0.as_str()).collect();
+    if !held.is_empty() {
+        message += &format!(
+            "; the spec change is not applied to {} until quorum is restored, because recreating the Pod would \
+             lose its data: fix what keeps the existing Pod from running",
+            held.join(", ")
+        );
+    }
+    message
+}
+
+/// Names the voters that do not respond although their machines are not known to be silent.
+fn unreached(world: &World, voters: &Voters<'_>) -> String {
+    let others = voters.unobserved.iter().filter(|member| world.silence(member).is_none());
+    let names: Vec<_> = others.map(|member| member.name.0.as_str()).collect();
+    if names.is_empty() { String::new() } else { format!("; cannot reach {}", names.join(", ")) }
+}
+
+/// Names the silent machines and, if no quorum is possible without them, the way out.
+fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
+    let silent = voters.unobserved.iter().filter(|member| world.silence(member).is_some());
+    let machines = Vec::from_iter(silent.clone().map(|member| member.node.as_str()).collect::<BTreeSet<_>>());
+    if machines.is_empty() {
+        return String::new();
+    }
+    let (kind, first) = match world.assigns_hosts() {
+        true => ("hosts", String::new()),
+        false => (
+            "nodes",
+            format!("`kubectl delete node {}` and, if data is then reported lost, ", machines.join(" ")),
+        ),
+    };
+    let named = format!("; silent {kind}: {}", machines.join(", "));
+    match voters.intact.len() - silent.count() < quorum(voters.count) {
+        true => format!(
+            "{named}. The cluster needs them back; if they are gone for good, run {first}`quorate recover`"
+        ),
+        false => named,
+    }
 }
 
 /// Returns the message for the loss of a majority's data, which Quorate never recovers from automatically.
@@ -111,7 +162,7 @@ fn data_lost(voters: &Voters<'_>) -> String {
         voters.lost.iter().map(|(member, fault)| format!("{} ({fault})", member.name)).collect();
     let kept: Vec<_> = voters.intact.iter().map(|member| member.name.0.as_str()).collect();
     let rest = match kept.is_empty() {
-        true => String::new(),
+        true => ". Otherwise, restore a backup with `quorate restore`".to_owned(),
         false => format!(
             ". Otherwise, run `quorate recover` (on Kubernetes, with -n NAMESPACE) to continue with the \
              data of {}",

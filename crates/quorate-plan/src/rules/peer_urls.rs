@@ -15,7 +15,7 @@ use crate::{
 pub fn follow_address(view: &View<'_>) -> Option<Decision> {
     view.seats().find_map(|seat| {
         let member = seat.incarnation.filter(|member| !member.is_at(&seat.listed.peer_urls))?;
-        view.world.hosts.iter().find(|host| host.name == member.node && host.trouble.is_none())?;
+        view.world.host_of(member).filter(|host| view.world.assigns_hosts() && host.trouble.is_none())?;
         let peer_url = member.peer_url_under(Scheme::of(seat.listed.peer_urls.first()?))?.to_owned();
         let reason = format!(
             "the address of host {} changed; updating the peer URL of {} to {peer_url}",

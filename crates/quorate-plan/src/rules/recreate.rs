@@ -22,7 +22,9 @@ const STEADY: Duration = Duration::from_secs(10);
 /// failing with its current template anyway.
 pub fn stopped(view: &View<'_>) -> Option<Decision> {
     let (seat, member, recipe) = view.seats().find_map(|seat| {
-        let member = seat.incarnation.filter(|member| stays_down(member, view.now))?;
+        let member = seat
+            .incarnation
+            .filter(|member| stays_down(member, view.now) && view.world.silence(member).is_none())?;
         let fit =
             member.admission.is_some() && member.data_fault().is_none() && roll::may_update_next(view, seat);
         let free = seat.listed.learner || fails(member) && !loses_data(member) || view.may_lose(seat).is_ok();
@@ -47,7 +49,10 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
             Process::NotStarted => false,
             Process::Exited { .. } | Process::Blocked { .. } => true,
         };
-        down && member.admission.is_some() && member.data_fault().is_none() && !loses_data(member)
+        down && world.silence(member).is_none()
+            && member.admission.is_some()
+            && member.data_fault().is_none()
+            && !loses_data(member)
     };
     let first = world.incarnations.iter().filter(out).find(|member| touched(world, member));
     let member = first.or_else(|| world.incarnations.iter().filter(out).find(|member| fails(member)))?;

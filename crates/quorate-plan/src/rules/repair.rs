@@ -55,7 +55,13 @@ fn replace_requested(view: &View<'_>, which: impl Fn(&Seat<'_>) -> bool) -> Opti
 /// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     let member = view.own_voters().find(|seat| !seat.healthy(view.world))?.incarnation?;
-    let detail = start::cause(member).unwrap_or_else(|| "it is running but not ready yet".into());
+    let detail =
+        view.world.unobserved(member).or_else(|| start::cause(member)).unwrap_or_else(|| {
+            match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
+                true => "it has no leader, and may be cut off from its peers".into(),
+                false => "it is running but not ready yet".into(),
+            }
+        });
     Some(Decision::wait(
         Operation { kind: OperationKind::Recover, member: Some(member.name.clone()), since: None },
         format!("waiting for {} to become healthy: {detail}", member.name),

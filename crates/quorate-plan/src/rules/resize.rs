@@ -12,6 +12,7 @@ use crate::{
     hosts,
     name::MemberName,
     quorum::ClusterSize,
+    reason::Reason,
     step::Step,
     view::{Seat, View},
     world::{Incarnation, Process, Recipe, World, elapsed},
@@ -63,21 +64,34 @@ pub fn waits_for_more(view: &View<'_>) -> bool {
     !are_few(view) && matches!(scale_out(view), Some(Decision::Wait { .. }))
 }
 
-/// Describes a cluster that has too few voters to tolerate a failure and cannot get its next member.
-pub fn stuck(view: &View<'_>) -> Option<String> {
-    let (world, voters) = (view.world, view.voters.len());
-    let grows = view.own_voters().count() < world.wanted() && view.learners.is_empty();
-    if !grows || !(1..ClusterSize::MIN as usize).contains(&voters) {
+/// Describes a cluster that cannot get its next member, or else has too few voters to tolerate a failure.
+pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
+    let (voters, wanted) = (view.voters.len(), view.world.wanted());
+    if voters == 0 || view.own_voters().count() >= wanted {
         return None;
     }
-    let why = match place(view) {
-        Some(member) if elapsed(member.created, view.now) < PROVISIONING_TIMEOUT => return None,
-        Some(member) => format!("{} cannot be provisioned: {}", member.name, provisioning_delay(member)?),
+    let count = format!("with {voters} of {wanted} voters");
+    let few =
+        (voters < ClusterSize::MIN as usize).then(|| format!("{count}, the cluster tolerates no failure"));
+    match (few, obstacle(view)) {
+        (Some(few), Some(why)) => Some((Reason::TooFewVoters, format!("{few}, and {why}"))),
+        (None, Some(why)) => Some((Reason::TooFewVoters, format!("{count}, {why}"))),
+        (few, None) => Some((Reason::MissingVoters, few?)),
+    }
+}
+
+/// Returns what keeps the next member from being added, if that is more than the usual delay.
+fn obstacle(view: &View<'_>) -> Option<String> {
+    match place(view) {
+        _ if !view.learners.is_empty() => None,
+        Some(member) if elapsed(member.created, view.now) < PROVISIONING_TIMEOUT => None,
+        Some(member) => {
+            Some(format!("{} cannot be provisioned: {}", member.name, provisioning_delay(member)?))
+        }
         // Deleting a removed member frees its host.
-        None if world.hosts.is_empty() || view.unlisted().next().is_some() => return None,
-        None => hosts::choose(&world.hosts).err()?,
-    };
-    Some(format!("with {voters} of {} voters, the cluster tolerates no failure, and {why}", world.wanted()))
+        None if !view.world.assigns_hosts() || view.unlisted().next().is_some() => None,
+        None => hosts::choose(&view.world.hosts).err(),
+    }
 }
 
 fn are_few(view: &View<'_>) -> bool {
@@ -113,7 +127,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             Step::AddLearner { name: member.name.clone(), peer_url }
         }
         None => {
-            if let Some(why) = hosts::choose(&world.hosts).err().filter(|_| !world.hosts.is_empty()) {
+            if let Some(why) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
                 return Some(Decision::wait(None, format!("{reason}, but {why}")));
             }
             let serial = world.record.serial + 1;
@@ -131,7 +145,10 @@ fn grow(view: &View<'_>) -> Option<Decision> {
 fn place<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
     let up_to_date = |member: &Incarnation| member.behind.is_none() && member.misplaced.is_none();
-    let member = view.unlisted().find(|member| member.admission.is_none() && up_to_date(member))?;
+    // The member has no data yet, so there is no reason to wait for its machine.
+    let wanted = |member: &Incarnation| !member.replace_requested && view.world.silence(member).is_none();
+    let member =
+        view.unlisted().find(|member| member.admission.is_none() && up_to_date(member) && wanted(member))?;
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
     let fresh = member.supervised || elapsed(member.created, view.now) < view.world.policy.learner / 2;
@@ -178,7 +195,11 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
         Some(_) => {
             format!("deleting {} and its data: etcd confirmed that it is no longer a member", first.name)
         }
-        None => format!("deleting {}: it was never added to the cluster and is no longer needed", first.name),
+        None => {
+            let why = first.misplaced.as_deref().or_else(|| view.world.silence(first));
+            let why = why.map_or("it is no longer needed", |why| why.split("; ").next().unwrap_or(why));
+            format!("deleting {}, which was never added to the cluster: {why}", first.name)
+        }
     };
     let steps = gone.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
     Some(Decision::act(Operation::on_draining(OperationKind::ScaleIn, Some(first)), steps, reason))

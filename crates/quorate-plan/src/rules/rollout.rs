@@ -25,8 +25,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Updates a running but unhealthy voter before any healthy voter, because the update may fix it.
 pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let unhealthy =
-        |seat: &&Seat<'_>| seat.incarnation.is_some_and(Incarnation::running) && !seat.healthy(view.world);
+    let runs = |member: &Incarnation| member.running() && view.world.silence(member).is_none();
+    let unhealthy = |seat: &&Seat<'_>| seat.incarnation.is_some_and(runs) && !seat.healthy(view.world);
     let seat =
         view.voters.iter().filter(unhealthy).find(|seat| due(view, seat) && may_update_next(view, seat))?;
     change(view, seat)
@@ -104,10 +104,16 @@ fn held_up_by<'v, 'a>(view: &'v View<'a>) -> Option<&'v Seat<'a>> {
         let Some(member) = seat.incarnation.filter(|member| difference(view.world, member).is_none()) else {
             return false;
         };
+        // These members are out of service for a reason other than the update.
+        if member.replace_requested || member.data_fault().is_some() || view.world.silence(member).is_some() {
+            return false;
+        }
         match seat.healthy(view.world) {
             _ if view.world.findings.defragmenting.as_ref() == Some(&member.name) => false,
             true => others && member.closed.is_some(),
-            false => others || member.draining.is_some(),
+            false => {
+                others || (member.draining.is_some() && view.own_voters().count() <= view.world.wanted())
+            }
         }
     })
 }

@@ -11,7 +11,8 @@ use super::{
     },
     Reason, auth,
     fact::Fact,
-    format_time, join, maintenance, trouble,
+    format_time, join, maintenance,
+    members::trouble,
 };
 use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, World,
@@ -90,7 +91,7 @@ pub(super) fn all(
     always
         .into_iter()
         .chain(auth::ready(view.world, now))
-        .chain(maintenance::at_risk(view.world, view.now))
+        .chain(maintenance::at_risk(view))
         .chain(join::joined(view))
         .collect()
 }
@@ -123,7 +124,7 @@ fn ready(
     let members = format!("{} of {wanted} members are ready", status.ready_members);
     let counted = status.members.len() - view.unmanaged().count() + view.old().count();
     let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
-    if available.status == Some(false) {
+    if available.status != Some(true) {
         return Fact::new(Ready, false, available.reason, available.message.clone());
     }
     if view.world.is_full() && degraded.reason != Reason::DataDiverged {
@@ -173,7 +174,14 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
     }
     match lost.status {
         Some(true) => Fact::new(Available, false, lost.reason, lost.message.clone()),
-        _ => Fact::new(Available, false, Reason::NoLeader, lost.message.clone()),
+        Some(false) => {
+            let message = format!("only {healthy} of {} voters are serving", view.voters.len());
+            Fact::new(Available, false, Reason::NoLeader, message)
+        }
+        None if lost.reason == Reason::Unreachable => {
+            Fact::unknown(Available, lost.reason, lost.message.clone())
+        }
+        None => Fact::new(Available, false, Reason::NoLeader, lost.message.clone()),
     }
 }
 
@@ -214,19 +222,29 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     let nobody_listed = view.seats().next().is_none();
     let listed = view.seats().filter(|_| formed).filter_map(|seat| trouble_in(view, seat));
     let others = view.unlisted().filter(|member| if formed { nobody_listed } else { !is_new(member, now) });
-    let troubles: Vec<_> = listed.chain(others.filter_map(trouble)).collect();
+    let troubles: Vec<_> = listed.chain(others.filter_map(|member| trouble(view.world, member))).collect();
     let unmanaged: Vec<_> =
         view.unmanaged().filter(|seat| seat.old.is_none()).map(Seat::unmanaged_message).collect();
-    let hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
+    let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
+            hosts.retain(|host| !troubles.iter().any(|member| member.contains(host)));
             Fact::new(Degraded, true, Reason::HostsUnhealthy, [hosts, troubles].concat().join("; "))
         }
         _ if !troubles.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, troubles.join("; ")),
         Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
         None if !unmanaged.is_empty() => Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; ")),
-        None => match resize::stuck(view) {
-            Some(why) => Fact::new(Degraded, true, Reason::TooFewVoters, why),
+        None => match resize::shortage(view).filter(|_| formed) {
+            Some((reason, why)) => Fact::new(Degraded, true, reason, why),
+            None if lost.status.is_none() => Fact::unknown(Degraded, lost.reason, lost.message.clone()),
+            None if formed && view.own_voters().count() < view.world.wanted() => {
+                let message = format!(
+                    "{} of {} voters exist, and all are healthy",
+                    view.own_voters().count(),
+                    view.world.wanted()
+                );
+                Fact::new(Degraded, false, Reason::AsExpected, message)
+            }
             None => Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy"),
         },
     }
@@ -242,11 +260,15 @@ fn trouble_in(view: &View<'_>, seat: &Seat<'_>) -> Option<String> {
         None => Some(format!("{}: the member no longer exists", seat.label())),
         Some(member) if view.world.findings.defragmenting.as_ref() == Some(&member.name) => None,
         // A learner may be slow to start, and counts as unhealthy only if it is crash looping.
-        Some(member) if seat.listed.learner => member.keeps_ending().and_then(|_| trouble(member)),
+        Some(member) if seat.listed.learner => {
+            member.keeps_ending().and_then(|_| trouble(view.world, member))
+        }
         Some(member) if seat.healthy(view.world) => {
             member.closed.as_ref().map(|why| format!("clients are not routed to {}: {why}", member.name))
         }
-        Some(member) => Some(trouble(member).unwrap_or_else(|| format!("{} is not serving", member.name))),
+        Some(member) => {
+            Some(trouble(view.world, member).unwrap_or_else(|| format!("{} is not serving", member.name)))
+        }
     }
 }
 
@@ -423,10 +445,11 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
         return Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list");
     };
     let message = outage::explain(world, why, hearsay);
-    match outage::kind(&outage::voters(world, hearsay)) {
+    match outage::kind(world, &outage::voters(world, hearsay)) {
         _ if world.record.open_join().is_some() => Fact::unknown(QuorumLost, Reason::NoLeader, message),
         Outage::DataLost => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
         Outage::Down => Fact::new(QuorumLost, true, Reason::MajorityDown, message),
+        Outage::Unreachable => Fact::unknown(QuorumLost, Reason::Unreachable, message),
         Outage::NoLeader => Fact::unknown(QuorumLost, Reason::NoLeader, message),
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 
-use super::{ConditionType::AtRisk, Reason, amount, fact::Fact};
-use crate::{Decision, World, elapsed, maintenance::quota};
+use super::{ConditionType::AtRisk, Reason, amount, fact::Fact, placement};
+use crate::{Decision, World, elapsed, maintenance::quota, view::View};
 
 /// How far in advance a predicted problem is reported.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -13,7 +13,8 @@ const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 const DRIFT: SignedDuration = SignedDuration::from_secs(10);
 
 /// Returns the `AtRisk` condition, or `None` if there is no risk to report.
-pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
+pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
+    let (world, now) = (view.world, view.now);
     let findings = &world.findings;
     let mut risks = Vec::new();
     if let Some(quota) = quota(&world.desired.options)
@@ -57,6 +58,7 @@ pub(super) fn at_risk(world: &World, now: Timestamp) -> Option<Fact> {
             ));
         }
     }
+    risks.extend(placement::risk(view));
     let (reasons, messages): (Vec<_>, Vec<_>) = risks.into_iter().unzip();
     Some(Fact::new(AtRisk, true, *reasons.first()?, messages.join("; ")))
 }

@@ -9,7 +9,9 @@ mod conditions;
 mod fact;
 mod join;
 mod maintenance;
+mod members;
 pub mod notable;
+mod placement;
 mod typed;
 
 use jiff::Timestamp;
@@ -21,13 +23,8 @@ pub use self::{
     typed::{ConditionType, Reason, Role},
 };
 use super::{
-    Decision, Incarnation, Listed, MemberName, Membership, Process, Report, Side, World,
-    backups::VerifiedBackup,
-    certificates::Source,
-    changes::{recipe, start},
-    join::{Join, JoinPhase},
-    rules::authorities,
-    view::{Seat, View},
+    Decision, Incarnation, Listed, MemberName, Membership, Side, World, backups::VerifiedBackup,
+    certificates::Source, changes::recipe, join::Join, rules::authorities, view::View,
 };
 
 /// The condition of a hibernating cluster.
@@ -168,7 +165,7 @@ pub struct SideStatus {
     /// The earliest expiry of the certificates in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
-    /// The current step of a CA rotation: `Trust` (members are updated to trust both CAs), `Reissue` (the new
+    /// The current step of a CA rotation: `Pending` (it has not begun), `Trust` (members are updated to trust both CAs), `Reissue` (the new
     /// CA reissues all certificates) or `Drop` (members are updated to trust only the new CA).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
@@ -250,16 +247,7 @@ pub fn describe(
         Membership::Unknown { hearsay, .. } => (hearsay, false),
     };
     let view = View::new(world, list, now);
-    let leader = if confirmed { view.leader() } else { None };
-    let mut members: Vec<_> = view
-        .seats()
-        .map(|seat| listed(world, seat, confirmed, leader == Some(seat.listed.id)))
-        .chain(view.unlisted().map(existing))
-        .collect();
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    if world.sleeps() {
-        members.iter_mut().for_each(|member| member.message = Some("the cluster is asleep".into()));
-    }
+    let members = members::all(&view, previous);
     let reports = || world.incarnations.iter().filter_map(|member| member.report.as_ref());
     let newest = reports().max_by_key(|report| report.term);
     let ready = members.iter().filter(|member| member.ready).count();
@@ -302,6 +290,9 @@ pub fn describe(
         .into_iter()
         .map(|fact| fact.into_condition(generation, previous, now))
         .collect();
+    if status.reason(ConditionType::Available) == Some(Reason::Unreachable) {
+        status.ready = format!("?/{}", world.wanted());
+    }
     backups::add(&mut status, world, previous, now);
     status
 }
@@ -366,88 +357,6 @@ pub fn amount(bytes: i64) -> String {
     }
     let (whole, tenth) = (tenths / 10, tenths % 10);
     if whole < 10 && tenth > 0 { format!("{whole}.{tenth}{unit}") } else { format!("{whole}{unit}") }
-}
-
-fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> MemberStatus {
-    let join = world.record.open_join();
-    let base = match seat.incarnation {
-        Some(member) => existing(member),
-        None if seat.unmanaged && join.is_some() => MemberStatus {
-            name: seat.label(),
-            peer_url: seat.listed.peer_urls.join(","),
-            client_url: seat.old.map(|member| member.client_url.clone()).unwrap_or_default(),
-            message: (!seat.serving(world)).then(|| "this source member is not serving".into()),
-            ..reported(seat.report())
-        },
-        None => MemberStatus {
-            name: seat.label(),
-            peer_url: seat.listed.peer_urls.join(","),
-            message: Some(match seat.unmanaged {
-                true => seat.unmanaged_message(),
-                false => "etcd lists this member, but it no longer exists".into(),
-            }),
-            ..MemberStatus::default()
-        },
-    };
-    let unstarted = seat.listed.name.is_empty();
-    let role = match (leads, seat.listed.learner, unstarted) {
-        (true, ..) => Role::Leader,
-        (_, _, true) => Role::Unstarted,
-        (_, true, _) => Role::Learner,
-        _ => Role::Voter,
-    };
-    let retires = seat.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
-    let draining = seat.is_drained() || retires;
-    let closed = seat.incarnation.and_then(|member| member.closed.clone());
-    let ready = confirmed && !seat.listed.learner && seat.serving(world) && !draining && closed.is_none();
-    let message = if ready {
-        None
-    } else {
-        base.message
-            .or_else(|| draining.then(|| "its clients are being drained".into()))
-            .or(closed.map(|why| format!("clients are not routed to it: {why}")))
-    };
-    MemberStatus { id: Some(seat.listed.id.to_string()), role: role.to_string(), ready, message, ..base }
-}
-
-fn existing(member: &Incarnation) -> MemberStatus {
-    let report = member.report.as_ref();
-    MemberStatus {
-        name: member.name.0.clone(),
-        role: Role::Unstarted.to_string(),
-        ready: false,
-        version: Some(report.map_or_else(|| member.version.to_string(), |report| report.version.clone())),
-        peer_url: member.peer_url.clone(),
-        client_url: member.client_url.clone(),
-        node: member.node.clone(),
-        message: trouble(member),
-        ..reported(report)
-    }
-}
-
-fn reported(report: Option<&Report>) -> MemberStatus {
-    MemberStatus {
-        id: report.map(|report| report.id.to_string()),
-        version: report.map(|report| report.version.clone()),
-        db_size: report.map(|report| report.db_size),
-        db_size_in_use: report.map(|report| report.db_size_in_use),
-        raft_index: report.map(|report| report.applied_index.cast_signed()),
-        alarms: report.map(|report| report.alarms.clone()).unwrap_or_default(),
-        ..MemberStatus::default()
-    }
-}
-
-/// Describes why a member is not serving, if the cause is known.
-pub(super) fn trouble(member: &Incarnation) -> Option<String> {
-    if let Some(fault) = member.data_fault() {
-        return Some(format!("{}: {fault}", member.name));
-    }
-    match &member.process {
-        Process::Running { .. } if member.report.is_none() => {
-            Some(format!("{} is running but not responding yet", member.name))
-        }
-        _ => start::obstacle(member),
-    }
 }
 
 #[cfg(test)]

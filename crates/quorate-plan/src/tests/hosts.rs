@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// Adds one host for each letter of `zones`, in that zone. The members run on the first hosts.
-fn on_hosts(world: World, zones: &str) -> World {
+pub fn on_hosts(world: World, zones: &str) -> World {
     world.with(|world| {
         world.desired.replaces_misplaced = true;
         for (index, zone) in zones.chars().enumerate() {
@@ -61,10 +61,10 @@ fn zones_are_filled_evenly_and_two_are_warned_of() {
 }
 
 #[test]
-fn a_cluster_below_three_voters_without_a_spare_host_is_degraded() {
+fn a_cluster_that_lacks_voters_and_a_spare_host_is_degraded() {
     let reason = |world, zones| on_hosts(world, zones).condition("Degraded").reason;
     assert_eq!(reason(cluster(2, 3), "aa"), "TooFewVoters");
-    assert_eq!(reason(cluster(2, 3), "aaa"), "AsExpected");
-    assert_eq!(reason(cluster(3, 3).unlisted(3), "aaa"), "AsExpected", "its host is about to be free");
-    assert_eq!(reason(cluster(3, 5), "aaa"), "AsExpected");
+    assert_eq!(reason(cluster(2, 3), "aaa"), "MissingVoters");
+    assert_eq!(reason(cluster(3, 3).unlisted(3), "aaa"), "MissingVoters", "its host is about to be free");
+    assert_eq!(reason(cluster(3, 5), "aaa"), "TooFewVoters");
 }

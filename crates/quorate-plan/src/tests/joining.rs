@@ -180,16 +180,17 @@ fn a_manually_added_member_is_left_unchanged() {
 }
 
 #[test]
-fn a_cluster_that_is_stuck_below_three_voters_is_degraded() {
+fn a_cluster_is_degraded_below_three_voters_or_if_it_cannot_grow() {
     let blocked = |voters, seconds| cluster(voters, 5).unplaced().change(4, |one| one.created = ago(seconds));
     for (case, world, expected) in [
         ("one voter", blocked(1, 60), "TooFewVoters"),
         ("two voters", blocked(2, 60), "TooFewVoters"),
-        ("three voters tolerate a failure", blocked(3, 60), "AsExpected"),
-        ("ordinary provisioning", blocked(1, 59), "AsExpected"),
-        ("provisioned", blocked(1, 60).change(4, |one| one.process = Process::NotStarted), "AsExpected"),
-        ("not reserved yet", cluster(1, 3), "AsExpected"),
-        ("a learner is catching up", cluster(2, 3).learner(3, true), "AsExpected"),
+        ("three voters", blocked(3, 60), "TooFewVoters"),
+        ("an ordinary scale-out", blocked(3, 59), "AsExpected"),
+        ("ordinary provisioning", blocked(1, 59), "MissingVoters"),
+        ("provisioned", blocked(1, 60).change(4, |one| one.process = Process::NotStarted), "MissingVoters"),
+        ("not reserved yet", cluster(1, 3), "MissingVoters"),
+        ("a learner is catching up", cluster(2, 3).learner(3, true), "MissingVoters"),
     ] {
         assert_eq!(world.condition("Degraded").reason, expected, "{case}");
     }

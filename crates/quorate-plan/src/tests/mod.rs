@@ -10,6 +10,7 @@ mod leaving;
 mod losing;
 mod maintenance;
 mod moving;
+mod nodes;
 mod old_members;
 mod order;
 mod platforms;

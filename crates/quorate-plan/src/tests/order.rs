@@ -227,6 +227,8 @@ fn of_two_competing_rules_the_earlier_wins() {
             let Some((first, expected)) = applying.next() else { continue };
             let rivals: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
             let won = winner(&world);
+            let mut expected = expected.clone();
+            crate::advice::add(&world, crate::rules::view_of(&world, second(NOW)).as_ref(), &mut expected);
             assert_eq!(world.decide(), expected, "{won} won over {first}, in the situations of {a} and {b}");
             competed.extend(rivals.into_iter().map(|(rival, _)| (first, rival)));
         }

@@ -144,6 +144,12 @@ fn the_status_says_which_step_it_is_and_how_far() {
             "Reissue",
             "2 of 3 peer certificates are issued by the new CA 9f3c",
         ),
+        (
+            peers().with(|w| w.desired.rotate = Some(ago(0))).dead(2),
+            "Pending",
+            "the peer CA is due for rotation (a rotation was requested), which waits until the cluster has 3 healthy \
+             voters; it has 2",
+        ),
         (dropped(), "Drop", "0 of 3 members trust only the new peer CA 9f3c"),
     ] {
         let status = world.status();

@@ -76,7 +76,7 @@ pub struct World {
     /// The DNS domain that makes member addresses known in advance. `None` if an address is assigned when a
     /// member is reserved.
     pub domain: Option<PeerDomain>,
-    /// The hosts, each of which runs at most one member. Empty if the platform places members itself.
+    /// The hosts or, on Kubernetes, the members' nodes and a sample of the others. Empty in local mode.
     pub hosts: Vec<Host>,
     /// etcd's users and roles. `None` if they cannot be read, or the operator has neither a certificate nor a
     /// password.

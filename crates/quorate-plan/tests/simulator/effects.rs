@@ -139,7 +139,7 @@ impl Model {
         let uid = self.next_uid;
         self.next_uid += 1;
         self.names.insert(name.clone());
-        let node = format!("node{}", self.rng.below(4));
+        let node = self.schedule();
         let pod = self.make_pod(true);
         self.places.push(Place {
             uid,
@@ -186,6 +186,9 @@ impl Model {
 
     /// Starts a member's process, for either the operator or the platform.
     pub fn begin(&mut self, index: usize) -> Answer {
+        if self.machines.is_off(&self.places[index]) {
+            return Err("its machine is off");
+        }
         if self.unready(&self.places[index]).is_some() {
             return Err("its Pod is not ready");
         }

@@ -275,8 +275,9 @@ impl Model {
         }
     }
 
-    /// Heals a partition whose time is up, and randomly restores a damaged record.
+    /// Ends the partitions and machine failures whose time is up, and randomly restores a damaged record.
     pub fn heal(&mut self) {
+        self.return_machines();
         if self.record.cluster_id != self.formed && self.rng.per_mille(100) {
             self.record.cluster_id = self.formed;
         }

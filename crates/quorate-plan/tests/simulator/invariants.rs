@@ -129,6 +129,9 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
         }
         Step::Stop { name } | Step::Recreate { name, .. } => {
             let Some(index) = model.index(name) else { return Ok(()) };
+            let machine = model.machines.of(&model.places[index]);
+            let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
+            hold(!silent, "no restart on a silent machine", all)?;
             if let Step::Recreate { recipe, .. } = step {
                 trust::secrets(model, index, &recipe.transport, all)?;
                 minors::renewed(model, &model.places[index], recipe.version)?;

@@ -10,6 +10,7 @@
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.
+//! * Only the seeds of `waits.rs` have machines, and these run without TLS.
 //! * Rolled-back data directories, disk space, alarms, external certificates, authentication and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
@@ -26,6 +27,7 @@
 )]
 
 mod certificates;
+mod claims;
 mod comparisons;
 mod coverage;
 mod effects;
@@ -34,6 +36,7 @@ mod etcd;
 mod faults;
 mod invariants;
 mod log;
+mod machines;
 mod meanings;
 mod minors;
 mod model;
@@ -47,6 +50,7 @@ mod run;
 mod snapshots;
 mod trust;
 mod versions;
+mod waits;
 
 use std::{
     env,

@@ -116,6 +116,26 @@ const INVARIANTS: &[(&str, &str)] = &[
         "a settled cluster has the desired size, healthy members that match the spec, a single CA and no \
          drained member",
     ),
+    (
+        "no restart on a silent machine",
+        "a member is not restarted while its machine is known to be silent, because the restart would happen at \
+         an unknown later time",
+    ),
+    (
+        crate::claims::KNOWN,
+        "the status counts no more running voters than there are, and does not call a cluster unavailable because \
+         the operator cannot reach it",
+    ),
+    (
+        crate::claims::GREEN,
+        "Ready needs all desired voters, and Degraded is False only with at least three voters, none of which is \
+         down or on a silent machine",
+    ),
+    (
+        crate::waits::ENDS,
+        "a wait that lasts two minutes names a command, the spec or an obstacle to starting a member, and running \
+         the named commands leads to a settled cluster or to a recovery",
+    ),
     ("no panic", "computing the decision and the status never panics"),
 ];
 

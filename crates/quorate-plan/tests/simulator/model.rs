@@ -15,6 +15,7 @@ use crate::{
     ends::{Ends, Hindered},
     etcd::Etcd,
     log::Log,
+    machines::Machines,
     pods::Pod,
     rng::Rng,
     snapshots::Kept,
@@ -87,6 +88,7 @@ pub struct Model {
     pub now: i64,
     pub rng: Rng,
     pub places: Vec<Place>,
+    pub machines: Machines,
     pub etcd: Option<Etcd>,
     pub record: Record,
     /// The cluster ID that was recorded at bootstrap, even if the record has been damaged since.
@@ -120,6 +122,8 @@ pub struct Model {
     pub guard: bool,
     /// Whether faults are still being injected.
     pub faulty: bool,
+    /// Injects one of the faults that this seed is about.
+    pub inject: fn(&mut Self),
     /// When the current partition heals.
     pub heal_at: Option<i64>,
     /// Until when the operator is down.
@@ -149,6 +153,7 @@ impl Model {
             now: 1_000_000,
             rng,
             places: Vec::new(),
+            machines: Machines::default(),
             etcd: None,
             record: Record::default(),
             formed: None,
@@ -197,6 +202,7 @@ impl Model {
             names: HashSet::new(),
             guard: true,
             faulty: true,
+            inject: Self::fault,
             heal_at: None,
             away_until: 0,
             cut_off_until: 0,

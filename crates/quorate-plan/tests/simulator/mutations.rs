@@ -126,6 +126,12 @@ mutations! {
     AddedByHandTakenForOwn: "what a person added is left alone", 11;
     /// Unreachable members look as if they reported having no leader.
     UnheardTakenForFailed: "no cluster is given up unheard", 327;
+    /// The last report from a silent machine counts as current.
+    LastReportBelieved: "the status claims only what is known", 0;
+    /// The platform does not report silent machines.
+    SilenceUnseen: "the status is never falsely green", 0;
+    /// The message about a silent machine names no command.
+    SilenceUnnamed: "every wait ends or names its end", 0;
 }
 
 impl Mutation {
@@ -141,6 +147,11 @@ impl Mutation {
 
     /// Returns whether the checks of decisions and steps are skipped, so that only the effect on the data
     /// counts.
+    /// Returns whether the mutation shows only in the seeds that have machines.
+    pub fn needs_machines(self) -> bool {
+        matches!(self, Mutation::LastReportBelieved | Mutation::SilenceUnseen | Mutation::SilenceUnnamed)
+    }
+
     pub fn unseen(self) -> bool {
         self == Mutation::GuardOffUnseen
     }
@@ -241,6 +252,17 @@ impl Mutation {
             }
             Mutation::UnheardTakenForFailed => {
                 world.silent.values_mut().for_each(|silence| *silence = Silence::NoLeader);
+            }
+            Mutation::LastReportBelieved => {
+                world.incarnations.iter_mut().for_each(|one| one.ahead = Some(jiff::SignedDuration::ZERO));
+            }
+            Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.trouble = None),
+            Mutation::SilenceUnnamed => {
+                world
+                    .hosts
+                    .iter_mut()
+                    .flat_map(|host| &mut host.trouble)
+                    .for_each(|why| *why = "silent".into());
             }
             Mutation::ClientsForgotten => world.incarnations.iter_mut().for_each(|one| one.returned = None),
             _ => versions::before(self, world, now),

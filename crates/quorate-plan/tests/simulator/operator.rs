@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    self as plan, Decision, Incarnation, Listed, Membership, Report, Ruling, Silence, Step, World, status,
-    version,
+    self as plan, Decision, Incarnation, Listed, Membership, PeerDomain, Report, Ruling, Silence, Step,
+    World, status, version,
 };
 
 use crate::{
+    claims,
     invariants::{self, Violation},
     model::{Model, at, id_of},
     mutations::Mutation,
@@ -20,20 +21,23 @@ impl Model {
         self.renew_leaves();
         let (world, from) = self.observe()?;
         self.compare_data(&world);
-        let Ruling { rule, decision } = match mutation {
-            None => plan::apply_rules(&world, at(self.now)),
-            Some(mutation) => {
-                let mut shown = world.clone();
-                mutation.before(&mut shown, at(self.now));
-                let mut ruling = plan::apply_rules(&shown, at(self.now));
-                mutation.after(&mut ruling.decision, &world);
-                ruling
+        let distorted = mutation.map(|mutation| {
+            let mut shown = world.clone();
+            mutation.before(&mut shown, at(self.now));
+            shown
+        });
+        let shown = distorted.as_ref().unwrap_or(&world);
+        let Ruling { rule, mut decision } = plan::apply_rules(shown, at(self.now));
+        if let Some(mutation) = mutation {
+            mutation.after(&mut decision, &world);
+        }
+        // Computing the status costs more than the rest of a pass.
+        if self.rng.per_mille(20) || !self.machines.all.is_empty() {
+            let described = status::describe(shown, &decision, None, None, at(self.now));
+            assert!(described.conditions.len() >= 8, "all conditions are present");
+            if mutation.is_none_or(Mutation::needs_machines) {
+                claims::check(self, &world, &described)?;
             }
-        };
-        // Draw the random number first, so that tracing does not change the run.
-        if self.rng.per_mille(20) || self.trace.is_some() {
-            let described = status::describe(&world, &decision, None, None, at(self.now));
-            assert_eq!(described.conditions.len(), 8, "all conditions are present");
         }
         self.trace_event(|| {
             let rule =
@@ -70,7 +74,7 @@ impl Model {
                 break;
             }
             if self.faulty && self.rng.per_mille(30) {
-                self.fault();
+                (self.inject)(self);
             }
         }
         self.serve(&world);
@@ -135,14 +139,14 @@ impl Model {
                 let silence = if leaderless { Silence::NoLeader } else { Silence::Unheard(String::new()) };
                 silent.insert(place.name.clone(), silence);
             }
-            incarnations.push(self.incarnation(&self.places[index], report));
+            incarnations.push(self.through_machine(place, self.incarnation(place, report)));
         }
         let world = World {
             orphaned_volumes: Vec::new(),
             successor: None,
             old: Vec::new(),
             backups: None,
-            hosts: Vec::new(),
+            hosts: self.hosts(),
             auth: None,
             findings: Default::default(),
             restored: None,
@@ -157,7 +161,8 @@ impl Model {
             membership,
             certificates: self.shown_certificates(),
             divergence: self.comparisons.known.clone(),
-            domain: None,
+            // The models bootstrap a cluster without a domain, and afterward the domain only identifies Kubernetes.
+            domain: self.formed.filter(|_| self.machines.nodes).map(|_| PeerDomain(String::new())),
             policy: self.policy,
         };
         Ok((world, from))

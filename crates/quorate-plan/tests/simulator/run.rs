@@ -11,6 +11,7 @@ use crate::{
     minors,
     model::Model,
     mutations::Mutation,
+    waits,
 };
 
 /// The time after the last fault within which the cluster must settle, in ms.
@@ -69,6 +70,21 @@ pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Resu
 }
 
 fn live(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {
+    if mutation.is_some_and(Mutation::needs_machines) {
+        return waits::with_lost_machines(model, mutation);
+    }
+    with_faults(model, mutation, Model::fault)?;
+    model.calm();
+    rest(model, mutation)
+}
+
+/// Runs the operator while `fault` is injected at random.
+pub fn with_faults(
+    model: &mut Model,
+    mutation: Option<Mutation>,
+    fault: fn(&mut Model),
+) -> Result<(), Violation> {
+    model.inject = fault;
     let size = model.desired.size;
     model.trace_event(|| format!("size {size}"));
     let turns = model.rng.between(50, 200);
@@ -79,15 +95,14 @@ fn live(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> 
         model.pass_time(pause)?;
         model.heal();
         if model.rng.per_mille(faults) {
-            model.fault();
+            fault(model);
         }
         if model.now >= model.away_until {
             model.pass(mutation)?;
         }
         invariants::state(model)?;
     }
-    model.calm();
-    rest(model, mutation)
+    Ok(())
 }
 
 fn rest(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {

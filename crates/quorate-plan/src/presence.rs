@@ -1,0 +1,64 @@
+//! What is known about a member's process. The last report from a silent machine proves nothing.
+
+use crate::{
+    hosts::Host,
+    world::{Incarnation, World},
+};
+
+/// Whether a member's process is running, as far as this pass could tell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// The member or its supervisor has confirmed that the process is running.
+    Running,
+    /// The platform has confirmed that the process is not running.
+    Down,
+    /// Neither the member nor its supervisor responds. It may be serving, or its machine may be gone.
+    Unobserved,
+}
+
+impl World {
+    /// Returns what is known about a member's process. A supervisor that responds also reports its clock.
+    pub fn presence(&self, member: &Incarnation) -> Presence {
+        let doubtful = self.silence(member).is_some() || (member.supervised && member.running());
+        if doubtful && member.report.is_none() && member.ahead.is_none() {
+            Presence::Unobserved
+        } else if member.running() {
+            Presence::Running
+        } else {
+            Presence::Down
+        }
+    }
+
+    /// Returns the node or host of a member, if the platform reports it.
+    pub(crate) fn host_of(&self, member: &Incarnation) -> Option<&Host> {
+        self.hosts.iter().find(|host| host.name == member.node)
+    }
+
+    /// Returns whether the planner chooses the host of a new member. On Kubernetes, the scheduler does.
+    pub(crate) fn assigns_hosts(&self) -> bool {
+        self.domain.is_none() && !self.hosts.is_empty()
+    }
+
+    /// Returns the platform's message if it has lost contact with a member's machine, so that it can neither
+    /// stop nor start the member. The message names the command that gives up the machine.
+    pub(crate) fn silence(&self, member: &Incarnation) -> Option<&str> {
+        // An agent that responds may report other trouble.
+        let responds = self.assigns_hosts() && member.ahead.is_some();
+        self.host_of(member)?.trouble.as_deref().filter(|_| !responds)
+    }
+
+    /// Like [`Self::silence`], but only for a Kubernetes node. A node is not ready only after a grace period, and
+    /// may stop its Pods when it returns. An agent is silent after a single missed response, and stops nothing.
+    pub(crate) fn lost_node(&self, member: &Incarnation) -> Option<&str> {
+        self.silence(member).filter(|_| !self.assigns_hosts())
+    }
+
+    /// Describes why a member cannot be observed, or returns `None` if it can.
+    pub(crate) fn unobserved(&self, member: &Incarnation) -> Option<String> {
+        (self.presence(member) == Presence::Unobserved).then(|| match self.silence(member) {
+            Some(why) => why.to_owned(),
+            None if member.node.is_empty() => "it cannot be reached".to_owned(),
+            None => format!("it cannot be reached on {}", member.node),
+        })
+    }
+}

@@ -1,0 +1,118 @@
+//! The status of each member.
+
+use super::{ClusterStatus, MemberStatus, Role};
+use crate::{
+    Incarnation, Membership, Process, Report, World,
+    changes::start,
+    join::JoinPhase,
+    view::{Seat, View},
+};
+
+/// Describes the listed and the unlisted members, sorted by name.
+pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<MemberStatus> {
+    let world = view.world;
+    let confirmed = matches!(world.membership, Membership::Known(_));
+    let leader = view.leader().filter(|_| confirmed);
+    let seats = view.seats().map(|seat| listed(world, seat, confirmed, leader == Some(seat.listed.id)));
+    let without_list = world.record.cluster_id.is_some() && view.seats().next().is_none();
+    let others = view.unlisted().map(|member| match without_list && member.data.started {
+        true => remembered(existing(world, member), previous),
+        false => existing(world, member),
+    });
+    let mut members: Vec<_> = seats.chain(others).collect();
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+    if world.sleeps() {
+        members.iter_mut().for_each(|member| member.message = Some("the cluster is asleep".into()));
+    }
+    members
+}
+
+/// Fills in the last known ID and role of a started member while no member returns the member list.
+fn remembered(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberStatus {
+    let before = previous.and_then(|status| status.members.iter().find(|known| known.name == member.name));
+    let role =
+        before.and_then(MemberStatus::role).filter(|role| *role == Role::Learner).unwrap_or(Role::Voter);
+    MemberStatus { id: member.id.clone().or_else(|| before?.id.clone()), role: role.to_string(), ..member }
+}
+
+fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> MemberStatus {
+    let join = world.record.open_join();
+    let base = match seat.incarnation {
+        Some(member) => existing(world, member),
+        None if seat.unmanaged && join.is_some() => MemberStatus {
+            name: seat.label(),
+            peer_url: seat.listed.peer_urls.join(","),
+            client_url: seat.old.map(|member| member.client_url.clone()).unwrap_or_default(),
+            message: (!seat.serving(world)).then(|| "this source member is not serving".into()),
+            ..reported(seat.report())
+        },
+        None => MemberStatus {
+            name: seat.label(),
+            peer_url: seat.listed.peer_urls.join(","),
+            message: Some(match seat.unmanaged {
+                true => seat.unmanaged_message(),
+                false => "etcd lists this member, but it no longer exists".into(),
+            }),
+            ..MemberStatus::default()
+        },
+    };
+    let unstarted = seat.listed.name.is_empty();
+    let role = match (leads, seat.listed.learner, unstarted) {
+        (true, ..) => Role::Leader,
+        (_, _, true) => Role::Unstarted,
+        (_, true, _) => Role::Learner,
+        _ => Role::Voter,
+    };
+    let retires = seat.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
+    let draining = seat.is_drained() || retires;
+    let closed = seat.incarnation.and_then(|member| member.closed.clone());
+    let ready = confirmed && !seat.listed.learner && seat.serving(world) && !draining && closed.is_none();
+    let message = if ready {
+        None
+    } else {
+        base.message
+            .or_else(|| draining.then(|| "its clients are being drained".into()))
+            .or(closed.map(|why| format!("clients are not routed to it: {why}")))
+    };
+    MemberStatus { id: Some(seat.listed.id.to_string()), role: role.to_string(), ready, message, ..base }
+}
+
+fn existing(world: &World, member: &Incarnation) -> MemberStatus {
+    let report = member.report.as_ref();
+    MemberStatus {
+        name: member.name.0.clone(),
+        role: Role::Unstarted.to_string(),
+        ready: false,
+        version: Some(report.map_or_else(|| member.version.to_string(), |report| report.version.clone())),
+        peer_url: member.peer_url.clone(),
+        client_url: member.client_url.clone(),
+        node: member.node.clone(),
+        message: trouble(world, member),
+        ..reported(report)
+    }
+}
+
+fn reported(report: Option<&Report>) -> MemberStatus {
+    MemberStatus {
+        id: report.map(|report| report.id.to_string()),
+        version: report.map(|report| report.version.clone()),
+        db_size: report.map(|report| report.db_size),
+        db_size_in_use: report.map(|report| report.db_size_in_use),
+        raft_index: report.map(|report| report.applied_index.cast_signed()),
+        alarms: report.map(|report| report.alarms.clone()).unwrap_or_default(),
+        ..MemberStatus::default()
+    }
+}
+
+/// Describes why a member is not serving, if the cause is known.
+pub(super) fn trouble(world: &World, member: &Incarnation) -> Option<String> {
+    if let Some(why) = member.data_fault().or_else(|| world.unobserved(member)) {
+        return Some(format!("{}: {why}", member.name));
+    }
+    match &member.process {
+        Process::Running { .. } if member.report.is_none() => {
+            Some(format!("{} is running but not responding yet", member.name))
+        }
+        _ => start::obstacle(member),
+    }
+}

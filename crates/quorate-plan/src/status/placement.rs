@@ -1,0 +1,36 @@
+//! Finds a node or zone whose loss would cost the cluster its quorum.
+
+use super::Reason;
+use crate::{Incarnation, hosts::Host, quorum::quorum, view::View};
+
+/// Returns the reason and message for the `AtRisk` condition. A cluster that has no other node or zone to use is
+/// not reported, and neither is one whose members are still being added or removed.
+pub(super) fn risk(view: &View<'_>) -> Option<(Reason, String)> {
+    if view.own_voters().count() != view.world.wanted() {
+        return None;
+    }
+    let node = || Some((Reason::MembersShareNode, crowd(view, "node", |host| &host.name)?));
+    node().or_else(|| Some((Reason::MembersShareZone, crowd(view, "zone", |host| &host.zone)?)))
+}
+
+fn crowd(view: &View<'_>, kind: &str, place: impl Fn(&Host) -> &str) -> Option<String> {
+    let (world, voters) = (view.world, view.voters.len());
+    let places = || world.hosts.iter().map(&place).filter(|name| !name.is_empty());
+    let members = |name: &str| -> Vec<&Incarnation> {
+        let all = view.voters.iter().filter_map(|seat| seat.incarnation);
+        all.filter(|member| world.host_of(member).is_some_and(|host| place(host) == name)).collect()
+    };
+    let crowded = places().find(|name| voters - members(name).len() < quorum(voters))?;
+    places().find(|name| *name != crowded)?;
+    let members = members(crowded);
+    // The youngest member is the least likely to lead, and the advice stays the same across elections.
+    let moved = members.iter().max_by_key(|member| member.created)?;
+    let advice = match world.assigns_hosts() {
+        true => format!("add a host in another zone, and run `quorate host remove {}`", moved.node),
+        false => format!("once another {kind} can take a member, run `quorate replace {}`", moved.name),
+    };
+    Some(format!(
+        "{kind} {crowded} has {} of {voters} voters, so losing it loses the quorum: {advice}",
+        members.len()
+    ))
+}

@@ -1,0 +1,159 @@
+//! Silent nodes and hosts, an operator that is cut off, and the spread over nodes and zones.
+
+use jiff::SignedDuration;
+
+use super::{builder::*, hosts::on_hosts};
+use crate::{Membership, PeerDomain, Presence, Process, Report, World};
+
+/// Puts the members on machines whose supervisors respond, one for each letter of `zones`.
+fn supervised(world: World, zones: &str) -> World {
+    on_hosts(world, zones).with(|world| {
+        for one in &mut world.incarnations {
+            (one.supervised, one.ahead) = (true, Some(SignedDuration::ZERO));
+        }
+    })
+}
+
+fn on_nodes(world: World, zones: &str) -> World {
+    supervised(world, zones).with(|world| world.domain = Some(PeerDomain("demo-peers".into())))
+}
+
+/// Makes the platform report the machine of a member as silent. The member itself still responds.
+fn silent(world: World, serial: u64) -> World {
+    world.with(|world| {
+        world.hosts[serial as usize - 1].trouble = Some(format!("host{serial} is silent; run `x`"))
+    })
+}
+
+fn unheard(world: World, serial: u64) -> World {
+    world.change(serial, |one| (one.report, one.ahead) = (None, None))
+}
+
+fn off(world: World, serial: u64) -> World {
+    unheard(silent(world, serial), serial)
+}
+
+fn verdict(world: &World, kind: &str) -> String {
+    let condition = world.condition(kind);
+    format!("{} {}", condition.status, condition.reason)
+}
+
+#[test]
+fn the_last_report_from_a_silent_machine_proves_nothing() {
+    let nodes = || on_nodes(cluster(3, 3), "abc");
+    for (case, world, expected) in [
+        ("healthy", nodes(), Presence::Running),
+        ("exited", nodes().dead(2), Presence::Down),
+        ("only the guard responds", nodes().change(2, |one| one.report = None), Presence::Running),
+        ("only the kubelet is silent", silent(nodes(), 2), Presence::Running),
+        ("not noticed yet", unheard(nodes(), 2), Presence::Unobserved),
+        ("last seen running", off(nodes(), 2), Presence::Unobserved),
+        ("last seen stopped", off(nodes().dead(2), 2), Presence::Unobserved),
+    ] {
+        assert_eq!(world.presence(&world.incarnations[1]), expected, "{case}");
+    }
+    let world = off(nodes(), 2);
+    world.waits_for("to become healthy: host2 is silent; run `x`");
+    assert_eq!(world.condition("Degraded").message, format!("{}: host2 is silent; run `x`", name(2)));
+}
+
+#[test]
+fn a_silent_majority_is_a_lost_quorum_on_every_platform() {
+    let leaderless = Some(Report { ready: false, ..report(1, None) });
+    let lose =
+        |world: World| off(off(world.no_quorum(), 2), 3).change(1, |one| one.report = leaderless.clone());
+    for (world, advice) in [
+        (lose(on_nodes(cluster(3, 3), "abc")), "run `kubectl delete node host2 host3` and"),
+        (lose(supervised(cluster(3, 3), "abc")), "silent hosts: host2, host3. The cluster needs them back"),
+    ] {
+        assert_eq!(verdict(&world, "QuorumLost"), "True MajorityDown");
+        let message = world.condition("QuorumLost").message;
+        assert!(
+            message.contains("1 of 3 voters are known to be running") && message.contains(advice),
+            "{message}"
+        );
+        assert!(message.ends_with("`quorate recover`"), "{message}");
+    }
+}
+
+#[test]
+fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
+    let world = (1..=3).fold(on_nodes(cluster(3, 3), "abc"), unheard).with(|world| {
+        world.membership = Membership::Unknown { why: "no member responds".into(), hearsay: Vec::new() };
+    });
+    let all_silent = (1..=3).fold(world.clone(), silent);
+    for world in [world, all_silent] {
+        let verdicts = ["Ready", "Available", "QuorumLost"].map(|kind| verdict(&world, kind));
+        assert_eq!(verdicts, ["False Unreachable", "Unknown Unreachable", "Unknown Unreachable"]);
+        let status = world.status();
+        assert!(status.ready == "?/3" && status.members.iter().all(|one| one.role == "voter"), "{status:?}");
+    }
+}
+
+#[test]
+fn a_new_member_is_not_waited_for_if_it_cannot_start() {
+    let reserved = || on_nodes(cluster(3, 3).unplaced(), "abca");
+    let learner = || on_nodes(cluster(3, 5).learner(4, true), "abca");
+    let volume_gone = |world: World| {
+        world.change(4, |one| {
+            one.process = Process::Blocked { why: "its volume is gone".into(), at: ago(1) };
+            (one.misplaced, one.report, one.data.started) = (Some("its volume is gone".into()), None, false);
+        })
+    };
+    let asked = |world: World| world.change(4, |one| one.replace_requested = true);
+    check([
+        ("ordinary provisioning", reserved(), "wait"),
+        ("its node is silent", off(reserved(), 4), "Discard 4"),
+        ("its volume is gone", volume_gone(reserved()), "Discard 4"),
+        ("on request", asked(reserved()), "Discard 4"),
+        ("a learner's node is silent", off(learner(), 4), "Remove 4"),
+        ("a learner's volume is gone", volume_gone(learner()), "Remove 4"),
+        ("a learner, on request", asked(learner()), "Remove 4"),
+        ("an agent missed one response", off(supervised(cluster(3, 5).learner(4, true), "abca"), 4), "wait"),
+    ]);
+    let late = reserved()
+        .change(4, |one| one.process = Process::Blocked { why: "no node fits".into(), at: ago(60) });
+    late.waits_for(&format!("run `quorate replace {}`", name(4)));
+}
+
+#[test]
+fn nothing_is_restarted_while_a_node_is_silent() {
+    let restart =
+        |serial| on_nodes(cluster(3, 3), "abc").change(serial, |one| one.restart_requested = Some(ago(1)));
+    silent(restart(2), 2).waits_for("host2 is silent");
+    silent(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
+    let replaced =
+        off(on_nodes(cluster(3, 3), "abc"), 2).change(2, |one| one.replace_requested = true).drained(2);
+    assert_eq!(replaced.answer(), "Remove 2");
+    assert_eq!(verdict(&replaced, "SpecApplied"), "True Applied", "this is no rolling update");
+}
+
+#[test]
+fn scaling_in_keeps_the_spread_over_zones() {
+    check([("the youngest is alone in its zone", on_nodes(cluster(5, 3), "bbcca"), "Drain 4, Drain 2")]);
+}
+
+#[test]
+fn a_quorum_on_one_node_or_in_one_zone_is_a_risk() {
+    let risk = |world: World| {
+        world.status().condition("AtRisk").map(|one| format!("{}: {}", one.reason, one.message))
+    };
+    let sharing = |zones| on_nodes(cluster(3, 3), zones).change(3, |one| one.node = "host1".into());
+    let node = risk(sharing("abc")).unwrap();
+    assert!(node.starts_with("MembersShareNode: node host1 has 2 of 3 voters"), "{node}");
+    assert!(node.ends_with(&format!("`quorate replace {}`", name(3))), "{node}");
+    assert!(
+        risk(on_nodes(cluster(3, 3), "aaab")).unwrap().starts_with("MembersShareZone: zone a has 3 of 3")
+    );
+    assert!(risk(supervised(cluster(3, 3), "aab")).unwrap().ends_with("`quorate host remove host2`"));
+    let alone = (2..=3)
+        .fold(on_nodes(cluster(3, 3), "a"), |world, n| world.change(n, |one| one.node = "host1".into()));
+    for world in [
+        alone,
+        on_nodes(cluster(3, 3), "aaa"),
+        on_nodes(cluster(5, 5), "aabbc"),
+        on_nodes(cluster(2, 3), "ab"),
+    ] {
+        assert_eq!(risk(world), None);
+    }
+}

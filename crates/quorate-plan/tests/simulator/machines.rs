@@ -1,0 +1,177 @@
+//! Models nodes and hosts in three zones. A machine can lose power, or only its contact with the control plane.
+//! The platform then repeats its last report, and notices the silence at once on hosts and later on Kubernetes.
+//! Every volume is local to its machine.
+
+use std::collections::BTreeMap;
+
+use jiff::SignedDuration;
+use quorate_plan::{
+    Data, Incarnation, Process,
+    hosts::{self, Host},
+};
+
+use crate::model::{Model, Place, at};
+
+/// How long Kubernetes takes to mark a silent node as not ready, in ms.
+const GRACE: i64 = 20_000;
+const ZONES: [&str; 3] = ["a", "b", "c"];
+
+/// The machines of a seed. Most seeds have none, like local mode.
+#[derive(Default)]
+pub struct Machines {
+    pub all: Vec<Machine>,
+    /// Whether the machines are Kubernetes nodes rather than hosts.
+    pub nodes: bool,
+    /// The last report of each member on a silent machine, by its UID.
+    stale: BTreeMap<u32, (Process, Data)>,
+}
+
+pub struct Machine {
+    pub name: String,
+    zone: &'static str,
+    pub silence: Option<Silence>,
+    /// Whether the administrator has declared the machine lost.
+    pub given_up: bool,
+}
+
+#[derive(Clone, Copy)]
+pub struct Silence {
+    pub since: i64,
+    /// `None` if the machine never returns.
+    pub until: Option<i64>,
+    /// Whether the machine is off. Otherwise, its members still run and can be reached.
+    pub off: bool,
+}
+
+impl Machines {
+    pub fn add(&mut self) {
+        let number = self.all.len();
+        self.all.push(Machine {
+            name: format!("m{number}"),
+            zone: ZONES[number % 3],
+            silence: None,
+            given_up: false,
+        });
+    }
+
+    pub fn of(&self, place: &Place) -> Option<&Machine> {
+        self.all.iter().find(|machine| machine.name == place.node)
+    }
+
+    pub fn is_off(&self, place: &Place) -> bool {
+        self.of(place).and_then(|machine| machine.silence).is_some_and(|silence| silence.off)
+    }
+
+    /// Returns whether the platform has noticed that a machine is silent.
+    pub fn noticed(&self, machine: &Machine, now: i64) -> bool {
+        machine.silence.is_some_and(|silence| !self.nodes || now - silence.since >= GRACE)
+    }
+}
+
+impl Model {
+    /// Returns the machines as the platform reports them.
+    pub fn hosts(&self) -> Vec<Host> {
+        let Machines { all, nodes, .. } = &self.machines;
+        let command = if *nodes { "kubectl delete node" } else { "quorate host forget" };
+        let host = |machine: &Machine| {
+            let Machine { name, zone, given_up, .. } = machine;
+            let occupied = self.places.iter().any(|place| place.node == *name);
+            let trouble = self
+                .machines
+                .noticed(machine, self.now)
+                .then(|| format!("{name} is silent; run `{command} {name}`"));
+            let host =
+                Host { name: name.clone(), zone: (*zone).into(), occupied, leaving: *given_up, trouble };
+            (if *nodes { occupied && !given_up } else { occupied || !given_up }).then_some(host)
+        };
+        all.iter().filter_map(host).collect()
+    }
+
+    /// Chooses the machine of a new member. The scheduler may choose a node that is not known to be dead yet.
+    pub fn schedule(&mut self) -> String {
+        if self.machines.all.is_empty() {
+            return format!("node{}", self.rng.below(4));
+        }
+        if !self.machines.nodes {
+            return hosts::choose(&self.hosts()).map(|host| host.name.clone()).unwrap_or_default();
+        }
+        let usable = |machine: &&Machine| !machine.given_up && !self.machines.noticed(machine, self.now);
+        let load = |machine: &&Machine| self.places.iter().filter(|place| place.node == machine.name).count();
+        self.machines
+            .all
+            .iter()
+            .filter(usable)
+            .min_by_key(load)
+            .map(|machine| machine.name.clone())
+            .unwrap_or_default()
+    }
+
+    /// Changes a member's true state to what the platform knows of it.
+    pub fn through_machine(&self, place: &Place, mut member: Incarnation) -> Incarnation {
+        let machine = self.machines.of(place);
+        let silence = machine.and_then(|machine| machine.silence);
+        // On Kubernetes, the guard responds as long as the network reaches it.
+        let responds = silence.is_none_or(|silence| self.machines.nodes && !silence.off);
+        member.ahead = (self.supervised && responds && !self.is_cut_off()).then_some(SignedDuration::ZERO);
+        let Some(machine) = machine.filter(|_| !responds) else { return member };
+        let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(place.created) };
+        let nothing = (blocked("it is being created"), Data { started: false, present: false });
+        (member.process, member.data) = self.machines.stale.get(&place.uid).cloned().unwrap_or(nothing);
+        if machine.given_up && self.machines.nodes {
+            let why = "its volume is on a node that no longer exists";
+            (member.process, member.data.present) = (blocked(why), false);
+            member.misplaced = (!member.data.started).then(|| why.into());
+        } else if machine.given_up {
+            (member.replace_requested, member.misplaced) = (true, Some("its host is being removed".into()));
+        }
+        member
+    }
+
+    /// Makes a machine, or all machines of its zone, go silent.
+    pub fn silence_machines(&mut self) {
+        let zone = self.rng.per_mille(250);
+        let (off, forever) = (self.rng.per_mille(700), self.rng.per_mille(500));
+        let until = (!off || !forever).then(|| self.now + self.rng.between(2_000, 90_000));
+        // Half of the failures hit the newest member, which may not have started yet.
+        let newest = self.places.last().filter(|_| self.rng.per_mille(500)).map(|place| place.node.clone());
+        let newest = self.machines.all.iter().position(|machine| Some(&machine.name) == newest.as_ref());
+        let chosen = newest.unwrap_or_else(|| self.rng.below(self.machines.all.len()));
+        for index in 0..self.machines.all.len() {
+            let hit =
+                index == chosen || (zone && self.machines.all[index].zone == self.machines.all[chosen].zone);
+            if hit && self.machines.all[index].silence.is_none() {
+                self.silence_machine(index, Silence { since: self.now, until, off });
+            }
+        }
+        self.cover.hit(if zone { "fault: zone silent" } else { "fault: machine silent" });
+    }
+
+    fn silence_machine(&mut self, index: usize, silence: Silence) {
+        let name = self.machines.all[index].name.clone();
+        for index in 0..self.places.len() {
+            if self.places[index].node != name {
+                continue;
+            }
+            let Incarnation { process, data, .. } = self.incarnation(&self.places[index], None);
+            let place = &mut self.places[index];
+            self.machines.stale.insert(place.uid, (process, data));
+            if silence.off && place.running() {
+                place.exit(self.now, "");
+            }
+            if silence.off && !place.started {
+                self.cover.hit("fault: machine lost before the first start");
+            }
+        }
+        self.machines.all[index].silence = Some(silence);
+        let (state, until) =
+            (if silence.off { "off" } else { "silent" }, silence.until.map(|until| until - self.now));
+        self.trace_event(|| format!("fault: {name} is {state} for {until:?} ms"));
+    }
+
+    /// Brings back the machines whose time is up.
+    pub fn return_machines(&mut self) {
+        for machine in &mut self.machines.all {
+            machine.silence.take_if(|silence| silence.until.is_some_and(|until| until <= self.now));
+        }
+    }
+}

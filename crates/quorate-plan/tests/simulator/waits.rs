@@ -1,0 +1,172 @@
+//! Checks that every wait either ends by itself or names what ends it. Nothing is repaired here unless the reason
+//! of the wait asks for it.
+
+use quorate_plan::{Decision, Sides, quorum};
+
+use crate::{
+    coverage::Coverage,
+    invariants::{self, Violation, hold},
+    model::{Model, at, good_options, random_size},
+    mutations::Mutation,
+    run::{self, Failure},
+};
+
+pub const ENDS: &str = "every wait ends or names its end";
+/// How long a wait lasts before the administrator reads its reason, in ms. Every temporary fault is shorter.
+const PATIENCE: i64 = 120_000;
+/// How many times the administrator acts before the advice counts as useless.
+const ROUNDS: usize = 25;
+
+/// Runs the operator until the cluster has been settled for 10 s, or until it has only waited for [`PATIENCE`].
+/// Returns the reason of that wait.
+fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<String>, Violation> {
+    let (start, mut acted, mut unsettled) = (model.now, model.now, model.now);
+    while model.now - start < 10 * PATIENCE {
+        let pause = model.rng.between(1000, 3000);
+        model.pass_time(pause)?;
+        model.heal();
+        let decision = model.pass(mutation)?;
+        let returns = model.machines.all.iter().any(|one| one.silence.is_some_and(|one| one.until.is_some()));
+        match &decision {
+            Decision::Settled if !returns && model.now - unsettled >= 10_000 => return Ok(None),
+            Decision::Settled => continue,
+            Decision::Wait { reason, .. } if model.now - acted >= PATIENCE => {
+                return Ok(Some(reason.clone()));
+            }
+            Decision::Wait { .. } => {}
+            Decision::Act { .. } => acted = model.now,
+        }
+        unsettled = model.now;
+    }
+    // The operator keeps trying, for example to start a member whose port is taken.
+    Ok(None)
+}
+
+/// Injects the ordinary faults and leaves them in place. A wait must then name a command, the spec, or an
+/// obstacle outside Quorate that keeps a member from starting.
+fn with_lasting_faults(model: &mut Model) -> Result<(), Violation> {
+    // Short-lived certificates would expire during every long wait.
+    model.policy.authority_life *= 1000;
+    model.policy.leaf_life *= 1000;
+    run::with_faults(model, None, Model::fault)?;
+    model.faulty = false;
+    let Some(reason) = stall(model, None)? else { return Ok(()) };
+    model.cover.hit("end: a wait names its end");
+    hold(
+        ["`", "spec", "cannot start: ", "a Secret is missing"].iter().any(|end| reason.contains(end)),
+        ENDS,
+        || reason.clone(),
+    )
+}
+
+/// Loses machines and zones, and then follows the commands that the waits name until the cluster is whole.
+pub fn with_lost_machines(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {
+    (model.supervised, model.full, model.may_lose_majority) = (true, false, false);
+    (model.desired.tls, model.desired.replaces_misplaced) = (Sides::default(), true);
+    model.machines.nodes = model.rng.per_mille(500);
+    let count = if model.machines.nodes { 6 } else { model.desired.size.get() + model.rng.below(3) };
+    (0..count).for_each(|_| model.machines.add());
+    run::with_faults(model, mutation, fault)?;
+    model.faulty = false;
+    for _ in 0..ROUNDS {
+        let Some(reason) = stall(model, mutation)? else {
+            model.cover.hit("end: converged");
+            return invariants::converged(model).map_err(|detail| Violation::new(ENDS, detail));
+        };
+        if !follow(model, &reason)? {
+            return Ok(());
+        }
+    }
+    Err(Violation::new(ENDS, "the named commands do not help"))
+}
+
+fn fault(model: &mut Model) {
+    if model.formed.is_none() {
+        return;
+    }
+    let (index, now) = (model.rng.below(model.places.len()), model.now);
+    match model.rng.below(12) {
+        0..3 => model.silence_machines(),
+        3 => model.cut_off(),
+        4..6 => model.desired.size = random_size(&mut model.rng),
+        6 => model.desired.options = good_options(model.rng.below(2) as i64),
+        7 => model.places[index].restart_requested = Some(now),
+        8..11 => model.places[index].replace_requested = true,
+        _ => model.desired.rotate = Some(at(now)),
+    }
+}
+
+/// Runs the first command in `reason`. Returns `false` if that is a recovery or a restore, which `restore.rs` simulates.
+fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
+    let command = reason.split('`').nth(1).unwrap_or_default();
+    model.trace_event(|| format!("administrator: {command}"));
+    match command.split(' ').collect::<Vec<_>>().as_slice() {
+        ["kubectl", "delete", "node", names @ ..] | ["quorate", "host", "forget", names @ ..] => {
+            model.cover.hit("administrator: machine given up");
+            for machine in model.machines.all.iter_mut().filter(|machine| names.contains(&&*machine.name)) {
+                hold(machine.silence.is_some(), ENDS, || format!("{} is not lost: {reason}", machine.name))?;
+                machine.given_up = true;
+            }
+            if model.machines.nodes {
+                model.machines.add();
+            }
+        }
+        ["quorate", "host", "add", ..] => model.machines.add(),
+        ["quorate", "replace", name] => {
+            model.places.iter_mut().for_each(|place| place.replace_requested |= place.name.0 == *name);
+        }
+        ["quorate", "recover" | "restore"] => {
+            let etcd = model.etcd.as_ref().unwrap();
+            let left =
+                model.places.iter().filter(|place| etcd.voter(place.uid) && !model.machines.is_off(place));
+            hold(left.count() < quorum(etcd.voters()), ENDS, || format!("a quorum is left: {reason}"))?;
+            model.cover.hit("end: recovery is named");
+            return Ok(false);
+        }
+        _ => return Err(Violation::new(ENDS, reason)),
+    }
+    Ok(true)
+}
+
+/// Runs a test's seeds, or only the seed in `QUORATE_SIM_SEED`.
+fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
+    let count = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS) / 2;
+    let mut cover = Coverage::default();
+    for seed in crate::number("QUORATE_SIM_SEED").map_or(0..count, |seed| seed..seed + 1) {
+        let mut model = Model::new(seed, false);
+        if live(&mut model).is_err() {
+            let mut model = Model::new(seed, true);
+            let violation = live(&mut model).expect_err("the replay was not deterministic");
+            panic!("{} {test}", Failure { seed, violation, trace: model.trace.unwrap() }.report());
+        }
+        cover.merge(&model.cover);
+    }
+    println!("simulator: {cover}");
+    cover
+}
+
+#[track_caller]
+fn assert_covered(cover: &Coverage, events: &[&str]) {
+    let missing: Vec<_> = events.iter().filter(|event| cover.count(event) == 0).collect();
+    assert!(missing.is_empty() || crate::number("QUORATE_SIM_SEED").is_some(), "never happened: {missing:?}");
+}
+
+#[test]
+fn a_wait_for_a_lasting_fault_names_its_end() {
+    assert_covered(&seeds("a_wait_for", with_lasting_faults), &["end: a wait names its end"]);
+}
+
+#[test]
+fn the_named_commands_end_the_loss_of_machines() {
+    let cover = seeds("the_named_commands", |model| with_lost_machines(model, None));
+    let events = [
+        "fault: machine silent",
+        "fault: zone silent",
+        "fault: machine lost before the first start",
+        "fault: operator cut off from members",
+        "administrator: machine given up",
+        "end: converged",
+        "end: recovery is named",
+    ];
+    assert_covered(&cover, &events);
+}
