@@ -1,6 +1,7 @@
 //! Measures the operator that is installed in the Kubernetes cluster of `KUBECONFIG`: memory, idle CPU,
 //! startup, write gaps and many users. The cluster's node must be this machine. Install the image from `make
-//! image`, because the image from `make e2e` is not optimized.
+//! image`, because the image from `make e2e` is not optimized. The section `nodes` needs the added nodes that
+//! CONTRIBUTING.md describes, with the image loaded.
 //!
 //! ```text
 //! cargo bench --bench kubernetes                  # every section
@@ -17,10 +18,14 @@
 
 #[path = "../../tests/common/mod.rs"]
 mod common;
+#[path = "../../tests/e2e/machines.rs"]
+#[allow(dead_code, reason = "the end-to-end tests use more of this module")]
+mod machines;
 mod members;
 #[path = "../../tests/e2e/namespace.rs"]
 #[allow(dead_code, reason = "the end-to-end tests use more of this module")]
 mod namespace;
+mod nodes;
 mod process;
 #[path = "../report/mod.rs"]
 mod report;
@@ -34,11 +39,12 @@ use report::{Report, process::mib};
 
 type Section = fn(&mut Report);
 
-const SECTIONS: [(&str, Section); 5] = [
+const SECTIONS: [(&str, Section); 6] = [
     ("footprint", footprint),
     ("start", members::start),
     ("pods", members::deleted_pods),
     ("drain", members::drain),
+    ("nodes", nodes::measure),
     ("users", users::measure),
 ];
 

@@ -17,7 +17,7 @@ const RUNS: usize = 3;
 /// The number of Pod deletions for a follower, and again for the leader.
 const PODS: usize = 2;
 
-const STATEFUL_SET: &str = r#"
+pub const STATEFUL_SET: &str = r#"
 apiVersion: v1
 kind: Service
 metadata: {name: plain}

@@ -43,8 +43,8 @@ crds:
 rbac:
   # -- Create the RBAC roles and bindings. If false, grant the ServiceAccount the permissions in `templates/rbac.yaml`.
   create: true
-  # -- Allow the operator to read Nodes, PersistentVolumes and StorageClasses. If false, it cannot detect volumes that
-  # were lost with their node, and does not expand volumes.
+  # -- Allow the operator to read Nodes, PersistentVolumes and StorageClasses. If false, it cannot detect failed nodes,
+  # zones or local volumes, and does not expand volumes.
   clusterReads: true
 
 serviceAccount:

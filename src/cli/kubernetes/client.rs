@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{
     server::{Cluster, Server},
-    status::shown,
+    status::{shown, unmanaged},
 };
 use crate::{
     api::EtcdMember,
@@ -41,7 +41,9 @@ impl Client for KubernetesClient {
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        shown(&self.cluster().await?).cloned()
+        let status = shown(&self.cluster().await?)?.clone();
+        let stopped = self.server.stopped_operator().await;
+        Ok(stopped.map(|namespace| unmanaged(&status, &namespace)).unwrap_or(status))
     }
 
     async fn submit(&mut self, request: &Request, wait: &WaitArgs) -> Result<Receipt, CommandError> {

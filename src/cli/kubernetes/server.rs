@@ -12,7 +12,7 @@ use kube::{
     Api, Client, Config, Resource, ResourceExt,
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     config::{KubeConfigOptions, Kubeconfig},
-    core::{ApiResource, Object},
+    core::{ApiResource, GroupVersionKind, Object},
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -106,6 +106,19 @@ impl Server {
             (_, 0) => Err(self.nothing(name).await),
             (name, _) => Err(CommandError::new(ExitCode::NotFound, choice(namespace, name, &found))),
         }
+    }
+
+    /// Returns the namespace of the operator if it is installed and none of its replicas is ready. Returns `None`
+    /// if the user may not list Deployments.
+    pub(super) async fn stopped_operator(&self) -> Option<String> {
+        let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", "Deployment"));
+        let api = Api::<Object<Value, Value>>::all_with(self.client.clone(), &kind);
+        let own = ListParams::default().labels(&format!("{}=quorate", labels::APP_NAME));
+        let found = api.list(&own).await.ok()?.items;
+        let ready = |one: &Object<Value, Value>| {
+            one.status.as_ref().and_then(|status| status.get("readyReplicas")?.as_i64())
+        };
+        found.first().filter(|_| found.iter().all(|one| ready(one).unwrap_or_default() == 0))?.namespace()
     }
 
     /// Returns the error for a namespace that has no clusters or does not exist.

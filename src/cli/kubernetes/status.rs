@@ -11,13 +11,19 @@ use crate::{
         exit::{self, CommandError},
         table,
     },
-    plan::status::{ClusterStatus, ConditionType},
+    plan::status::{ClusterStatus, ConditionType, blind},
     yaml,
 };
 
 /// Runs `quorate status -A`.
 pub(in crate::cli) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
-    let mut all = Server::of(target).await?.all().await?;
+    let server = Server::of(target).await?;
+    let mut all = server.all().await?;
+    if let Some(namespace) = server.stopped_operator().await {
+        all.iter_mut()
+            .flat_map(|cluster| &mut cluster.status)
+            .for_each(|status| *status = unmanaged(status, &namespace));
+    }
     all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
     let text = match output {
         Output::Json => serde_json::to_string_pretty(&list(&all))? + "\n",
@@ -46,6 +52,12 @@ pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
         exit::note(&said);
     }
     Ok(status)
+}
+
+/// Returns the status to show while the operator in `namespace` is down. The stored status may still be healthy.
+pub(super) fn unmanaged(last: &ClusterStatus, namespace: &str) -> ClusterStatus {
+    let why = format!("no operator is running; check its Pods with `kubectl get pods -n {namespace}`");
+    blind(Some(last), &why, Timestamp::now())
 }
 
 /// Returns a warning if the operator has not observed the latest spec.

@@ -24,6 +24,8 @@ pub struct Pod {
 pub struct PodSpec {
     /// Set once the Pod is scheduled.
     pub node_name: Option<String>,
+    /// Untyped, so that writing them back loses no field.
+    pub tolerations: Vec<serde_json::Value>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -35,14 +37,14 @@ pub struct PodStatus {
     pub pod_ip: String,
     pub message: Option<String>,
     pub reason: Option<String>,
-    pub conditions: Vec<PodCondition>,
+    pub conditions: Vec<Condition>,
     pub container_statuses: Vec<ContainerStatus>,
     pub init_container_statuses: Vec<ContainerStatus>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct PodCondition {
+pub struct Condition {
     #[serde(rename = "type")]
     pub kind: String,
     /// `True`, `False` or `Unknown`.
@@ -188,6 +190,13 @@ pub struct StorageClass {
 pub struct Node {
     pub metadata: ObjectMeta,
     pub spec: NodeSpec,
+    pub status: NodeStatus,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct NodeStatus {
+    pub conditions: Vec<Condition>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -196,7 +205,7 @@ pub struct NodeSpec {
     pub taints: Vec<Taint>,
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Taint {
     pub key: String,

@@ -4,8 +4,6 @@
 //! Events report significant steps, failed steps and notable condition changes. Progress is reported only in
 //! the status.
 
-use std::collections::BTreeMap;
-
 use quorate_engine::Outcome;
 use quorate_plan::{
     Decision, OperationKind, Step,
@@ -78,10 +76,6 @@ pub struct Told {
     settled: bool,
     degraded: bool,
     failure: Option<String>,
-    /// Whether members were ever seen on several nodes. If there is only one node, they have to share it.
-    spread: bool,
-    /// The last reported group of members that share a node that the quorum depends on.
-    crowd: Option<String>,
 }
 
 impl Told {
@@ -105,10 +99,7 @@ impl Told {
             // Quorum loss changes three conditions but is reported once.
             events.extend(reported.filter(|one| events.iter().all(|other| other.reason != one.reason)));
         }
-        if status.holds(Ready) {
-            self.settled = true;
-            events.extend(self.crowded_node(status));
-        }
+        self.settled |= status.holds(Ready);
         events
     }
 
@@ -170,33 +161,6 @@ impl Told {
         Some(EventDraft { kind: Kind::Warning, reason, note, action: step.kind().into() })
     }
 
-    /// Warns if losing one node would lose the quorum. Node drains can cause this, and Kubernetes never
-    /// rebalances running Pods.
-    fn crowded_node(&mut self, status: &ClusterStatus) -> Option<EventDraft> {
-        let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for one in status.members.iter().filter(|one| !one.node.is_empty()) {
-            nodes.entry(&one.node).or_default().push(&one.name);
-        }
-        self.spread |= nodes.len() > 1;
-        let dispensable = status.members.len().saturating_sub(1) / 2;
-        let crowd = nodes.into_iter().find(|(_, members)| self.spread && members.len() > dispensable);
-        let reported =
-            crowd.as_ref().map(|(node, members)| format!("{} share node {node}", members.join(", ")));
-        if reported == self.crowd {
-            return None;
-        }
-        self.crowd.clone_from(&reported);
-        // Suggest a follower, because moving the leader is more disruptive.
-        let moved = crowd?.1.into_iter().find(|name| status.leader.as_deref() != Some(name))?;
-        let note = format!(
-            "{}, so losing that node loses the quorum; once another node is schedulable, run \
-             `quorate restart {moved}` to move a member",
-            reported?
-        );
-        let (reason, action) = ("MembersShareNode".to_owned(), OperationKind::Restart.name().to_owned());
-        Some(EventDraft { kind: Kind::Warning, reason, note, action })
-    }
-
     fn condition(
         &mut self,
         before: Option<&Condition>,
@@ -216,9 +180,13 @@ impl Told {
             (QuorumLost | AtRisk, Some(true)) => Kind::Warning,
             (QuorumLost, Some(false)) if was(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,
-            (Available, Some(false)) if self.settled => Kind::Warning,
+            (Available, Some(false) | None) if self.settled => Kind::Warning,
             (Degraded, Some(true)) => {
                 if now.reason() == Some(Reason::MembersUnhealthy) && (restarting || !self.settled) {
+                    return None;
+                }
+                // Every replacement passes through this state, and has its own Events.
+                if now.reason() == Some(Reason::MissingVoters) {
                     return None;
                 }
                 self.degraded = true;

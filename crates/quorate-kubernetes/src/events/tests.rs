@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use quorate_plan::{
     ClusterId, Decision, MemberId, MemberName, Operation, OperationKind, Step,
-    status::{ClusterStatus, Condition, MemberStatus, OperationStatus},
+    status::{ClusterStatus, Condition, OperationStatus},
 };
 
 use super::{
@@ -208,34 +208,4 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
     assert_eq!(pass(Some("still no")), [act, "Warning DiscardFailed: Discard demo-x: still no"]);
     assert_eq!(pass(None), ["Normal ScaleIn: because (Discard demo-x)"]);
     assert_eq!(pass(Some("still no")), [act, "Warning DiscardFailed: Discard demo-x: still no"]);
-}
-
-#[test]
-fn a_shared_node_is_reported_if_the_quorum_depends_on_it() {
-    let mut told = Told::default();
-    let mut pass = |nodes: &str| {
-        let mut now = status(true, None, &SERVING);
-        let members = nodes.split(' ').enumerate();
-        now.members = members
-            .map(|(n, node)| MemberStatus {
-                name: format!("demo-{n}"),
-                node: node.into(),
-                ..Default::default()
-            })
-            .collect();
-        now.leader = Some("demo-0".into());
-        let events = told.events(Some(&now), &now, &Decision::Settled, &[]);
-        events.into_iter().map(|one| one.note).collect::<Vec<_>>().join("; ")
-    };
-    assert_eq!(pass("a a a"), "", "there may be no other node");
-    assert_eq!(pass("a b c"), "");
-    let said = pass("a a c");
-    assert!(
-        said.starts_with("demo-0, demo-1 share node a") && said.contains("quorate restart demo-1"),
-        "{said}"
-    );
-    assert_eq!(pass("a a c"), "", "once is enough");
-    assert_eq!(pass("a b c"), "");
-    assert!(!pass("a a a").is_empty(), "other nodes were seen before");
-    assert_eq!(pass("a a b b c"), "", "three of five members remain if any node is lost");
 }

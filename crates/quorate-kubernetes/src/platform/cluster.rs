@@ -10,7 +10,7 @@ use quorate_pki::Password;
 use quorate_plan::{MemberName, backups::Backups, status::ClusterStatus};
 use tokio::sync::{Notify, mpsc};
 
-use super::{guards::Guards, volumes::Volumes};
+use super::{guards::Guards, nodes::Nodes, tolerations::Examined, volumes::Volumes};
 use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
     cache::{store::Key, users::UserStore},
@@ -70,6 +70,9 @@ pub struct KubernetesPlatform {
     /// Notified when any of the cluster's objects changes.
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
+    pub(super) nodes: Nodes,
+    /// The Pods whose tolerations are in order.
+    pub(super) examined: Examined,
     /// When each member's data was first observed to be lost. An operator restart resets these times.
     pub(super) lost: Mutex<BTreeMap<MemberName, Timestamp>>,
     /// When each Pod was first observed in its current readiness state, keyed by UID and that state.
@@ -92,6 +95,8 @@ impl KubernetesPlatform {
             shared,
             changed,
             volumes: Volumes::default(),
+            nodes: Nodes::default(),
+            examined: Examined::default(),
             lost: Mutex::default(),
             seen: Mutex::default(),
             credentials: OperatorCredentials::default(),

@@ -76,6 +76,7 @@ impl KubernetesPlatform {
         claims.retain(|claim| claim.cluster_uid.as_ref() == Some(&self.objects.uid));
         let (writer, members) = (&self.objects.writer, self.objects.members());
         refused.extend(self.volumes.ensure(writer, &cluster, &members, &claims).await);
+        self.ensure_tolerations().await;
         self.requests.ensure(&self.shared.certificates(&cluster)).await;
         Ok(refused)
     }

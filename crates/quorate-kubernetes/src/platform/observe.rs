@@ -1,6 +1,9 @@
 //! Observes a cluster and its members. Writes nothing to the API server.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::future::join_all;
 use kube::ResourceExt;
@@ -72,6 +75,9 @@ impl KubernetesPlatform {
         let restored = restored.or_else(|| recorded_restore(&cluster));
         let ready_by_kubelet = observations.iter().filter(|member| member.ready).map(name).collect();
         let first_starts = observations.iter().filter(|member| member.first_start).map(name).collect();
+        let hosts = observations.iter().filter_map(|member| member.host.clone());
+        let hosts: BTreeMap<_, _> = hosts.map(|host| (host.name.clone(), host)).collect();
+        let mut hosts: Vec<_> = hosts.into_values().collect();
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
         let without_member = own.iter().filter(|claim| {
             !claim.identity.deleting
@@ -106,6 +112,9 @@ impl KubernetesPlatform {
         // The backup controller learns of a new cluster ID only from the status.
         let backups = backups.map(|backups| backups.checked(record.cluster_id, None));
         self.record_data_loss(&mut incarnations);
+        if record.cluster_id.is_some() {
+            hosts.extend(Box::pin(self.nodes.alternative(&self.objects.writer, &hosts, &incarnations)).await);
+        }
         incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
         Ok(Observed {
             cluster: self.objects.name.clone(),
@@ -120,7 +129,7 @@ impl KubernetesPlatform {
             orphaned_volumes: orphaned.into_iter().collect(),
             successor,
             backups,
-            hosts: Vec::new(),
+            hosts,
             restored,
             domain: Some(domain),
             endpoints,

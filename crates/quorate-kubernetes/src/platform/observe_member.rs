@@ -1,6 +1,6 @@
 //! Observes the members of a cluster through their Kubernetes objects and their guards.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use quorate_api::{EtcdCluster, EtcdMember};
@@ -10,7 +10,7 @@ use quorate_member::guard::protocol::{
 };
 use quorate_plan::{
     Admission, ClusterState, Data, Desired, Incarnation, MemberName, PeerDomain, Process, Recipe, Scheme,
-    Snapshot, transport::Listen,
+    Snapshot, elapsed, hosts::Host, transport::Listen,
 };
 
 use super::{
@@ -19,17 +19,22 @@ use super::{
     formed::formed_with,
     guards,
     incarnation::{self, Facts},
-    volumes::fit,
+    volumes::{Whereabouts, fit},
 };
 use crate::{
     cache::cached::{ClaimView, MemberView, PodView},
     labels, render,
 };
 
+/// How long a new Pod may be unready without casting doubt on its node.
+const POD_STARTUP: Duration = Duration::from_secs(15);
+
 /// The observed state of one member.
 pub(crate) struct ObservedMember {
     /// The member as the planner sees it.
     pub(crate) incarnation: Incarnation,
+    /// The member's node, once it has one.
+    pub(crate) host: Option<Host>,
     /// The URLs at which the operator reaches the member, once its Pod has an IP address.
     pub(crate) endpoint: Option<Endpoint>,
     /// The snapshots on the member's volume.
@@ -57,6 +62,14 @@ fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<String> {
     let made_from = pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
     (*made_from != render::pod_fingerprint(&member.object))
         .then(|| "its Pod was created before the last change to its EtcdMember".to_owned())
+}
+
+/// Returns a Pod that is being deleted as a Pod that is running, but that no Service routes clients to.
+fn still_running(pod: &PodView) -> PodView {
+    let mut pod = pod.clone();
+    (pod.identity.deleting, pod.ready.is) = (false, false);
+    pod.ready.why = "it was deleted, and stops as soon as its node returns".into();
+    pod
 }
 
 /// Names a spec field that changed after the member was created and that only a new member can apply.
@@ -97,16 +110,18 @@ impl KubernetesPlatform {
     ) -> ObservedMember {
         let name = &member.identity.name;
         let (pod, claim) = (self.objects.pod(name), self.objects.claim(name));
-        let answer = match &pod {
-            Some(pod) if !pod.identity.deleting => self.shared.guards.ask(pod).await,
-            _ => None,
-        };
+        let Whereabouts { gone: volume_gone, node: volume_node } =
+            self.volumes.locate(&self.objects.writer, pod.as_deref(), claim.as_deref()).await;
+        let node = pod.as_ref().and_then(|pod| pod.node.clone()).or(volume_node);
+        let (answer, host) = self.ask_guard_and_node(pod.as_deref(), node.as_deref()).await;
+        // A Pod on a silent node keeps running although it is being deleted.
+        let lingers = answer.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
+        let pod = pod.map(|pod| if lingers { Arc::new(still_running(&pod)) } else { pod });
         let now = Timestamp::now();
         let (guard, date) = answer.unzip();
         let ahead = date.flatten().map(|date| date.duration_since(now));
         let setback = self.setback(member);
         let formed = formed_with(cluster, &member.object);
-        let volume_gone = self.volumes.gone(&self.objects.writer, pod.as_deref(), claim.as_deref()).await;
         let facts = Facts {
             member,
             pod: pod.as_deref(),
@@ -131,7 +146,10 @@ impl KubernetesPlatform {
             domain,
             now,
         };
-        let incarnation = incarnation::incarnation(&facts);
+        let mut incarnation =
+            Incarnation { node: node.unwrap_or_default(), ..incarnation::incarnation(&facts) };
+        // The data goes with the Pod, whose deletion cannot be canceled.
+        incarnation.data.present &= !(lingers && incarnation.ephemeral);
         let first_start = is_first_start(member, guard.as_ref());
         let transport = &member.object.spec.transport;
         let ready = pod.as_ref().is_some_and(|pod| !pod.identity.deleting && pod.ready.is);
@@ -142,7 +160,23 @@ impl KubernetesPlatform {
         });
         let (snapshots, restored) =
             guard.map(|guard| (guard.snapshots, formed.and(guard.restored))).unwrap_or_default();
-        ObservedMember { incarnation, endpoint, snapshots, restored, ready, first_start }
+        ObservedMember { incarnation, host, endpoint, snapshots, restored, ready, first_start }
+    }
+
+    /// Returns the response of a member's guard, and the state of its node. The guard of a Pod that is being
+    /// deleted is asked only if the node is not ready, because it is otherwise about to exit.
+    async fn ask_guard_and_node(
+        &self,
+        pod: Option<&PodView>,
+        node: Option<&str>,
+    ) -> (Option<(GuardState, Option<Timestamp>)>, Option<Host>) {
+        let (Some(pod), Some(node)) = (pod, node) else { return (None, None) };
+        let (guards, deleting) = (&self.shared.guards, pod.identity.deleting);
+        let answer = if deleting { None } else { guards.ask(pod).await };
+        let starting = pod.created.is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
+        let in_doubt = !starting && (answer.is_none() || !pod.ready.is);
+        let host = Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt)).await;
+        (if deleting && host.trouble.is_some() { guards.ask(pod).await } else { answer }, Some(host))
     }
 
     /// Returns whether the Pods of all initial members have IP addresses. True for a member that joins later.

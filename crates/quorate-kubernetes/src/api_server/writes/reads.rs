@@ -89,12 +89,17 @@ impl ApiWriter {
 
     /// Lists the nodes on which `label` has this value.
     pub async fn nodes(&self, label: &str, value: &str) -> Result<Vec<Node>> {
-        let selector = format!("{label}={value}");
-        let found =
-            Api::<Node>::all(self.client.clone()).list(&ListParams::default().labels(&selector)).await;
+        self.list_nodes(&ListParams::default().labels(&format!("{label}={value}"))).await
+    }
+
+    /// Lists the nodes that match a label or field selector.
+    pub(crate) async fn list_nodes(&self, params: &ListParams) -> Result<Vec<Node>> {
+        let found = Api::<Node>::all(self.client.clone()).list(params).await;
+        let selector =
+            params.label_selector.as_deref().or(params.field_selector.as_deref()).unwrap_or_default();
         found
             .map(|list| list.items)
-            .map_err(|source| failed::<Node>("list", &format!("objects with label {selector}"), source))
+            .map_err(|source| failed::<Node>("list", &format!("objects with {selector}"), source))
     }
 
     /// Gets a StorageClass.

@@ -53,7 +53,10 @@ pub fn closed(facts: &Facts<'_>) -> Option<String> {
     let pod = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true))?;
     let Readiness { is, since, why } = &pod.ready;
     let opened = (*since).max(pod.in_service_since)?;
-    (!is && elapsed(opened, facts.now) >= READY_GRACE_PERIOD).then(|| format!("its Pod is not ready: {why}"))
+    // Kubernetes gives no message when it marks the Pods of a failed node.
+    let separator = if why.is_empty() { "" } else { ": " };
+    (!is && elapsed(opened, facts.now) >= READY_GRACE_PERIOD)
+        .then(|| format!("its Pod is not ready{separator}{why}"))
 }
 
 /// Converts a timestamp from the node's clock to the operator's clock.

@@ -70,6 +70,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let annotations = member.object.metadata.annotations.as_ref();
     let annotation = |name: &str| annotations.and_then(|all| all.get(name));
     let (peer_url, second_peer_url) = facts.domain.peer_urls(&name, spec.transport.peer.listen);
+    let data = data(facts);
     Incarnation {
         client_url: client_url(facts, &name),
         peer_url,
@@ -80,13 +81,18 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         transport: spec.transport.clone(),
         admission: spec.admission.clone(),
         process: process(facts),
-        data: data(facts),
+        data,
         supervised: true,
         behind: facts.behind.clone(),
         ephemeral: ephemeral(facts),
         closed: closed(facts),
         ahead: facts.ahead,
-        misplaced: facts.misplaced.clone(),
+        // A member that never started has no data to lose, but it needs a new volume all the same.
+        misplaced: facts
+            .volume_gone
+            .filter(|_| !data.started)
+            .map(str::to_owned)
+            .or_else(|| facts.misplaced.clone()),
         lost_since: None,
         draining: draining(facts),
         returned: returned(facts),

@@ -15,6 +15,9 @@ use crate::{
     platform::velero,
 };
 
+/// The reason of a container that exited and is waiting to be restarted.
+const BACK_OFF: &str = "CrashLoopBackOff";
+
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
 pub fn process(facts: &Facts<'_>) -> Process {
     let blocked = |why: String| Process::Blocked { why, at: since(facts) };
@@ -74,7 +77,20 @@ fn from_pod_status(pod: &PodView) -> Process {
     if let Some(since) = running {
         return Process::Running { since: *since };
     }
-    if let Some(ended) = ended {
+    // The kubelet reports these reasons for a container that it lost track of, as after a reboot.
+    let lost =
+        ended.as_ref().is_some_and(|ended| ["Unknown", "ContainerStatusUnknown"].contains(&&*ended.reason));
+    if lost && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF) {
+        let name = &pod.identity.name;
+        return blocked(format!(
+            "its Pod has not started again since its node restarted; if `kubectl describe pod {name}` shows that \
+             the volume cannot be mounted, run `quorate replace {name}`"
+        ));
+    }
+    // What the container is waiting for now matters more than an earlier exit.
+    if let Some(ended) =
+        ended.as_ref().filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
+    {
         let killed = if ended.reason == "OOMKilled" { "out of memory: killed\n" } else { "" };
         return Process::Exited {
             at: ended.at.unwrap_or(at),
@@ -87,14 +103,16 @@ fn from_pod_status(pod: &PodView) -> Process {
     }
     match waiting {
         Some((reason, message)) if !message.is_empty() => blocked(format!("{reason}: {message}")),
-        Some((reason, _)) if reason != "PodInitializing" && reason != "ContainerCreating" => {
-            blocked(reason.clone())
-        }
+        Some((reason, _)) if !is_creating(reason) => blocked(reason.clone()),
         _ => match &pod.message {
             Some(message) => blocked(format!("its Pod is {}: {message}", pod.phase)),
             None => blocked("its Pod is being created".into()),
         },
     }
+}
+
+fn is_creating(reason: &str) -> bool {
+    reason == "PodInitializing" || reason == "ContainerCreating"
 }
 
 fn without_pod(facts: &Facts<'_>) -> String {

@@ -168,6 +168,41 @@ fn the_pod_status_is_used_when_the_guard_does_not_respond() {
 }
 
 #[test]
+fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
+    let after = |ended: &str, waiting: &str| {
+        seen(|scene| {
+            let ended = Ended { at: None, code: 137, reason: ended.into(), message: "a slow request".into() };
+            let waiting = Some((waiting.into(), String::new()));
+            scene.guard = None;
+            scene.pod.as_mut().unwrap().container =
+                ContainerView { running: None, waiting, ended: Some(ended), restarts: 1 };
+        })
+    };
+    for reason in ["Unknown", "ContainerStatusUnknown"] {
+        assert!(
+            blocked(&after(reason, "PodInitializing")).contains("cannot be mounted, run `quorate replace")
+        );
+    }
+    assert_eq!(blocked(&after("Error", "ImagePullBackOff")), "ImagePullBackOff");
+    assert!(matches!(after("Error", "CrashLoopBackOff").process, Process::Exited { .. }));
+}
+
+#[test]
+fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
+    let gone =
+        |scene: &mut Scene| (scene.volume_gone, scene.guard) = (Some("its volume is on node x".into()), None);
+    let new = seen(|scene| {
+        gone(scene);
+        scene.member.object.status = None;
+    });
+    assert_eq!((new.misplaced.as_deref(), new.data_fault()), (Some("its volume is on node x"), None));
+    assert_eq!(
+        (seen(gone).misplaced, seen(gone).data_fault().as_deref()),
+        (None, Some("its volume is on node x"))
+    );
+}
+
+#[test]
 fn drain_and_return_times_follow_pod_readiness() {
     let ready = |is, since: &str| Readiness { is, since: Some(at(since)), why: String::new() };
     let draining_seen = |ready: Readiness, witnessed: Option<Timestamp>| {

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
 use serde_json::json;
@@ -20,6 +21,7 @@ use crate::{
         cached::{ClaimView, MemberView, PodView},
         partial_types::PersistentVolumeClaim,
     },
+    error::CallError,
     labels, render,
 };
 
@@ -29,21 +31,26 @@ const CACHE_TTL: Duration = Duration::from_secs(20);
 /// Caches which volumes are lost and which StorageClasses do not allow expansion.
 #[derive(Debug, Default)]
 pub struct Volumes {
-    gone: LookupCache,
-    unexpandable: LookupCache,
+    whereabouts: LookupCache<Whereabouts>,
+    unexpandable: LookupCache<Option<String>>,
 }
 
-/// Cached lookups by object name: the time of the lookup, and the problem that it found, if any.
-#[derive(Debug, Default)]
-struct LookupCache(Mutex<BTreeMap<String, (Instant, Option<String>)>>);
+/// Where the volume of an unschedulable Pod is.
+#[derive(Debug, Clone, Default)]
+pub struct Whereabouts {
+    /// Why the volume is permanently unreachable, or `None` if it may come back.
+    pub gone: Option<String>,
+    /// The node of a local volume.
+    pub node: Option<String>,
+}
 
-impl LookupCache {
+/// Cached lookups by object name: the time of the lookup, and its result.
+#[derive(Debug, Default)]
+struct LookupCache<T>(Mutex<BTreeMap<String, (Instant, T)>>);
+
+impl<T: Clone> LookupCache<T> {
     /// Returns the cached result, or awaits the lookup if that has expired. Errors are not cached.
-    async fn get(
-        &self,
-        name: &str,
-        lookup: impl Future<Output = Result<Option<String>, String>>,
-    ) -> Result<Option<String>, String> {
+    async fn get(&self, name: &str, lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
         let known = self.0.lock().get(name).cloned();
         if let Some((_, answer)) = known.filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return Ok(answer);
@@ -74,34 +81,53 @@ fn compare_with_spec<'c>(
     (claim, fit::fit(member.object.spec.storage.as_ref(), claim, cluster.spec.storage.as_ref()))
 }
 
+/// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
+/// no volume counts as local.
+pub(super) async fn is_local(writer: &ApiWriter, claim: &ClaimView) -> Result<bool, CallError> {
+    let Some(name) = &claim.volume else { return Ok(false) };
+    match writer.volume(name).await {
+        Ok(volume) => Ok(volume.is_some_and(|volume| !nodes::node_labels(&volume).is_empty())),
+        Err(error) if error.passes() => Err(error),
+        Err(_) => Ok(false),
+    }
+}
+
 impl Volumes {
-    /// Returns why a member's volume is permanently unreachable, or `None` if it may come back.
+    /// Returns where a member's volume is. Checks only while the Pod is unschedulable.
     ///
-    /// Checks only while the Pod is unschedulable. A volume is lost if its PV was deleted, or if it is local
-    /// to a node that was deleted or marked as out of service.
-    pub async fn gone(
+    /// A volume is lost if its PV was deleted, or if it is local to a node that was deleted or marked as out of
+    /// service. A failed request proves nothing.
+    pub async fn locate(
         &self,
         writer: &ApiWriter,
         pod: Option<&PodView>,
         claim: Option<&ClaimView>,
-    ) -> Option<String> {
-        let (pod, claim) = (pod?, claim?);
-        let volume = claim.volume.as_ref().filter(|_| pod.unschedulable.is_some())?;
+    ) -> Whereabouts {
+        let stranded = pod.is_some_and(|pod| pod.unschedulable.is_some());
+        let Some(volume) = claim.and_then(|claim| claim.volume.as_ref()).filter(|_| stranded) else {
+            return Whereabouts::default();
+        };
         let lookup = async {
             let found = match writer.volume(volume).await {
                 Ok(Some(found)) => found,
-                Ok(None) => return Ok(Some(format!("the volume {volume} of its PVC no longer exists"))),
-                // A failed request does not prove that the volume is lost.
-                Err(_) => return Ok(None),
+                Ok(None) => {
+                    let gone = Some(format!("the volume {volume} of its PVC no longer exists"));
+                    return Ok(Whereabouts { gone, node: None });
+                }
+                Err(_) => return Ok(Whereabouts::default()),
             };
             let mut known = BTreeMap::new();
             for place in nodes::node_labels(&found) {
-                let Ok(there) = writer.nodes(&place.0, &place.1).await else { return Ok(None) };
+                let Ok(there) = writer.nodes(&place.0, &place.1).await else {
+                    return Ok(Whereabouts::default());
+                };
                 known.insert(place, there);
             }
-            Ok(nodes::lost_reason(&known).map(|why| format!("its volume {volume} is on node {why}")))
+            let gone = nodes::lost_reason(&known).map(|why| format!("its volume {volume} is on node {why}"));
+            let node = known.values().flatten().next().filter(|_| gone.is_none()).map(ResourceExt::name_any);
+            Ok(Whereabouts { gone, node })
         };
-        self.gone.get(volume, lookup).await.unwrap_or_default()
+        self.whereabouts.get(volume, lookup).await.unwrap_or_default()
     }
 
     /// Applies the spec's deletion policy, PVC metadata and size to the PVCs. A PVC grows only if its

@@ -1,0 +1,175 @@
+//! Observes the nodes that members run on.
+//!
+//! Nodes are not watched, because a large cluster has thousands. Kubernetes marks the Pods of a failed node as not
+//! ready, which starts a reconcile pass, and a node is read again only while a member on it is in doubt.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use kube::{ResourceExt, api::ListParams};
+use parking_lot::Mutex;
+use quorate_plan::{Incarnation, hosts::Host};
+use tracing::debug;
+
+use crate::{api_server::writes::ApiWriter, cache::partial_types::Node};
+
+const ZONE: &str = "topology.kubernetes.io/zone";
+/// How long a result is used while a member of the node is in doubt, or the node is not ready.
+const SHORT_TTL: Duration = Duration::from_secs(3);
+/// How long the search for other nodes is valid.
+const OTHERS_TTL: Duration = Duration::from_secs(120);
+/// How long any other result is used.
+const LONG_TTL: Duration = Duration::from_secs(600);
+/// How many nodes are examined in the search for another node or zone.
+const SAMPLE: u32 = 20;
+
+/// The result of a list request. `None` if the operator may not read nodes.
+type Listed = Option<Vec<Node>>;
+
+/// Caches the node lists of one cluster by their selectors.
+#[derive(Debug, Default)]
+pub struct Nodes(Mutex<BTreeMap<String, (Instant, Listed)>>);
+
+impl Nodes {
+    /// Returns the state of a member's node. `in_doubt` is whether the member shows signs of a node failure.
+    pub(super) async fn host(&self, writer: &ApiWriter, name: &str, in_doubt: bool) -> Host {
+        let params = ListParams::default().fields(&format!("metadata.name={name}"));
+        let hurried = |nodes: &[Node]| in_doubt || nodes.iter().any(|node| trouble(node).is_some());
+        let found =
+            self.list(writer, &params, |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL }).await;
+        let host = match found.as_deref() {
+            Some([node, ..]) => host(node),
+            Some([]) if in_doubt => Host { trouble: Some(deleted(name)), ..Host::default() },
+            Some([]) | None => Host::default(),
+        };
+        Host { name: name.to_owned(), occupied: true, ..host }
+    }
+
+    /// Returns an unused node if all `members` share a node or a zone although they need not. The planner reports
+    /// a shared node or zone only if it knows of another.
+    pub(super) async fn alternative(
+        &self,
+        writer: &ApiWriter,
+        used: &[Host],
+        members: &[Incarnation],
+    ) -> Option<Host> {
+        let first =
+            used.first().filter(|_| members.iter().filter(|member| !member.node.is_empty()).count() > 1)?;
+        let params = match used {
+            [only] => ListParams::default().fields(&format!("metadata.name!={}", only.name)),
+            _ if !first.zone.is_empty() && used.iter().all(|host| host.zone == first.zone) => {
+                ListParams::default().labels(&format!("{ZONE},{ZONE}!={}", first.zone))
+            }
+            _ => return None,
+        };
+        let own = ListParams::default().fields(&format!("metadata.name={}", first.name));
+        let own = self.list(writer, &own, |_| LONG_TTL).await?;
+        let others = self.list(writer, &params.limit(SAMPLE), |_| OTHERS_TTL).await?;
+        others.iter().find(|other| own.iter().any(|own| is_like(other, own))).map(host)
+    }
+
+    /// Returns the cached list unless it is older than `ttl` says. After a failed request, the last result stands.
+    async fn list(
+        &self,
+        writer: &ApiWriter,
+        params: &ListParams,
+        ttl: impl Fn(&[Node]) -> Duration,
+    ) -> Listed {
+        let key = params.field_selector.clone().or_else(|| params.label_selector.clone())?;
+        let known = self.0.lock().get(&key).cloned();
+        if let Some((at, nodes)) = &known
+            && at.elapsed() < nodes.as_deref().map_or(LONG_TTL, ttl)
+        {
+            return nodes.clone();
+        }
+        let nodes = match writer.list_nodes(params).await {
+            Ok(nodes) => Some(nodes.into_iter().map(trimmed).collect()),
+            Err(error) if error.passes() => return known?.1,
+            Err(error) => {
+                debug!(%error, "cannot read nodes");
+                None
+            }
+        };
+        let mut all = self.0.lock();
+        all.retain(|_, (at, _)| at.elapsed() < LONG_TTL);
+        all.insert(key, (Instant::now(), nodes.clone()));
+        nodes
+    }
+}
+
+/// Drops the metadata and conditions that are never read, which take most of a node's memory.
+fn trimmed(mut node: Node) -> Node {
+    let labels = node.labels_mut().remove_entry(ZONE).map(|zone| [zone].into());
+    node.metadata = kube::core::ObjectMeta { name: node.metadata.name, labels, ..Default::default() };
+    node.status.conditions.retain(|condition| condition.kind == "Ready");
+    node
+}
+
+fn host(node: &Node) -> Host {
+    let zone = node.labels().get(ZONE).cloned().unwrap_or_default();
+    Host { name: node.name_any(), zone, trouble: trouble(node), ..Host::default() }
+}
+
+/// Describes a node that is not ready, and what to do about it.
+fn trouble(node: &Node) -> Option<String> {
+    let ready =
+        node.status.conditions.iter().find(|one| one.kind == "Ready").filter(|one| one.status != "True")?;
+    let name = node.name_any();
+    let since = ready.last_transition_time.map(|time| format!(" since {time:.0}")).unwrap_or_default();
+    let state = match ready.status.as_str() {
+        "Unknown" => format!("silent{since}"),
+        _ => format!("not ready{since} ({})", ready.message),
+    };
+    Some(format!("node {name} has been {state}; if it is gone for good, run `kubectl delete node {name}`"))
+}
+
+fn deleted(name: &str) -> String {
+    format!("node {name} no longer exists; Kubernetes deletes its Pods within a minute")
+}
+
+/// Returns whether a Pod that runs on `own` can be expected to run on `other` too.
+fn is_like(other: &Node, own: &Node) -> bool {
+    trouble(other).is_none() && other.spec.taints.iter().all(|taint| own.spec.taints.contains(taint))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(ready: &str, taints: &[&str]) -> Node {
+        let taints: Vec<_> = taints.iter().map(|key| json!({ "key": key })).collect();
+        let conditions = json!([
+            { "type": "DiskPressure", "status": "False" },
+            { "type": "Ready", "status": ready, "lastTransitionTime": "2026-01-01T00:00:00Z", "message": "no runtime" },
+        ]);
+        let metadata = json!({ "name": "node2", "labels": { ZONE: "a", "other": "x" } });
+        let node = json!({ "metadata": metadata, "spec": { "taints": taints }, "status": { "conditions": conditions } });
+        trimmed(serde_json::from_value(node).unwrap())
+    }
+
+    #[test]
+    fn a_node_that_is_not_ready_is_named_with_the_command_that_gives_it_up() {
+        assert_eq!(
+            host(&node("True", &[])),
+            Host { name: "node2".into(), zone: "a".into(), ..Host::default() }
+        );
+        let advice = "if it is gone for good, run `kubectl delete node node2`";
+        let trouble = |ready| host(&node(ready, &[])).trouble.unwrap();
+        assert_eq!(
+            trouble("Unknown"),
+            format!("node node2 has been silent since 2026-01-01T00:00:00Z; {advice}")
+        );
+        assert!(trouble("False").contains("not ready since 2026-01-01T00:00:00Z (no runtime)"));
+    }
+
+    #[test]
+    fn a_node_with_another_taint_is_no_alternative() {
+        let own = node("True", &["etcd"]);
+        assert!(is_like(&node("True", &[]), &own) && is_like(&node("True", &["etcd"]), &own));
+        assert!(!is_like(&node("True", &["control-plane"]), &own) && !is_like(&node("Unknown", &[]), &own));
+    }
+}

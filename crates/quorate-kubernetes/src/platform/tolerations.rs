@@ -1,0 +1,119 @@
+//! Keeps Kubernetes from evicting a member that cannot move to another node.
+//!
+//! By default, a Pod is evicted five minutes after its node stops responding. That gains nothing for a member on a
+//! local volume, and destroys the data of a member on an emptyDir. If several nodes only lost the API server, their
+//! kubelets would stop a healthy quorum on reconnecting.
+//!
+//! Whether a volume is local is known only after the Pod is scheduled, so the tolerations of the running Pod are
+//! changed, which needs no restart.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tracing::{info, warn};
+
+use super::cluster::KubernetesPlatform;
+use crate::{
+    cache::{
+        cached::{MemberView, PodView},
+        partial_types::Pod,
+    },
+    error::CallError,
+};
+
+/// The taints that Kubernetes puts on a node that is silent or not ready.
+const TAINTS: [&str; 2] = ["node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"];
+
+/// The UIDs of the Pods that need no further attention. A restarted operator examines each Pod once more.
+#[derive(Debug, Default)]
+pub struct Examined(Mutex<BTreeSet<String>>);
+
+impl KubernetesPlatform {
+    /// Removes the time limit from the tolerations of members that cannot move. A failure only leaves the default
+    /// in place, so it does not fail the pass.
+    pub(super) async fn ensure_tolerations(&self) {
+        let mut examined = BTreeSet::new();
+        for member in self.objects.members() {
+            let own = self.objects.pod(&member.identity.name).filter(|pod| {
+                pod.owner.as_ref() == Some(&member.identity.uid)
+                    && pod.address.is_some()
+                    && !pod.identity.deleting
+            });
+            let Some(pod) = own else { continue };
+            let known = self.examined.0.lock().contains(&pod.identity.uid);
+            match if known { Ok(()) } else { Box::pin(self.tolerate(&member, &pod)).await } {
+                Err(error) if error.passes() || error.conflict() => continue,
+                Err(error) => {
+                    warn!(member = pod.identity.name, %error, "cannot protect the member from eviction")
+                }
+                Ok(()) => {}
+            }
+            examined.insert(pod.identity.uid.clone());
+        }
+        *self.examined.0.lock() = examined;
+    }
+
+    async fn tolerate(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {
+        let (writer, spec, name) = (&self.objects.writer, &member.object.spec, &pod.identity.name);
+        let pinned = match self.objects.claim(name) {
+            Some(claim) => super::volumes::is_local(writer, &claim).await?,
+            None => spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()),
+        };
+        if !pinned {
+            return Ok(());
+        }
+        let Some(current) = writer.pod(&pod.identity.namespace, name).await? else { return Ok(()) };
+        let chosen =
+            spec.pod_template.as_ref().and_then(|template| template.pointer("/spec/tolerations")?.as_array());
+        let wanted = unlimited(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
+        if wanted != current.spec.tolerations {
+            writer.change::<Pod>(&pod.identity, json!({ "spec": { "tolerations": wanted } })).await?;
+            info!(
+                member = name,
+                "member cannot move, so its Pod now tolerates a failed node without a time limit"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Returns a Pod's tolerations with no time limit for [`TAINTS`], except where the Pod template has `chosen` one.
+///
+/// Appending a toleration would not do, because Kubernetes applies the first that matches.
+fn unlimited(current: &[Value], chosen: &[Value]) -> Vec<Value> {
+    let key =
+        |toleration: &Value| toleration.get("key").and_then(Value::as_str).unwrap_or_default().to_owned();
+    let mut all = current.to_vec();
+    // A toleration without a key matches every taint.
+    let is_chosen = |taint: &str| chosen.iter().map(key).any(|key| key == taint || key.is_empty());
+    for taint in TAINTS.into_iter().filter(|taint| !is_chosen(taint)) {
+        match all.iter_mut().find(|toleration| key(toleration) == taint).and_then(Value::as_object_mut) {
+            Some(fields) => _ = fields.remove("tolerationSeconds"),
+            None => all.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" })),
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_limit_is_removed_and_a_chosen_limit_is_kept() {
+        let forever = TAINTS.map(|key| json!({ "key": key, "operator": "Exists", "effect": "NoExecute" }));
+        let limited = TAINTS
+            .map(|key| json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300 }));
+        assert_eq!(unlimited(&limited, &[]), forever);
+        assert_eq!(unlimited(&forever, &[]), forever);
+        assert_eq!(
+            unlimited(&[], &[]),
+            forever,
+            "the admission plugin that adds the defaults may be disabled"
+        );
+        assert_eq!(unlimited(&limited, &limited[..1]), [limited[0].clone(), forever[1].clone()]);
+        let any = [json!({ "operator": "Exists", "tolerationSeconds": 30 })];
+        assert_eq!(unlimited(&any, &any), any);
+    }
+}
