@@ -22,6 +22,7 @@ mod docs;
 mod etcd_client;
 mod etcd_impostor;
 mod faults;
+mod foreign_certificates;
 mod formats;
 mod gitops;
 mod guard;
@@ -30,6 +31,7 @@ mod join;
 mod leader_election;
 mod maintenance;
 mod observability;
+mod old_kernel;
 mod public_paths;
 mod purity;
 mod registrator;
@@ -41,6 +43,7 @@ mod scaling;
 mod scenario;
 mod tls;
 mod users;
+mod v2;
 
 /// Cargo and the compiler silently ignore a test file that no target or module declares.
 #[test]
