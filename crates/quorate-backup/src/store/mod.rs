@@ -3,6 +3,7 @@
 mod catalog;
 mod manifests;
 mod open;
+mod owner;
 
 use std::{
     collections::BTreeSet, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration,
@@ -137,7 +138,16 @@ impl Store {
 
     /// Writes a small object atomically.
     async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
-        self.bounded("writing", key, self.inner.put(&path(key), bytes.into())).await.map(drop)
+        self.bounded("writing", key, self.inner.put(&path(key), bytes.into())).await?;
+        self.inherit_owner(key);
+        Ok(())
+    }
+
+    /// Keeps a local store writable for a host's agent after root has taken a backup.
+    fn inherit_owner(&self, key: &str) {
+        if self.base == DISK {
+            owner::inherit(self.named(key).as_ref());
+        }
     }
 
     async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<(), StoreError> {
@@ -228,8 +238,11 @@ impl Store {
         if self.base != DISK {
             return Ok(());
         }
+        let path = self.named(dir);
+        let missing: Vec<_> = File::new(&path).ancestors().take_while(|dir| !dir.exists()).collect();
         // Restrict access, because backups contain all of a cluster's keys and its users' password hashes.
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(format!("/{dir}"));
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        missing.into_iter().rev().for_each(owner::inherit);
         created.map_err(|error| self.failed("creating", dir, error.to_string()))
     }
 
@@ -355,7 +368,9 @@ impl Upload<'_> {
     }
 
     pub(super) async fn finish(self) -> Result<(), StoreError> {
-        self.store.bounded("writing", &self.key, self.parts.finish()).await.map(drop)
+        self.store.bounded("writing", &self.key, self.parts.finish()).await?;
+        self.store.inherit_owner(&self.key);
+        Ok(())
     }
 
     /// Aborts the upload and deletes its parts, on a best-effort basis.
