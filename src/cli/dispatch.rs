@@ -149,6 +149,7 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     let wanted = cluster_dir::read_manifest(&Folder::new(&args.dir.dir), file)?;
     match on_hosts || manifest::hosts(&wanted.0, file.unwrap_or(Path::new("cluster.yaml")))?.is_some() {
         true => hosts::up(&args, Some(wanted)).await,
+        false if args.dry_run => up::dry_run(&args, &wanted),
         false => up::run(args, wanted, format).await,
     }
 }

@@ -13,6 +13,9 @@ Examples:
   # Create or update a cluster from a manifest
   quorate up -f cluster.yaml
 
+  # Show what a manifest would change
+  quorate up -f cluster.yaml --dry-run
+
   # Start the existing cluster in ./demo
   quorate up --dir ./demo
 
@@ -217,6 +220,24 @@ Examples:
 
   # Update the cluster after the address of host2 has changed
   quorate host add host2=10.9.17.212";
+
+pub(super) const HOST_DRAIN: &str = "\
+Examples:
+  # Stop the member on host2 before a reboot
+  quorate host drain host2";
+
+pub(super) const HOST_UNDRAIN: &str = "\
+Examples:
+  # Start the member on host2 again and wait until it is ready
+  quorate host undrain host2 --wait";
+
+pub(super) const HOST_UNINSTALL: &str = "\
+Examples:
+  # Uninstall from a host that has been removed from the cluster
+  quorate host uninstall host2=10.9.17.202
+
+  # Delete the cluster with all its data, and uninstall from all hosts
+  quorate host uninstall -f cluster.yaml --wipe";
 
 pub(super) const HOST_REMOVE: &str = "\
 Examples:

@@ -123,7 +123,7 @@ pub(super) async fn of_local(folder: &Folder) -> Result<Export, CommandError> {
         peer: read_authorities(folder, Side::Peer)?,
         client: read_authorities(folder, Side::Client)?,
     };
-    build(folder, folder, authorities, BTreeMap::new()).await
+    build(folder, folder, authorities, BTreeMap::new(), false).await
 }
 
 /// Builds the export of a cluster on hosts.
@@ -131,21 +131,24 @@ pub(super) async fn of_hosts(admin: &Admin) -> Result<Export, CommandError> {
     let replica = admin.survey().await?.replica;
     let specs = replica.register.hosts.iter().map(|host| host.spec.clone());
     let hosts = specs
-        .map(|host| (host.name, format!("ssh {}", quoted(host.ssh.unwrap_or(host.address.to_string())))))
+        .map(|host| (host.name.clone(), format!("ssh {}", quoted(host.ssh.clone().unwrap_or(host.host())))))
         .collect();
-    build(admin, &Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts).await
+    let logs_in = replica.register.has_adopted_login() || replica.register.has_optional_client_certificates();
+    build(admin, &Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts, logs_in).await
 }
 
 /// Builds an export. `folder` holds the members' directories, and `hosts` has the SSH command for each host.
+/// `logs_in` tells whether an adoption has created the admin user.
 async fn build(
     cluster: &impl Direct,
     folder: &Folder,
     authorities: Sides<Authorities>,
     hosts: BTreeMap<String, String>,
+    logs_in: bool,
 ) -> Result<Export, CommandError> {
     let (observed, status) = cluster.observed_and_shown().await?;
     // On hosts an admin password always exists, even if no etcd user has it.
-    let is_used = !observed.desired.knows_clients() || observed.record.join.is_some();
+    let is_used = logs_in || !observed.desired.knows_clients() || observed.record.join.is_some();
     let password = observed.credentials.login.as_ref().filter(|_| is_used).map(|login| login.password());
     let mut export = Export::new(&status.unwrap_or_default(), &authorities, password)?;
     match hosts.is_empty() {

@@ -176,7 +176,7 @@ async fn facts(old: &Inspection) -> Result<Vec<(&'static str, String)>, CommandE
         Some((_, program)) => format!("{prefix:?} (probably {program})"),
         None => format!("{prefix:?}"),
     };
-    Ok(vec![
+    let mut facts = vec![
         ("cluster", format!("{}, at revision {revision}", old.cluster_id)),
         ("alarms", listed(old.reports().flat_map(|report| report.alarms.clone()).collect())),
         ("compacted", compaction),
@@ -186,5 +186,17 @@ async fn facts(old: &Inspection) -> Result<Vec<(&'static str, String)>, CommandE
         ("users", listed(old.auth.users.keys().map(|user| user.escape_debug().to_string()).collect())),
         ("leases", old.client.lease_ids().await?.len().to_string()),
         ("prefixes", listed(old.client.prefixes().await?.iter().map(named).collect())),
-    ])
+    ];
+    let clients = old.members.iter().filter_map(|member| member.answer.as_ref());
+    if join_all(clients.map(|(client, _)| client.serves_v2()))
+        .await
+        .into_iter()
+        .any(|serves| serves.unwrap_or_default())
+    {
+        facts.push((
+            "v2 API",
+            "enabled (new members do not serve it: move its clients to the v3 API first)".into(),
+        ));
+    }
+    Ok(facts)
 }

@@ -8,9 +8,13 @@ use std::{
 use super::exit::{self, CommandError, ExitCode};
 use crate::{
     api::{
-        manifest::{self, Manifest, hosts::HostSpec},
+        manifest::{
+            self, Manifest,
+            hosts::{HostSettings, HostSpec},
+        },
         validate,
     },
+    hosts::changes,
     kubernetes::render,
     member, yaml,
 };
@@ -20,8 +24,9 @@ use crate::{
 pub(super) fn validate(file: &Path) -> Result<(), CommandError> {
     let (text, manifest) = read(file)?;
     check_new(&text, &manifest, file)?;
-    if let Some(hosts) = hosts(&text, file)? {
+    if let Some((hosts, settings)) = hosts(&text, file)? {
         manifest::hosts::check_size(manifest.spec.size, hosts.len())
+            .and(changes::check_manifest(&manifest, &settings, None))
             .map_err(|why| CommandError::refused(&[why]))?;
     }
     warn(&manifest, file);
@@ -69,9 +74,9 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Manifest, CommandError> {
     }
 }
 
-/// Returns the hosts in the manifest's EtcdHosts document, if it has one.
-pub(super) fn hosts(text: &str, file: &Path) -> Result<Option<Vec<HostSpec>>, CommandError> {
-    manifest::hosts::read(text)
+/// Returns the hosts and the other fields of the manifest's EtcdHosts document, if it has one.
+pub(super) fn hosts(text: &str, file: &Path) -> Result<Option<(Vec<HostSpec>, HostSettings)>, CommandError> {
+    manifest::hosts::read_settings(text)
         .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display())))
 }
 

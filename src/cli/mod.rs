@@ -87,7 +87,8 @@ pub enum Command {
     /// stays in the foreground until you press Ctrl-C or run `quorate down`.
     ///
     /// If the manifest contains an EtcdHosts document, the command installs an agent on each host over SSH,
-    /// applies the manifest, and returns when the cluster is available.
+    /// applies the manifest, and returns when the cluster is available. It prints what the manifest changes.
+    /// On a terminal, it asks before a risky change, such as a smaller size, a downgrade or a deleted user.
     #[command(after_help = examples::UP)]
     Up(UpArgs),
     /// Manage the hosts of a cluster that runs on several hosts.
@@ -300,6 +301,12 @@ pub struct UpArgs {
     /// How many seconds to wait for a cluster on hosts. The agents continue after a timeout.
     #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
     timeout: Duration,
+    /// Check the manifest and print what it would change, without changing anything.
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation prompt (hosts).
+    #[arg(long)]
+    yes: bool,
 }
 
 /// The arguments of `quorate restart`.
@@ -307,7 +314,7 @@ pub struct UpArgs {
 pub struct RestartArgs {
     #[command(flatten)]
     target: Target,
-    /// The member to restart. With --all, the name of the EtcdCluster (Kubernetes only, optional if the
+    /// The member to restart, or its host. With --all, the name of the EtcdCluster (Kubernetes only, optional if the
     /// namespace has only one).
     #[arg(required_unless_present = "all")]
     name: Option<String>,
@@ -323,7 +330,7 @@ pub struct RestartArgs {
 pub struct AskArgs {
     #[command(flatten)]
     target: Target,
-    /// The member to replace.
+    /// The member to replace, or its host.
     name: String,
     #[command(flatten)]
     wait: WaitArgs,

@@ -28,6 +28,7 @@ pub(super) async fn run(
     args: &WaitArgs,
 ) -> Result<(), CommandError> {
     let mut client = target.client(cluster).await?;
+    let request = client.resolve(request).await?;
     if args.wait {
         client.check_running()?;
     }
@@ -40,7 +41,7 @@ pub(super) async fn run(
     }
     let receipt = client.submit(&request, args).await?;
     exit::print(&format!("{}\n", confirmation(&request, &receipt)))?;
-    if let Some(remark) = receipt.remark {
+    if let Some(remark) = &receipt.remark {
         exit::print(&format!("{remark}\n"))?;
     }
     wait::until_done(client.as_mut(), &request, &receipt, args).await

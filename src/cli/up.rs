@@ -12,16 +12,20 @@ use super::{
     backup::local_restorer,
     backup::restore::{self, PlaceArgs, Receiver},
     cluster_dir::open,
-    exit::CommandError,
+    exit::{self, CommandError},
+    hosts::show_changes,
     join::inspect_source,
     live::LiveView,
+    manifest,
 };
 use crate::{
     api::{manifest::Manifest, validate},
+    files,
+    hosts::changes,
     plan::Record,
     process::{
-        ProcessPlatform, binaries::Binaries, folder::Folder, restore::clear_abandoned, setup,
-        state::RecordFile,
+        ProcessPlatform, binaries::Binaries, folder::Folder, manifest::follow, restore::clear_abandoned,
+        setup, state::RecordFile,
     },
     shutdown::StopSignals,
     telemetry::{
@@ -77,6 +81,25 @@ pub(super) async fn run(
     drop(show);
     info!("stopped all members; run `quorate up` to start them again");
     Ok(())
+}
+
+/// Prints what `quorate up` would change, without creating or locking the directory.
+pub(super) fn dry_run(args: &UpArgs, (text, wanted): &(String, Manifest)) -> Result<(), CommandError> {
+    let folder = Folder::new(&args.dir.dir);
+    let file = args.file.clone().unwrap_or_else(|| folder.manifest());
+    match files::read_yaml::<RecordFile>(&folder.record())? {
+        Some(record) => {
+            let spec =
+                follow(&record, wanted).map_err(|problems| manifest::refused(text, &file, &problems))?;
+            show_changes(&record.name, &changes::of_spec(&record, &spec, &wanted.users))?;
+        }
+        None => {
+            manifest::check_new(text, wanted, &file)?;
+            let (name, size, root) = (&wanted.name, wanted.spec.size, folder.root().display());
+            exit::print(&format!("creating cluster {name} with {size} members in {root}\n"))?;
+        }
+    }
+    exit::print("dry run: nothing was changed\n")
 }
 
 async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Result<RecordFile, CommandError> {

@@ -131,3 +131,13 @@ fn scale_replaces_an_invalid_size() {
     std::fs::write(&file, text("*n")).unwrap();
     says(&ends(&scale(), 3), &["cluster.yaml: cannot update spec.size", "edit the file manually"]);
 }
+
+#[test]
+fn a_dry_run_in_local_mode_creates_nothing() {
+    let parent = tempfile::tempdir().unwrap();
+    let (dir, manifest) = (parent.path().join("demo"), crate::common::tree::path("examples/demo.yaml"));
+    let output = command(&["up", "-f", manifest.to_str().unwrap(), "--dry-run"], Some(&dir));
+    assert_eq!(ends(&output, 0), "");
+    says(&String::from_utf8_lossy(&output.stdout), &["creating cluster demo", "nothing was changed"]);
+    assert!(!dir.exists());
+}

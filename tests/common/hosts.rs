@@ -131,6 +131,32 @@ impl Hosts {
         ])
     }
 
+    /// Runs `quorate up` with a manifest that has been written already, and with more `flags`.
+    pub fn apply(&self, manifest: &str, flags: &[&str]) -> Output {
+        self.command(&[&["up", "-f", manifest, "--etcd", &etcds(), "--timeout", "180"], flags].concat())
+    }
+
+    /// Like `manifest`, but passes the text through `edit`. The text ends with the EtcdHosts document.
+    pub fn edited_manifest(&self, spec: &str, count: usize, edit: impl FnOnce(String) -> String) -> String {
+        let path = self.manifest(spec, count);
+        fs::write(&path, edit(fs::read_to_string(&path).unwrap())).unwrap();
+        path
+    }
+
+    /// Copies the files in a directory of this machine to `/srv` on a host.
+    pub fn upload(&self, host: usize, dir: &Path) {
+        let srv = PathBuf::from(format!("/run/quorate-hosts/{}/{host}/srv", self.net));
+        for file in fs::read_dir(dir).unwrap().flatten() {
+            fs::copy(file.path(), srv.join(file.file_name())).unwrap();
+        }
+    }
+
+    /// Returns the local addresses of the listening sockets of etcd and the agent on a host, in order.
+    pub fn listening(&self, host: usize) -> Vec<String> {
+        let sockets = self.sh(host, r#"ss -Hltnp | awk '/"(etcd|quorate)"/ {print $4}' | LC_ALL=C sort"#);
+        sockets.lines().map(str::to_owned).collect()
+    }
+
     pub fn up(&self, spec: &str, count: usize) -> String {
         let said = succeeded(self.try_up(spec, count, 180));
         self.wait("the cluster is ready", |status| status.is("Ready"));

@@ -43,11 +43,12 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
 
 #[test]
 fn cas_are_rotated() {
-    let hosts = Hosts::start(3);
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, tls: {rotationWindow: 5s}", 3);
     let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
     let before = keys(1);
     hosts.begin_load(RATE);
-    hosts.succeed(&["rotate-certificates"]);
+    assert!(hosts.succeed(&["rotate-certificates"]).contains("clients have 5 s"));
     hosts.wait_told("Drop: ");
     hosts.wait("the rotation is finished", |status| {
         status.is("Ready") && status.condition("CertificatesReady").unwrap().reason == "AsExpected"

@@ -1,13 +1,19 @@
 //! Clusters on several hosts, tested under a continuous write load.
 
+mod adoption;
 mod by_hand;
 mod changes;
 mod data;
 mod disks;
 mod engine;
+mod manifests;
+mod network;
 mod power;
+mod reboots;
 mod scenario;
+mod services;
 mod setup;
+mod systems;
 
 use crate::common::hosts::Hosts;
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use quorate_api::{JoinSecret, JoinSpec};
+use quorate_api::{JoinSecret, JoinSpec, manifest::hosts::HostSettings};
 use quorate_etcd::{Credentials, Login, tls_config};
 use quorate_pki::{Authorities, Password, Request, SecretKey};
 use quorate_plan::{OPERATOR, Side, auth::ROOT};
@@ -42,15 +42,34 @@ impl Access {
     /// # Errors
     /// Returns an error if a directory does not exist, a file cannot be read, or the spec names a Secret.
     pub fn from_folders(spec: &JoinSpec) -> Result<Self, JoinError> {
+        Self::read(spec, "spec.bootstrap.join")
+    }
+
+    /// Reads the files from the directories that an EtcdHosts document names.
+    ///
+    /// # Errors
+    /// Returns an error if a directory or a file cannot be read, or if a directory lacks its main file.
+    pub fn of_hosts(settings: &HostSettings) -> Result<Self, JoinError> {
+        let (tls, login) = (settings.tls.clone(), settings.login.clone());
+        let access = Self::read(&JoinSpec { endpoints: Vec::new(), tls, login }, "EtcdHosts")?;
+        if settings.tls.is_some() && !access.has_ca(Side::Peer) {
+            return Err(JoinError("EtcdHosts: tls.folder has no file ca.crt".into()));
+        }
+        if settings.login.is_some() && access.credentials()?.login.is_none() {
+            return Err(JoinError("EtcdHosts: login.folder has no file password".into()));
+        }
+        Ok(access)
+    }
+
+    /// `field` is the part of the manifest that errors refer to.
+    fn read(spec: &JoinSpec, field: &str) -> Result<Self, JoinError> {
         let mut access = Self::default();
         for (location, names) in Self::places(spec) {
             let dir = location.folder.as_ref().ok_or_else(|| {
-                JoinError(
-                    "spec.bootstrap.join: secretName is only supported on Kubernetes; set folder".into(),
-                )
+                JoinError(format!("{field}: secretName is only supported on Kubernetes; set folder"))
             })?;
             if !Path::new(dir).is_dir() {
-                return Err(JoinError(format!("spec.bootstrap.join: directory {dir} does not exist")));
+                return Err(JoinError(format!("{field}: directory {dir} does not exist")));
             }
             for name in names {
                 let text =
@@ -66,8 +85,23 @@ impl Access {
         authority_files(if self.0.contains_key("peer-ca.crt") { side } else { Side::Client })
     }
 
+    /// Returns whether the certificate of the peer or client CA is provided.
+    pub fn has_ca(&self, side: Side) -> bool {
+        let [certificate, _] = self.files(side);
+        self.0.contains_key(certificate)
+    }
+
+    /// Returns whether the key of the peer or client CA is provided.
+    pub fn has_key(&self, side: Side) -> bool {
+        let [_, key] = self.files(side);
+        self.0.contains_key(key)
+    }
+
     /// Returns the peer or client CAs in the format in which a cluster stores its own CAs.
-    pub(super) fn authorities(&self, side: Side) -> Result<BTreeMap<String, String>, JoinError> {
+    ///
+    /// # Errors
+    /// Returns an error if the certificate or the key is missing or invalid.
+    pub fn authorities(&self, side: Side) -> Result<BTreeMap<String, String>, JoinError> {
         let [certificate, key] = self.files(side);
         let (Some(pem), Some(secret)) = (self.0.get(certificate), self.0.get(key)) else {
             return Err(JoinError(format!(
@@ -100,7 +134,10 @@ impl Access {
 
     /// Returns the credentials of the provided user. Without `tls.crt`, issues a client certificate if
     /// possible.
-    pub(super) fn credentials(&self) -> Result<Credentials, JoinError> {
+    ///
+    /// # Errors
+    /// Returns an error if the provided certificate or key is invalid.
+    pub fn credentials(&self) -> Result<Credentials, JoinError> {
         let client = match ["ca.crt", "tls.crt", "tls.key"].map(|name| self.0.get(name)) {
             [Some(trust), Some(certificate), Some(key)] => {
                 let config = tls_config(trust, Some((certificate, &SecretKey::new(key))));

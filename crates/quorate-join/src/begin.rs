@@ -164,15 +164,31 @@ impl Joiner<'_> {
             return Err(JoinError(already_claimed(&claim)));
         }
         if old.auth.enabled
-            && let Err(error) = self.create_admin(old, access).await
+            && let Err(error) = self.create_admin_or_undo(old, access).await
         {
-            if !old.auth.users.contains_key(ADMIN) {
-                let _ = old.client.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await;
-            }
             let _ = old.client.release_claim().await;
             return Err(error);
         }
         Ok(begun)
+    }
+
+    /// Creates the admin user in a cluster that is adopted on its own hosts, which needs no claim.
+    ///
+    /// # Errors
+    /// Returns an error if the auth tokens are incompatible or the user cannot be created.
+    pub async fn add_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
+        if let Some(signed) = old.client.signs_tokens().await {
+            self.check_tokens(signed)?;
+        }
+        self.create_admin_or_undo(old, access).await
+    }
+
+    async fn create_admin_or_undo(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
+        let created = self.create_admin(old, access).await;
+        if created.is_err() && !old.auth.users.contains_key(ADMIN) {
+            let _ = old.client.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await;
+        }
+        created
     }
 
     async fn create_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
@@ -189,11 +205,13 @@ impl Joiner<'_> {
             true => JoinError(format!(
                 "cannot log in to the source cluster as {ADMIN}. If that user is left over from an earlier \
                  cluster, create another user with a password and the root role, put its credentials in \
-                 spec.bootstrap.join.login, and only then delete {ADMIN}"
+                 the manifest's login field, and only then delete {ADMIN}"
             )),
             false => JoinError(format!("timed out logging in to the source cluster as {ADMIN}: try again")),
         };
-        self.check_tokens(admin.signs_tokens().await.ok_or_else(refused)?)?;
+        if old.auth.enabled {
+            self.check_tokens(admin.signs_tokens().await.ok_or_else(refused)?)?;
+        }
         Ok(old.client.change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None).await?)
     }
 

@@ -26,6 +26,10 @@ use super::{
     register::{Labels, Register},
 };
 
+const PREFIX: &str = "quorate";
+/// The name and help text of the condition gauge in a process that manages a single cluster.
+const CONDITION: (&str, &str) = ("condition", "1 if the condition is True, otherwise 0");
+
 /// A handle to the metrics of the process, optionally scoped to one cluster.
 pub struct Metrics {
     registry: Arc<Registry>,
@@ -68,7 +72,7 @@ impl fmt::Debug for Metrics {
 impl Default for Metrics {
     /// Creates the metrics for a process that manages a single cluster.
     fn default() -> Self {
-        Self::new(("condition", "1 if the condition is True, otherwise 0"), false)
+        Self::new(CONDITION, false)
     }
 }
 
@@ -107,8 +111,19 @@ impl Metrics {
         Self::new(("clusters", "Number of clusters for which the condition is True"), true)
     }
 
+    /// Creates the metrics for the agent on a host, for as long as it leads or does not lead.
+    pub fn of_agent(leads: bool) -> Self {
+        let mut registry = Registry::with_prefix(PREFIX);
+        let help = "1 if this agent is the leading agent, otherwise 0";
+        registry.add::<Gauge>("agent_leading", help).set(i64::from(leads));
+        Self::within(registry, CONDITION, false)
+    }
+
     fn new(conditions: (&str, &str), is_operator: bool) -> Self {
-        let mut registry = Registry::with_prefix("quorate");
+        Self::within(Registry::with_prefix(PREFIX), conditions, is_operator)
+    }
+
+    fn within(mut registry: Registry, conditions: (&str, &str), is_operator: bool) -> Self {
         let counted = Counted::registered(&mut registry, conditions);
         registry.register("build", "Version of Quorate", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
         let mut hidden = Registry::default();

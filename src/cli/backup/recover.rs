@@ -39,7 +39,7 @@ pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RecoverArgs) 
     let subject = cluster.describe().await?;
     let mut lines = vec![
         format!("{} will be recovered from the data of member {name}", subject.label),
-        format!("  lost members: {}", lost.join(", ")),
+        format!("  lost members: {}", if lost.is_empty() { "none".into() } else { lost.join(", ") }),
         format!("  candidate members: {}", described.join(", ")),
     ];
     lines.extend(revision.map(|revision| format!("  last observed revision: {revision}")));

@@ -4,15 +4,23 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{Actor, Client, Poll, Receipt, Request, spec_size, wait};
+use super::{Actor, Client, Poll, Receipt, Request, rotation_remark, spec_size, wait};
 use crate::{
     cli::{
         WaitArgs,
         exit::{self, CommandError},
     },
-    hosts::{Wish, admin::Admin, register::Register},
-    plan::status::ClusterStatus,
+    hosts::{
+        Wish,
+        admin::{Admin, Survey},
+        folder::AGENT,
+        register::Register,
+    },
+    plan::{MemberName, Policy, Side, status::ClusterStatus},
 };
+
+/// How long a waiting command keeps quiet about the lack of a leading agent, which is normal during an election.
+const ELECTION_TIME: Duration = Duration::from_secs(15);
 
 #[async_trait(?Send)]
 impl Client for Admin {
@@ -25,23 +33,54 @@ impl Client for Admin {
         if let Err(why) = &survey.engine {
             exit::note(&format!("{why}; showing the status as observed from this machine"));
         }
-        Ok(Admin::status(self, &survey).await?)
+        let status = Admin::status(self, &survey).await?;
+        // During a CA rotation, `quorate up` would return only after the old CA is gone.
+        if survey.engine.is_ok()
+            && status.joining().is_none()
+            && let Err(error) = self.hand_out(&survey.replica, &status)
+        {
+            exit::note(&format!("warning: cannot update the credentials of the users: {error}"));
+        }
+        Ok(status)
+    }
+
+    async fn resolve(&mut self, mut request: Request) -> Result<Request, CommandError> {
+        if let Request::Replace(name) | Request::Restart(Some(name)) = &mut request {
+            let register = self.survey().await?.replica.register;
+            if let Some(member) = member_on_host(&register, name) {
+                *name = member;
+            }
+        }
+        Ok(request)
     }
 
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
-        let Register { cluster, members, .. } = self.survey().await?.replica.register;
-        let mut receipt = Receipt { resized: (cluster.name, cluster.spec.size), ..Receipt::default() };
+        let survey = self.survey().await?;
+        let Register { cluster, members, .. } = &survey.replica.register;
+        let mut receipt =
+            Receipt { resized: (cluster.name.clone(), cluster.spec.size), ..Receipt::default() };
         let wish = match request {
-            Request::Scale(size) => Wish::Scale(spec_size(*size)),
+            Request::Scale(size) => {
+                let size = spec_size(*size);
+                receipt.remark = (size != cluster.spec.size).then(|| {
+                    format!(
+                        "set spec.size to {size} in your manifest too, or the next `quorate up -f` reverts it"
+                    )
+                });
+                Wish::Scale(size)
+            }
             Request::Replace(name) => Wish::Replace(name.clone()),
             Request::Restart(name) => {
                 receipt.members = match name {
                     Some(name) => vec![name.clone()],
-                    None => members.into_iter().map(|member| member.name).collect(),
+                    None => members.iter().map(|member| member.name.clone()).collect(),
                 };
                 Wish::Restart(receipt.members.clone())
             }
-            Request::RotateCertificates => Wish::Rotate,
+            Request::RotateCertificates => {
+                receipt.remark = Some(describe_rotation(self, &survey).await?);
+                Wish::Rotate
+            }
             Request::Join(request) => Wish::Join(*request),
         };
         self.wish(wish).await?;
@@ -49,10 +88,33 @@ impl Client for Admin {
     }
 
     async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
-        let (Register { members, .. }, poll) = read(self).await?;
+        let (survey, poll) = read(self, Duration::ZERO).await?;
+        let members = &survey.replica.register.members;
         let pending = members.iter().any(|member| member.restart && receipt.members.contains(&member.name));
         Ok(Poll { pending, ..poll })
     }
+}
+
+/// Returns the member on the host called `name`, unless a member has that name too.
+fn member_on_host(register: &Register, name: &MemberName) -> Option<MemberName> {
+    let member = register.member_on(register.host(&name.0).ok()?)?;
+    register.members.iter().all(|other| other.name != *name).then(|| member.name.clone())
+}
+
+async fn describe_rotation(admin: &Admin, survey: &Survey) -> Result<String, CommandError> {
+    let register = &survey.replica.register;
+    let mut files = format!("{AGENT}/tls and {AGENT}/users on each host");
+    if !admin.folder.is_of_agent() {
+        files += &format!(", and in {} whenever you run `quorate status`", admin.folder.root().display());
+    }
+    // The status can lag behind the loss of a host.
+    let members = admin.world(&survey.replica).await?.incarnations;
+    let ready = members.iter().filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
+    let mut text = rotation_remark(&register.cluster.spec, Policy::hosts(), &files, ready.count());
+    if Side::ALL.into_iter().any(|side| register.trusts_own_ca(side)) {
+        text += "\nwarning: CAs that Quorate manages replace your own CA, whose certificates stop working";
+    }
+    Ok(text)
 }
 
 /// Waits for a change that only exists on hosts, such as the removal of a host: with `--wait`, polls until
@@ -63,18 +125,32 @@ pub(in crate::cli) async fn until(
     done: impl Fn(&Register, &ClusterStatus) -> bool,
 ) -> Result<(), CommandError> {
     wait::follow(&admin.actor(), args, async || {
-        let (register, Poll { status, current, .. }) = read(admin).await?;
-        let done = current && done(&register, &status);
+        let (survey, Poll { status, current, .. }) = read(admin, ELECTION_TIME.min(args.timeout)).await?;
+        let done = current && done(&survey.replica.register, &status);
         Ok((status, done))
     })
     .await
 }
 
-async fn read(admin: &Admin) -> Result<(Register, Poll), CommandError> {
-    let survey = admin.survey_patiently().await?;
+/// Like [`until`], for a result that the status does not show. Prints nothing at the end.
+pub(in crate::cli) async fn until_observed(
+    admin: &Admin,
+    timeout: Duration,
+    done: impl AsyncFn(&Survey) -> bool,
+) -> Result<(), CommandError> {
+    let poll = async || {
+        let (survey, Poll { status, .. }) = read(admin, ELECTION_TIME.min(timeout)).await?;
+        Ok((status, done(&survey).await))
+    };
+    wait::show_progress(&admin.actor(), timeout, poll).await.map(drop)
+}
+
+/// Reads the status, after waiting up to `patience` for an agent to lead.
+async fn read(admin: &Admin, patience: Duration) -> Result<(Survey, Poll), CommandError> {
+    let survey = admin.await_leader(patience).await?;
     let status = admin.status(&survey).await?;
-    let register = survey.replica.register;
-    let current = status.observed_generation == Some(register.cluster.generation)
-        && status.cluster_id == register.cluster.record.cluster_id.map(|id| id.to_string());
-    Ok((register, Poll { status, current, pending: false }))
+    let cluster = &survey.replica.register.cluster;
+    let current = status.observed_generation == Some(cluster.generation)
+        && status.cluster_id == cluster.record.cluster_id.map(|id| id.to_string());
+    Ok((survey, Poll { status, current, pending: false }))
 }

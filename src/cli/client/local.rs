@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 
-use super::{Actor, Client, Poll, Receipt, Request, spec_size};
+use super::{Actor, Client, Poll, Receipt, Request, rotation_remark, spec_size};
 use crate::{
     api::manifest,
     cli::{
@@ -15,7 +15,7 @@ use crate::{
         manifest as manifest_file, status,
     },
     files,
-    plan::{MemberName, status::ClusterStatus},
+    plan::{MemberName, Policy, status::ClusterStatus},
     process::{folder::Folder, lock::Lock, manifest::follow, requests, state::RecordFile},
 };
 
@@ -52,7 +52,7 @@ impl Client for Folder {
             Request::Scale(size) => {
                 receipt.resized = resize(self, spec_size(*size))?;
                 receipt.remark = (!Lock::is_held(self))
-                    .then_some("`quorate up` is not running; the new size takes effect when it starts");
+                    .then(|| "`quorate up` is not running; the new size takes effect when it starts".into());
             }
             Request::Replace(name) => {
                 members(self, Some(name))?;
@@ -65,8 +65,13 @@ impl Client for Folder {
                 }
             }
             Request::RotateCertificates => {
-                status::read(self)?;
+                let status = status::read(self)?;
                 requests::ask(&self.rotation_request(), receipt.asked)?;
+                let ready = status.members.iter().filter(|member| member.ready).count();
+                let files = format!("{} and {}", self.tls().display(), self.users().display());
+                let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
+                receipt.remark =
+                    record.map(|record| rotation_remark(&record.spec, Policy::default(), &files, ready));
             }
             Request::Join(request) => files::write_yaml(&self.join_request(), request)?,
         }

@@ -18,10 +18,13 @@ use super::{
     WaitArgs,
     exit::{CommandError, ExitCode},
 };
-use crate::plan::{
-    ClusterSize, MemberName,
-    join::JoinRequest,
-    status::{ClusterStatus, ConditionType, Reason},
+use crate::{
+    api::{EtcdClusterSpec, Tls},
+    plan::{
+        ClusterSize, MemberName, Policy,
+        join::JoinRequest,
+        status::{ClusterStatus, ConditionType, Reason},
+    },
 };
 
 /// A client for one cluster.
@@ -37,6 +40,11 @@ pub(super) trait Client {
 
     /// Returns the status for display, and warns on standard error if it may be out of date.
     async fn status(&mut self) -> Result<ClusterStatus, CommandError>;
+
+    /// Replaces another name for a member, such as the name of its host, with the member's name.
+    async fn resolve(&mut self, request: Request) -> Result<Request, CommandError> {
+        Ok(request)
+    }
 
     /// Stores a request where the reconciler finds it. `wait` tells whether [`Self::poll`] follows.
     async fn submit(&mut self, request: &Request, wait: &WaitArgs) -> Result<Receipt, CommandError>;
@@ -65,8 +73,8 @@ pub(super) struct Receipt {
     pub members: Vec<MemberName>,
     /// The time in the request, if the platform compares it with later events.
     pub asked: Timestamp,
-    /// A line to print after the confirmation.
-    pub remark: Option<&'static str>,
+    /// Text to print after the confirmation.
+    pub remark: Option<String>,
 }
 
 /// The progress of a request.
@@ -106,6 +114,22 @@ impl Request {
         };
         Ok(shown && *current && !pending)
     }
+}
+
+/// Says how long clients have to load their new `files` during a CA rotation, and whether the rotation has to wait
+/// because only `ready` members are ready.
+fn rotation_remark(spec: &EtcdClusterSpec, policy: Policy, files: &str, ready: usize) -> String {
+    let window = Tls::rotation_window(spec.tls.as_ref()).unwrap_or(policy.spread).as_secs();
+    let text = format!(
+        "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load their \
+         new certificates\nthe new files appear in {files}"
+    );
+    let until = match usize::try_from(spec.size).unwrap_or_default() {
+        _ if spec.paused => "you remove spec.paused".to_owned(),
+        size if ready < size => format!("all {size} members are ready ({ready} are now)"),
+        _ => return text,
+    };
+    format!("{text}\nwarning: the rotation does not start until {until}, and the old certificates stay valid")
 }
 
 /// Returns the value of `spec.size` for a size.

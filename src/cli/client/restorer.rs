@@ -80,7 +80,11 @@ pub(in crate::cli) async fn newest_backup(
 
 /// Returns the planner's verdict on a recovery, with the survivors narrowed to the member `named`.
 pub(in crate::cli) fn losses(world: &World, named: Option<&str>) -> Result<Losses, CommandError> {
-    let mut losses = plan::restore::losses(world)?;
+    narrowed(plan::restore::losses(world)?, named)
+}
+
+/// Narrows the survivors to the member `named`, if that is given.
+pub(in crate::cli) fn narrowed(mut losses: Losses, named: Option<&str>) -> Result<Losses, CommandError> {
     if let Some(name) = named {
         losses.survivors.retain(|member| member.0 == name);
         if losses.survivors.is_empty() {

@@ -1,6 +1,6 @@
 //! `--wait`: polls the status until a request is complete.
 
-use std::io::IsTerminal;
+use std::{io::IsTerminal, time::Duration};
 
 use tokio::time::Instant;
 
@@ -11,7 +11,10 @@ use crate::{
         exit::{self, CommandError, ExitCode},
         live::LiveView,
     },
-    plan::status::{ClusterStatus, ConditionType, Reason},
+    plan::{
+        OperationKind,
+        status::{ClusterStatus, ConditionType, Reason},
+    },
 };
 
 /// With `--wait`, waits until a submitted request is complete.
@@ -31,27 +34,40 @@ pub(in crate::cli) async fn until_done(
 }
 
 /// With `--wait`, polls until `poll` reports completion or the timeout expires.
-///
-/// Shows the live view on a terminal, and otherwise prints a line whenever the reason changes.
 pub(in crate::cli) async fn follow(
     actor: &Actor,
     args: &WaitArgs,
-    mut poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
+    poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<(), CommandError> {
     if !args.wait {
         return Ok(());
     }
+    let status = show_progress(actor, args.timeout, poll).await?;
+    let grows = status.operation.as_ref().is_some_and(|one| one.kind() == Some(OperationKind::ScaleOut));
+    // A restore or a migration is done before all members are ready, and a count would look like a failure.
+    if status.holds(ConditionType::Available) && (grows || status.ready_members < status.size) {
+        return exit::print(
+            "done: the cluster is available; follow the other members with `quorate status`\n",
+        );
+    }
+    exit::print(&format!("done: {} of {} members are ready\n", status.ready_members, status.size))
+}
+
+/// Polls until `poll` reports completion, and returns the last status.
+///
+/// Shows the live view on a terminal, and otherwise prints a line whenever the reason changes.
+pub(super) async fn show_progress(
+    actor: &Actor,
+    timeout: Duration,
+    mut poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
+) -> Result<ClusterStatus, CommandError> {
     let mut view = std::io::stderr().is_terminal().then(LiveView::new);
-    let deadline = Instant::now() + args.timeout;
+    let deadline = Instant::now() + timeout;
     let mut last_reason = String::new();
     loop {
         let (status, done) = poll().await?;
         if done {
-            drop(view);
-            return exit::print(&format!(
-                "done: {} of {} members are ready\n",
-                status.ready_members, status.size
-            ));
+            return Ok(status);
         }
         let reason = reason(&status, actor);
         match &mut view {
@@ -62,7 +78,7 @@ pub(in crate::cli) async fn follow(
         last_reason = reason;
         if Instant::now() >= deadline {
             drop(view);
-            let seconds = args.timeout.as_secs();
+            let seconds = timeout.as_secs();
             return Err(CommandError::new(
                 ExitCode::TimedOut,
                 format!(

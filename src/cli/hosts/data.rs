@@ -14,16 +14,16 @@ use crate::{
         backup::restore::{self, MOVED_ASIDE, Receiver},
         client::{
             hosts::until,
-            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses, newest_backup},
+            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, narrowed, newest_backup},
         },
         exit::{self, CommandError},
         progress::{Progress, detachable, stoppable},
     },
     hosts::{
-        admin::Admin,
+        admin::{Admin, losses},
         register::{HostEntry, Replica},
     },
-    plan::{EtcdVersion, MemberName, status::ConditionType},
+    plan::{self, EtcdVersion, MemberName, status::ConditionType},
     process::{binaries::Binaries, state::RecordFile, work::Work},
 };
 
@@ -118,7 +118,7 @@ impl Restorer for HostsRestorer<'_> {
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
         let world = self.admin.world(&self.replica).await?;
-        let losses = losses(&world, named)?;
+        let losses = narrowed(losses(&world)?, named)?;
         let placed =
             self.replica.register.placed().filter(|(member, _)| losses.survivors.contains(&member.name));
         let salvaged = join_all(placed.map(async |(member, host)| {
@@ -140,7 +140,12 @@ impl Restorer for HostsRestorer<'_> {
     async fn replace(self, data: Data) -> Result<(), CommandError> {
         let admin = self.admin;
         let recovered = async || match data {
-            Data::Survivor(..) => Ok(Some(admin.world(&self.replica).await?)),
+            // The planner knows only lost members as a reason to recover, and not a change of addresses.
+            Data::Survivor(..) => {
+                let world = admin.world(&self.replica).await?;
+                losses(&world)?;
+                Ok(Some(world).filter(|world| plan::restore::losses(world).is_ok()))
+            }
             Data::Backup(_) => Ok(None),
         };
         let (host, replica, mut restored) =

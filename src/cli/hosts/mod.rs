@@ -1,29 +1,33 @@
 //! The commands that are specific to a cluster on several hosts.
 
+mod add;
 mod agent;
+mod create;
 pub(super) mod data;
 mod down;
+mod drain;
+mod list;
 mod setup;
-
-use std::path::PathBuf;
+mod uninstall;
+mod update;
 
 use clap::{Args, Subcommand};
 
 pub(super) use self::{
     down::down,
     setup::{restore_new, up},
+    update::show as show_changes,
 };
 use super::{
     Dir, WaitArgs,
     client::hosts::until,
     examples,
     exit::{self, CommandError, ExitCode},
-    table,
     target::Place,
 };
 use crate::{
-    api::manifest::hosts::HostSpec,
     hosts::{Wish, admin::Admin},
+    plan::hosts::choose,
     telemetry::logs::LogFormat,
 };
 
@@ -40,7 +44,17 @@ pub enum HostCommand {
     /// Installs the agent over SSH and adds the host as a spare. This needs key-based SSH access as root or
     /// as a user with sudo. If the cluster already has a host with this name, its address is updated.
     #[command(after_help = examples::HOST_ADD)]
-    Add(AddArgs),
+    Add(add::AddArgs),
+    /// Stop a host's member safely, for example before a reboot.
+    ///
+    /// Moves clients and leadership away from the member, stops it, and keeps it stopped, even across reboots,
+    /// until you run `quorate host undrain`. The host gets no new member in the meantime. The command returns
+    /// once the member has stopped, and is refused if the cluster would lose quorum.
+    #[command(after_help = examples::HOST_DRAIN)]
+    Drain(drain::DrainArgs),
+    /// Start the member of a drained host again.
+    #[command(after_help = examples::HOST_UNDRAIN)]
+    Undrain(HostArgs),
     /// Remove a reachable host from the cluster.
     ///
     /// The host's member is replaced by a new member on a spare host. For a host that has failed permanently,
@@ -59,6 +73,13 @@ pub enum HostCommand {
     /// directories lose access to the agents. To replace the CAs of etcd, use `quorate rotate-certificates`.
     #[command(after_help = examples::HOST_REKEY)]
     Rekey(Dir),
+    /// Remove Quorate from hosts.
+    ///
+    /// Stops the agent over SSH, and deletes its service, its user, the binaries and all its files, including the
+    /// data of removed members. A spare also leaves its cluster. The command is refused for a host with a member,
+    /// unless you pass --wipe.
+    #[command(after_help = examples::HOST_UNINSTALL)]
+    Uninstall(uninstall::UninstallArgs),
     /// Run the agent on this host.
     ///
     /// The agent keeps this host's member running. It is normally started by systemd or as a container.
@@ -66,26 +87,7 @@ pub enum HostCommand {
     Run(agent::RunArgs),
 }
 
-/// The arguments of `quorate host add`.
-#[derive(Debug, Args)]
-pub struct AddArgs {
-    #[command(flatten)]
-    dir: Dir,
-    /// The name and IP address of the host, such as host4=10.9.17.204.
-    #[arg(value_name = "NAME=ADDRESS")]
-    host: HostSpec,
-    /// The SSH destination, such as admin@10.9.17.204. Defaults to the host's address.
-    #[arg(long, value_name = "DESTINATION")]
-    ssh: Option<String>,
-    /// The failure domain of the host, such as a rack.
-    #[arg(long)]
-    zone: Option<String>,
-    /// An etcd binary to install. Defaults to the binary that was passed to `quorate up`.
-    #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
-    etcd: Vec<PathBuf>,
-}
-
-/// The arguments of `quorate host remove` and `quorate host forget`.
+/// The arguments of `quorate host remove`, `quorate host forget` and `quorate host undrain`.
 #[derive(Debug, Args)]
 pub struct HostArgs {
     #[command(flatten)]
@@ -98,8 +100,11 @@ pub struct HostArgs {
 
 pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), CommandError> {
     match command {
-        HostCommand::List(dir) => list(&open(&dir)?).await,
-        HostCommand::Add(args) => setup::add(open(&args.dir)?, args).await,
+        HostCommand::List(dir) => list::run(&open(&dir)?).await,
+        HostCommand::Add(args) => Box::pin(add::run(&open(&args.dir)?, &args)).await,
+        HostCommand::Drain(args) => drain::drain(&open(&args.dir)?, &args).await,
+        HostCommand::Undrain(args) => drain::undrain(&open(&args.dir)?, &args).await,
+        HostCommand::Uninstall(args) => Box::pin(uninstall::run(&args)).await,
         HostCommand::Remove(args) => remove_host(&open(&args.dir)?, &args, false).await,
         HostCommand::Forget(args) => remove_host(&open(&args.dir)?, &args, true).await,
         HostCommand::Rekey(dir) => {
@@ -124,31 +129,8 @@ fn open(dir: &Dir) -> Result<Admin, CommandError> {
     Ok(Admin::open(folder)?)
 }
 
-async fn list(admin: &Admin) -> Result<(), CommandError> {
-    let survey = admin.survey().await?;
-    let register = &survey.replica.register;
-    let rows = register.hosts.iter().zip(admin.glance(&survey.replica).await?.hosts).map(|(host, seen)| {
-        let leads = survey.engine.as_ref().is_ok_and(|(engine, _)| engine.address == host.spec.address);
-        let state = if seen.leaving {
-            "leaving"
-        } else if seen.occupied {
-            "healthy"
-        } else {
-            "spare"
-        };
-        vec![
-            seen.name,
-            host.spec.address.to_string(),
-            host.spec.zone.clone().unwrap_or("-".into()),
-            register.member_on(host).map_or("-".into(), |member| member.name.0.clone()),
-            leads.to_string(),
-            seen.trouble.unwrap_or(state.into()),
-        ]
-    });
-    exit::print(&table::columns(
-        &["NAME", "ADDRESS", "ZONE", "MEMBER", "LEADING", "STATE"],
-        &rows.collect::<Vec<_>>(),
-    ))
+fn refused(why: impl Into<String>) -> CommandError {
+    CommandError::new(ExitCode::Refused, why)
 }
 
 async fn remove_host(
@@ -156,9 +138,9 @@ async fn remove_host(
     HostArgs { name, wait, .. }: &HostArgs,
     dead: bool,
 ) -> Result<(), CommandError> {
-    let register = admin.survey().await?.replica.register;
-    let host = register.host(name)?;
-    let refused = |why: String| Err(CommandError::new(ExitCode::Refused, why));
+    let replica = admin.survey().await?.replica;
+    let host = replica.register.host(name)?;
+    let refused = |why: String| Err(refused(why));
     let request = match (dead, admin.answers(host).await) {
         (true, false) => Wish::ForgetHost(name.clone()),
         (false, true) => Wish::RemoveHost(name.clone()),
@@ -175,9 +157,14 @@ async fn remove_host(
         }
     };
     admin.wish(request).await?;
-    let member = register
-        .member_on(host)
-        .map(|member| format!("; member {} will be replaced on a spare host", member.name));
-    exit::print(&format!("host {name} will be removed{}\n", member.unwrap_or_default()))?;
+    let hosts = admin.glance(&replica).await?.hosts;
+    let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
+        Ok(_) => format!("; member {} will be replaced on a spare host", member.name),
+        Err(why) => format!("; member {} cannot be replaced yet: {why}", member.name),
+    });
+    exit::print(&format!(
+        "host {name} will be removed{}\ndelete it from your manifest too, or the next `quorate up -f` adds it again\n",
+        member.unwrap_or_default()
+    ))?;
     until(admin, wait, |register, status| register.host(name).is_err() && status.members_are_ready()).await
 }

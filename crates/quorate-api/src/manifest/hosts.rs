@@ -1,27 +1,180 @@
 //! `kind: EtcdHosts`: the document next to an EtcdCluster that lists the hosts to run the cluster on.
 
-use std::{net::IpAddr, str::FromStr};
+mod document;
+#[cfg(test)]
+mod tests;
 
-use quorate_util::yaml;
-use serde::{Deserialize, Serialize, de::IgnoredAny};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    ops::RangeInclusive,
+    str::FromStr,
+};
 
-use super::{API_VERSION, ManifestError, error, kind_of};
+use quorate_plan::Side;
+use serde::{Deserialize, Serialize};
 
-const KIND: &str = "EtcdHosts";
+pub use self::document::{HostSettings, read, read_settings};
+
+/// etcd's standard client port.
+pub const DEFAULT_PORT: u16 = 2379;
+/// The valid client ports. The agent is not root, and a host also uses the five ports that follow.
+const PORTS: RangeInclusive<u16> = 1024..=u16::MAX - 5;
 
 /// One host in an EtcdHosts document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct HostSpec {
     /// The name that commands and the status use for the host.
     pub name: String,
-    /// The IP address at which clients and the other hosts reach the host.
+    /// The IP address at which clients and the other hosts reach the host, or 0.0.0.0 if they use `dns_name`.
     pub address: IpAddr,
+    /// The DNS name at which clients and the other hosts reach the host. It is resolved for each connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_name: Option<String>,
     /// The `ssh` destination, such as `admin@10.9.17.201`. Defaults to the address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ssh: Option<String>,
     /// The failure domain of the host, such as a rack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// The client port, unless it is [`DEFAULT_PORT`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// The local addresses to listen on. See [`Self::completed`] for the default.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub listen: BTreeSet<IpAddr>,
+    /// The local addresses to accept peers on. Defaults to `listen`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub listen_peer: BTreeSet<IpAddr>,
+}
+
+impl HostSpec {
+    /// Creates a host with default settings. `address` is an IP address or a DNS name.
+    ///
+    /// # Errors
+    /// Returns an error if `address` is neither.
+    pub fn new(name: &str, address: &str) -> Result<Self, String> {
+        let ip = address.parse().ok();
+        let dns_name = ip.is_none().then(|| address.to_ascii_lowercase());
+        if dns_name.as_deref().is_some_and(|name| !is_dns_name(name)) {
+            return Err(format!("{address:?} is not an IP address or a DNS name"));
+        }
+        Ok(Self {
+            name: name.to_owned(),
+            address: ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            ssh: dns_name.clone(),
+            dns_name,
+            zone: None,
+            port: None,
+            listen: BTreeSet::new(),
+            listen_peer: BTreeSet::new(),
+        })
+    }
+
+    /// Returns the same host with another client port.
+    pub fn with_port(self, port: Option<u16>) -> Self {
+        Self { port: port.filter(|port| *port != DEFAULT_PORT), ..self }
+    }
+
+    /// Returns the DNS name or the IP address at which the host is reached.
+    pub fn host(&self) -> String {
+        self.dns_name.clone().unwrap_or_else(|| self.address.to_string())
+    }
+
+    /// Returns `HOST:PORT`, as in a URL.
+    pub fn socket(&self, port: u16) -> String {
+        match &self.dns_name {
+            Some(name) => format!("{name}:{port}"),
+            None => SocketAddr::new(self.address, port).to_string(),
+        }
+    }
+
+    /// Returns the client port, which is the first of the host's six ports.
+    pub fn client_port(&self) -> u16 {
+        self.port.unwrap_or(DEFAULT_PORT)
+    }
+
+    /// Returns the addresses on which the host accepts peers or clients. An empty set stands for all of them.
+    pub fn listens_on(&self, side: Side) -> BTreeSet<IpAddr> {
+        let own = side == Side::Peer && !self.listen_peer.is_empty();
+        let addresses = if own { &self.listen_peer } else { &self.listen };
+        if addresses.iter().any(IpAddr::is_unspecified) { BTreeSet::new() } else { addresses.clone() }
+    }
+
+    /// Fills in omitted listen addresses, so that an omission never exposes a cluster more widely.
+    ///
+    /// A host that is in `cluster` keeps its listen addresses, which follow a change of its address. A new host
+    /// listens only on its address if all hosts in `cluster` are restricted, and otherwise on all addresses.
+    ///
+    /// # Errors
+    /// Returns an error if a new host has to be restricted but has only a DNS name.
+    pub fn completed(mut self, cluster: &[Self]) -> Result<Self, String> {
+        if !self.listen.is_empty() {
+            return Ok(self);
+        }
+        let (listen, listen_peer) = match cluster.iter().find(|known| known.name == self.name) {
+            Some(known) => {
+                let moves = known.dns_name.is_none() && self.dns_name.is_none();
+                let follow = |ip: &IpAddr| if moves && *ip == known.address { self.address } else { *ip };
+                (known.listen.iter().map(follow).collect(), known.listen_peer.iter().map(follow).collect())
+            }
+            None => {
+                let [clients, peers] = [Side::Client, Side::Peer].map(|side| {
+                    !cluster.is_empty() && cluster.iter().all(|host| !host.listens_on(side).is_empty())
+                });
+                if self.dns_name.is_some() && (clients || peers && self.listen_peer.is_empty()) {
+                    return Err(format!(
+                        "the other hosts listen only on some of their addresses: set listen for host {} too",
+                        self.name
+                    ));
+                }
+                let only = |restricted: bool| BTreeSet::from_iter(restricted.then_some(self.address));
+                (only(clients), only(peers && !clients))
+            }
+        };
+        self.listen = listen;
+        if self.listen_peer.is_empty() {
+            self.listen_peer = listen_peer;
+        }
+        Ok(self)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let Self { name, address, dns_name, ssh, zone, .. } = self;
+        if let Some(word) = [name].into_iter().chain(zone).find(|word| !is_word(word, "-._")) {
+            return Err(format!(
+                "{word:?} is not a valid host or zone name: use letters, digits, dashes, dots and \
+                 underscores, and begin with a letter or digit"
+            ));
+        }
+        let is_local = |ip: &IpAddr| ip.is_loopback() || ip.is_unspecified() || ip.is_multicast();
+        if dns_name.as_ref().map_or_else(|| is_local(address), |name| name == "localhost") {
+            return Err(format!(
+                "other hosts cannot reach {name} at {}: use the host's address on the shared network",
+                self.host()
+            ));
+        }
+        if let Some(ssh) = ssh.as_ref().filter(|ssh| !is_word(ssh, "-._@:/[]")) {
+            return Err(format!(
+                "{ssh:?} is not a valid SSH destination: use USER@HOST or ssh://USER@HOST:PORT, and put \
+                 options in ~/.ssh/config"
+            ));
+        }
+        if !PORTS.contains(&self.client_port()) {
+            return Err(format!("the port of {name} must be between {} and {}", PORTS.start(), PORTS.end()));
+        }
+        let lists = Side::ALL.map(|side| self.listens_on(side));
+        let serves_both = |ip: &IpAddr| lists.iter().all(|list| list.is_empty() || list.contains(ip));
+        let mut listed = lists.iter().flatten().peekable();
+        if listed.peek().is_some() && !listed.any(|ip| !is_local(ip) && serves_both(ip)) {
+            return Err(format!(
+                "other hosts cannot reach {name}: add the local address of {} to listen and to listenPeer",
+                self.host()
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// Parses `NAME=ADDRESS`.
@@ -31,64 +184,23 @@ impl FromStr for HostSpec {
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, address) =
             text.split_once('=').ok_or("expected NAME=ADDRESS, such as host4=10.9.17.204")?;
-        let address = address.parse().map_err(|_| format!("{address:?} is not an IP address"))?;
-        Ok(Self { name: name.to_owned(), address, ssh: None, zone: None })
+        Self::new(name, address)
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Document {
-    api_version: Option<String>,
-    #[serde(rename = "kind")]
-    _kind: String,
-    #[serde(rename = "metadata")]
-    _metadata: Option<std::collections::BTreeMap<String, IgnoredAny>>,
-    #[serde(default)]
-    hosts: Vec<HostSpec>,
-    /// `spec.hosts` is accepted too, because Kubernetes users expect the list there.
-    spec: Option<Spec>,
+/// Returns whether `text` is a lowercase DNS name that cannot be mistaken for an IP address.
+pub fn is_dns_name(text: &str) -> bool {
+    let is_label = |label: &str| label.len() <= 63 && is_word(label, "-") && !label.ends_with('-');
+    text.len() <= 253
+        && text.split('.').all(is_label)
+        && !text.contains(|c: char| c.is_ascii_uppercase())
+        && text.rsplit('.').next().is_some_and(|last| last.contains(|c: char| !c.is_ascii_digit()))
 }
 
-#[derive(Deserialize)]
-struct Spec {
-    hosts: Vec<HostSpec>,
-}
-
-/// Returns the hosts of a manifest, or `None` if it has no EtcdHosts document.
-///
-/// # Errors
-/// Returns an error if an EtcdHosts document is malformed or fails [`check`].
-pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
-    let invalid =
-        |field: &str, message| ManifestError::Invalid { at: None, field: field.to_owned(), message };
-    let mut all: Option<Vec<_>> = None;
-    for document in yaml::split(text) {
-        let kind = kind_of(document);
-        if kind != KIND {
-            // Ignoring a misspelled kind like any other kind would create the cluster in local mode.
-            if kind.trim_end_matches('s').eq_ignore_ascii_case("EtcdHost") {
-                return Err(invalid("kind", format!("unknown kind {kind}: use {KIND}")));
-            }
-            continue;
-        }
-        let document = document.in_place();
-        let (read, ignored) = yaml::from_str_with_ignored::<Document>(&document)
-            .map_err(|why| error::from_yaml(why, &document))?;
-        if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
-            return Err(invalid(
-                field,
-                format!("unknown field in {KIND}: a host has the fields name, address, ssh and zone"),
-            ));
-        }
-        if read.api_version.is_some_and(|version| version != API_VERSION) {
-            return Err(invalid("apiVersion", format!("must be {API_VERSION} for {KIND}")));
-        }
-        all.get_or_insert_default()
-            .extend(read.hosts.into_iter().chain(read.spec.into_iter().flat_map(|spec| spec.hosts)));
-    }
-    check(all.as_deref().unwrap_or_default()).map_err(|why| invalid("hosts", why))?;
-    Ok(all)
+fn is_word(text: &str, punctuation: &str) -> bool {
+    text.len() <= 253
+        && text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
 }
 
 /// Validates the hosts of one cluster.
@@ -96,35 +208,16 @@ pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
 /// # Errors
 /// Returns the problem with the first invalid host.
 pub fn check(hosts: &[HostSpec]) -> Result<(), String> {
-    let is_word = |text: &str, punctuation: &str| {
-        text.len() <= 253
-            && text.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
-    };
-    for (index, HostSpec { name, address, ssh, zone }) in hosts.iter().enumerate() {
-        if let Some(word) = [name].into_iter().chain(zone).find(|word| !is_word(word, "-._")) {
-            return Err(format!(
-                "{word:?} is not a valid host or zone name: use letters, digits, dashes, dots and \
-                 underscores, and begin with a letter or digit"
-            ));
-        }
-        if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
-            return Err(format!(
-                "other hosts cannot reach {name} at {address}: use the host's address on the shared network"
-            ));
-        }
-        if let Some(ssh) = ssh.as_ref().filter(|ssh| !is_word(ssh, "-._@:/[]")) {
-            return Err(format!(
-                "{ssh:?} is not a valid SSH destination: use USER@HOST or ssh://USER@HOST:PORT, and put \
-                 options in ~/.ssh/config"
-            ));
-        }
+    for (index, host) in hosts.iter().enumerate() {
+        host.check()?;
+        let (name, address) = (&host.name, host.host());
         if let Some(duplicate) =
-            hosts.iter().take(index).find(|other| other.name == *name || other.address == *address)
+            hosts.iter().take(index).find(|other| other.name == *name || other.host() == address)
         {
             return Err(format!(
                 "{}={} conflicts with {name}={address}: each host needs a unique name and address",
-                duplicate.name, duplicate.address
+                duplicate.name,
+                duplicate.host()
             ));
         }
     }
@@ -141,35 +234,5 @@ pub fn check_size(size: i64, hosts: usize) -> Result<(), String> {
         false => Err(format!(
             "{size} members need {size} hosts, but the cluster would have {hosts}: add a host first"
         )),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hosts_are_read_or_refused_with_the_cause() {
-        let one = "{name: a, address: 10.0.0.1}";
-        for body in [format!("hosts: [{one}]"), format!("metadata: {{name: x}}\nspec: {{hosts: [{one}]}}")] {
-            let hosts = read(&format!("kind: Other\n---\nkind: EtcdHosts\n{body}")).unwrap();
-            assert_eq!(hosts, Some(vec!["a=10.0.0.1".parse().unwrap()]));
-        }
-        assert_eq!(read("kind: EtcdCluster"), Ok(None));
-        assert!(read("kind: etcdHost").unwrap_err().to_string().contains("etcdHost: use EtcdHosts"));
-        for (host, cause) in [
-            ("name: b, address: 10.0.0.1", "unique name and address"),
-            ("name: a, address: 10.0.0.2", "unique name and address"),
-            ("name: b, address: b.example", "IP address"),
-            ("name: b, address: 127.0.0.1", "cannot reach b"),
-            ("name: b", "missing"),
-            ("name: 'b c', address: 10.0.0.2", "is not a valid host or zone name"),
-            ("name: b, address: 10.0.0.2, zon: x", "unknown field"),
-            ("name: b, address: 10.0.0.2, ssh: -v", "not a valid SSH destination"),
-        ] {
-            let message =
-                read(&format!("kind: EtcdHosts\nhosts: [{one}, {{{host}}}]")).unwrap_err().to_string();
-            assert!(message.contains(cause), "{host}: {message}");
-        }
     }
 }

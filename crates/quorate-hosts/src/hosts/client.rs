@@ -1,6 +1,6 @@
 //! The client for the agent protocol. Requests have a deadline, are not retried, and reuse connections.
 
-use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use http_body_util::{BodyExt, Full, Limited};
@@ -19,16 +19,18 @@ use serde::de::DeserializeOwned;
 use super::{
     authority::{AgentAuthority, NAME},
     error::{HostsError, Result},
-    protocol::{BODY_LIMIT, HostReport, Known, Order, PARTS, PORT, REQUESTS, Request},
-    register::{HostEntry, Register, Replica},
+    protocol::{BODY_LIMIT, Known, Order, PARTS, REQUESTS, Report, Request},
+    register::{HostEntry, Register, Replica, agent_port},
 };
 
 /// How long an idle connection is kept. Shorter than the agent's own idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The beginning of the error for an agent that does not respond.
+pub(super) const UNREACHABLE: &str = "cannot reach the agent";
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A host's report and how far its clock is ahead of the local clock, or the reason why the request failed.
-pub type Heard = Result<(HostReport, SignedDuration)>;
+pub(super) type Heard = Result<(Report, SignedDuration)>;
 
 /// A client for the agents of one cluster.
 #[derive(Debug)]
@@ -78,11 +80,11 @@ impl Agents {
         answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
     }
 
-    /// Sends a request whose response is a [`HostReport`], and checks the agent ID in the report.
+    /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
     pub async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
-        let report: HostReport = self.ask(&host.spec, request).await?;
+        let report: Report = self.ask(&host.spec, request).await?;
         if report.agent != host.agent {
-            let HostSpec { name, address, .. } = &host.spec;
+            let (name, address) = (&host.spec.name, host.spec.host());
             return Err(HostsError::Failed(format!(
                 "the agent on {name} has an unexpected ID: if the host was wiped, run \
                  `quorate host add {name}={address}`"
@@ -95,7 +97,7 @@ impl Agents {
     }
 
     async fn post(&self, host: &HostSpec, path: &str, body: Vec<u8>, deadline: Duration) -> Result<Bytes> {
-        let socket = SocketAddr::new(host.address, PORT);
+        let socket = host.socket(agent_port(host.port));
         let asked = async {
             let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body))?;
             let answer = self.http.request(request).await?.into_body();
@@ -108,6 +110,6 @@ impl Agents {
             Ok(Err(error)) => chain(&*error),
             Err(_) => format!("timed out after {deadline:?}"),
         };
-        Err(HostsError::Failed(format!("cannot reach the agent on {} at {socket}: {why}", host.name)))
+        Err(HostsError::Failed(format!("{UNREACHABLE} on {} at {socket}: {why}", host.name)))
     }
 }

@@ -78,9 +78,8 @@ impl Election {
     pub fn follow(&self, register: &Register, own: &AgentId, credentials: Credentials) {
         let mut placed: Vec<_> = register.placed().filter(|(member, _)| member.started).collect();
         placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own));
-        let endpoints = placed
-            .iter()
-            .map(|(member, host)| register.ports(host.spec.address).endpoint(&member.recipe.transport));
+        let endpoints =
+            placed.iter().map(|(member, host)| register.site(&host.spec).endpoint(&member.recipe.transport));
         let old = register
             .cluster
             .record

@@ -3,6 +3,7 @@
 
 use quorate_backup::{BackupError, RestoreError, SalvageError, SourceError, ToolError, store::StoreError};
 use quorate_etcd::{CredentialsError, Failure, IdentityError};
+use quorate_join::JoinError;
 use quorate_pki::PkiError;
 use quorate_util::files::FileError;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,12 @@ pub enum HostsError {
     /// The operation failed and may succeed if retried.
     #[error("{0}")]
     Failed(String),
+}
+
+impl From<JoinError> for HostsError {
+    fn from(JoinError(why): JoinError) -> Self {
+        Self::Refused(why)
+    }
 }
 
 macro_rules! failed_by {

@@ -6,6 +6,7 @@
 //! tls/                     as in local mode: ca.crt, client.crt and client.key are for clients
 //! etcd/VERSION/            administrator only: links to the binaries that were passed to `up`
 //! agent.yaml               agent only: the agent ID and the member that was created last
+//! listen.json              agent only: its port and addresses, unless they are the defaults
 //! members/                 may be a separate disk
 //! members/.disk            marks the disk on which that member was created
 //! members/NAME/            as in local mode
@@ -31,6 +32,10 @@ pub const AGENT: &str = "/var/lib/quorate";
 /// Where `up` installs `VERSION/etcd` and `VERSION/etcdutl`. Owned by root, because root runs these binaries
 /// too.
 pub const PROGRAMS: &str = "/usr/local/lib/quorate/etcd";
+/// Holds a directory for each etcd user whose credentials a Unix group can read.
+pub(super) const SHARED: &str = "/var/lib/quorate-users";
+/// Holds an executable for each etcd user whose service is notified of new credentials.
+pub(super) const HOOKS: &str = "/etc/quorate/hooks";
 
 /// The directory of a multi-host cluster.
 #[derive(Debug, Clone)]
@@ -80,6 +85,10 @@ impl HostFolder {
 
     pub(super) fn agent(&self) -> PathBuf {
         self.root().join("agent.yaml")
+    }
+
+    pub(super) fn listen(&self) -> PathBuf {
+        self.root().join("listen.json")
     }
 
     pub(super) fn disk_mark(&self) -> PathBuf {

@@ -6,19 +6,27 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
-    Data, Desired, Draining, Incarnation, Policy, Process, Side, Sides, Snapshot, SnapshotState,
+    ClusterId, Data, Desired, Draining, EtcdVersion, Incarnation, Policy, Process, Record, Side, Sides,
+    Snapshot, SnapshotState,
     backups::Backups,
-    certificates::Leaf,
+    certificates::{Leaf, Source},
     hosts::{Host, zone_warning},
+    join::{Join, JoinPhase},
 };
 
 use super::{
-    client::Heard,
+    client::{Heard, UNREACHABLE},
     error::{HostsError, Result},
+    extras::drain_notice,
     folder::AGENT,
     register::{HostEntry, MemberEntry, Register, Replica},
 };
-use crate::process::{applied::not_applied, backups::BackupsFile, folder::Folder, manifest::effective_spec};
+use crate::process::{
+    applied::not_applied, backups::BackupsFile, folder::Folder, manifest::effective_spec, network::Network,
+};
+
+/// The beginning of [`Incarnation::behind`] for a member whose host has a new address.
+const MOVED: &str = "address: ";
 
 /// Returns the credentials for connecting to the members.
 pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
@@ -37,12 +45,16 @@ pub(super) fn observed(
 ) -> Result<Observed> {
     let register = &replica.register;
     let BackupsFile { newest, failure, .. } = register.backups.clone();
+    let desired = desired(register, heard)?;
+    let hosts =
+        register.hosts.iter().zip(heard).map(|(entry, heard)| host(register, entry, heard, desired.version));
     let mut seen = Observed {
+        hosts: hosts.collect(),
         cluster: register.cluster.name.clone(),
         uid: register.cluster.uid.clone(),
         generation: Some(register.cluster.generation),
-        desired: desired(register, heard)?,
-        record: register.cluster.record.clone(),
+        record: record(register, &desired),
+        desired,
         incarnations: Vec::new(),
         certificates: Sides::each(|side| replica.authorities(side).observed()),
         snapshots: Vec::new(),
@@ -53,17 +65,16 @@ pub(super) fn observed(
         ),
         restored: register.cluster.restored.as_ref().map(|restored| restored.message.clone()),
         domain: None,
-        hosts: register.hosts.iter().zip(heard).map(|(entry, heard)| host(register, entry, heard)).collect(),
         credentials,
         endpoints: BTreeMap::new(),
         ready_by_kubelet: BTreeSet::new(),
         first_starts: Vec::new(),
     };
     seen.desired.warnings.extend(zone_warning(&seen.hosts));
-    for (host, heard) in register.hosts.iter().zip(heard) {
+    for ((host, heard), state) in register.hosts.iter().zip(heard).zip(&seen.hosts) {
         let Some(member) = register.member_on(host) else { continue };
-        let mut instance = incarnation(register, member, host, heard, now);
-        let mut endpoint = register.ports(host.spec.address).endpoint(&instance.transport);
+        let mut instance = incarnation(register, member, host, heard, state.trouble.clone(), now);
+        let mut endpoint = register.site(&host.spec).endpoint(&instance.transport);
         if let Some(peer_url) = &member.by_hand {
             // A manually started member cannot be reconfigured, so its options are treated as matching the
             // spec.
@@ -87,13 +98,40 @@ pub(super) fn observed(
     Ok(seen)
 }
 
+/// Returns the cluster record for the planner. While a rotation replaces the user's own CAs, they appear as the CAs
+/// of an earlier migration, so that a certificate named `client` from such a CA does not get the `root` role.
+fn record(register: &Register, desired: &Desired) -> Record {
+    let mut record = register.cluster.record.clone();
+    if desired.tls.client != Source::Given && register.trusts_own_ca(Side::Client) {
+        record.join = Some(Box::new(Join {
+            cluster_id: ClusterId(0),
+            phase: JoinPhase::Finished,
+            since: Timestamp::UNIX_EPOCH,
+            endpoints: Vec::new(),
+            version: desired.version,
+            tls: register.secured,
+            authorities: register.extras.own_cas.clone(),
+            made_admin: register.extras.made_admin,
+        }));
+    }
+    record
+}
+
 /// Returns the desired state for the accepted spec.
 pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     let transports: Vec<_> = register.members.iter().map(|member| member.recipe.transport.clone()).collect();
     let mut desired = effective_spec(&register.cluster, &transports).map_err(HostsError::Failed)?;
     if register.has_manual_members() {
-        // Manually started members do not use TLS. TLS is enabled after they have all been replaced.
-        desired.tls = Sides::default();
+        // Manually started members cannot follow a change of TLS, so it waits until they have been replaced.
+        desired.tls =
+            Sides::each(|side| if *register.secured.get(side) { Source::Given } else { Source::None });
+        desired.client_plaintext = false;
+    }
+    for side in Side::ALL {
+        // The user's own CA is replaced only on request.
+        if desired.tls.get(side).under_tls() && register.trusts_own_ca(side) && register.rotate.is_none() {
+            *desired.tls.get_mut(side) = Source::Given;
+        }
     }
     desired.rotate = register.rotate;
     desired.join_request = register.join_request;
@@ -101,10 +139,14 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     let version = desired.version;
     for (host, heard) in register.hosts.iter().zip(heard) {
         if heard.as_ref().is_ok_and(|(report, _)| !report.versions.contains(&version)) {
-            desired.unfit.push(format!(
-                "etcd {version} is not installed on {}: install it with `quorate up --etcd PATH`",
-                host.spec.name
-            ));
+            desired.unfit.push(not_installed(version, &host.spec.name));
+        }
+        let is_too_old = heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
+        if is_too_old && register.site(&host.spec).network != Network::default() {
+            let name = &host.spec.name;
+            desired
+                .unfit
+                .push(format!("the agent on {name} is too old for its network settings: upgrade it"));
         }
     }
     let mut spec = register.cluster.spec.clone();
@@ -125,18 +167,44 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     Ok(desired)
 }
 
-fn host(register: &Register, entry: &HostEntry, heard: &Heard) -> Host {
-    let name = entry.spec.name.clone();
+fn host(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVersion) -> Host {
     Host {
+        name: entry.spec.name.clone(),
         zone: entry.spec.zone.clone().unwrap_or_default(),
         occupied: register.member_on(entry).is_some(),
         leaving: entry.leaving,
-        trouble: match heard {
-            Ok((report, _)) => report.trouble.as_ref().map(|why| format!("{name}: {why}")),
-            Err(error) => Some(error.to_string()),
-        },
-        name,
+        trouble: trouble(register, entry, heard, desired),
     }
+}
+
+/// Returns why a host cannot manage its member or take a new one, and what to do about it.
+fn trouble(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVersion) -> Option<String> {
+    let name = &entry.spec.name;
+    let drained = register.is_drained(name).then(|| drain_notice(name));
+    let report = match heard.as_ref().map_err(ToString::to_string) {
+        Ok((report, _)) => report,
+        Err(error) if error.starts_with(UNREACHABLE) => {
+            let silent = format!(
+                "host {name} is silent ({error}); if it is gone for good, run `quorate host forget {name}`"
+            );
+            return Some([silent].into_iter().chain(drained).collect::<Vec<_>>().join("; "));
+        }
+        Err(error) => return Some(error),
+    };
+    if let Some(why) = &report.trouble {
+        return Some(format!("{name}: {why}"));
+    }
+    // The state of an admitted member explains these problems.
+    if register.member_on(entry).is_some_and(|member| member.admission.is_some()) {
+        return None;
+    }
+    // A new member gets the lowest version that the cluster runs.
+    let version = register.members.iter().map(|member| member.recipe.version).min().unwrap_or(desired);
+    drained.or_else(|| (!report.versions.contains(&version)).then(|| not_installed(version, name)))
+}
+
+fn not_installed(version: EtcdVersion, host: &str) -> String {
+    format!("etcd {version} is not installed on {host}: install it with `quorate up --etcd PATH`")
 }
 
 /// Returns the observed state of a member. A member is reported even if its host is unreachable, because the
@@ -146,16 +214,16 @@ fn incarnation(
     member: &MemberEntry,
     host: &HostEntry,
     heard: &Heard,
+    trouble: Option<String>,
     now: Timestamp,
 ) -> Incarnation {
-    let (name, address) = (&host.spec.name, host.spec.address);
+    let (name, site) = (&host.spec.name, register.site(&host.spec));
     let ahead = heard.as_ref().ok().map(|(_, ahead)| *ahead);
     let reported = heard
         .as_ref()
         .ok()
         .and_then(|(report, _)| report.member.as_ref())
         .filter(|reported| reported.name == member.name);
-    let trouble = self::host(register, host, heard).trouble;
     let unusable = trouble.clone().filter(|_| member.admission.is_none());
     let (process, data) = match reported {
         Some(reported) => {
@@ -170,18 +238,29 @@ fn incarnation(
             (Process::Blocked { why, at: member.created }, Data { started: false, present: false })
         }
     };
-    let (recipe, advertised) = reported
-        .and_then(|reported| reported.made.clone())
-        .unwrap_or_else(|| (member.recipe.clone(), address));
-    let ports = register.ports(address);
-    let mut peer_urls = ports.urls(Side::Peer, recipe.transport.peer.listen).into_iter();
+    let made = reported.and_then(|reported| reported.made.clone());
+    let network = heard.as_ref().ok().and_then(|(report, _)| report.network.as_ref());
+    let behind = made.as_ref().and_then(|(_, address)| {
+        // An agent that is too old to report its settings could not change them either.
+        let own = network.unwrap_or(&site.network);
+        let advertised = own.dns_name.clone().unwrap_or_else(|| address.to_string());
+        if advertised != site.host() {
+            Some(format!("{MOVED}{advertised} → {}", site.host()))
+        } else if own.listen != site.network.listen {
+            Some("listen addresses".into())
+        } else {
+            (*own != site.network).then(|| "requireClientCertificates".into())
+        }
+    });
+    let recipe = made.map_or_else(|| member.recipe.clone(), |(recipe, _)| recipe);
+    let mut peer_urls = site.urls(Side::Peer, recipe.transport.peer.listen).into_iter();
     Incarnation {
         peer_url: peer_urls.next().unwrap_or_default(),
         second_peer_url: peer_urls.next(),
-        client_url: ports.endpoint(&recipe.transport).client_url,
+        client_url: site.endpoint(&recipe.transport).client_url,
         admission: member.admission.clone(),
         supervised: true,
-        behind: (advertised != address).then(|| format!("address: {advertised} → {address}")),
+        behind,
         ahead,
         misplaced: host.leaving.then(|| format!("its host {name} is being removed")).or(unusable),
         draining: member.draining.map(Draining::seen),
@@ -193,6 +272,11 @@ fn incarnation(
         node: name.clone(),
         ..Incarnation::new(member.name.clone(), recipe, member.created, process, data)
     }
+}
+
+/// Returns whether a member still has the previous address of its host.
+pub(super) fn has_moved(member: &Incarnation) -> bool {
+    member.behind.as_ref().is_some_and(|why| why.starts_with(MOVED))
 }
 
 /// Converts a timestamp from a clock that is `ahead` of the local clock to local time.

@@ -5,10 +5,12 @@ use std::{
     cell::{Cell, RefCell},
     rc::Rc,
     sync::Arc,
+    time::Duration,
 };
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use quorate_api::Tls;
 use quorate_engine::{Observed, Platform};
 use quorate_etcd::OperatorCredentials;
 use quorate_pki::{Authorities, Entries};
@@ -29,6 +31,7 @@ use super::{
     client::Agents,
     election::{Election, Lease},
     error::{HostsError, Result},
+    extras::Amendment,
     observe,
     protocol::Order,
     register::{AgentId, MemberEntry, Register, Replica, Stamp},
@@ -111,13 +114,22 @@ impl HostsPlatform {
             && let Some(stored) =
                 election.read().await?.and_then(|value| self.agents.authority.verify(&value))
         {
-            replica = replica.merged(stored.into());
+            // With equal stamps etcd wins, because the hosts' copy may be an edit that was made without a leader.
+            if stored.cluster.uid == replica.register.cluster.uid {
+                replica = Replica::from(stored).merged(replica);
+            }
         }
         let mut replica = self.agents.newest(replica).await;
         let (term, raft_term) =
             self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
-        let stamp = Stamp { life, term, raft_term, ..replica.register.stamp };
-        if stamp.is_fenced_by(replica.register.stamp) {
+        let known = replica.register.stamp;
+        let mut stamp = Stamp { life, term, raft_term, ..known };
+        if let Some((election, lease)) = self.elected.as_ref().filter(|_| term <= known.term) {
+            // If this agent still holds the leader key, the known term cannot be that of a later leader.
+            election.confirm(lease).await?;
+            stamp = stamp.after(known);
+        }
+        if stamp.is_fenced_by(known) {
             return Err(HostsError::NotLeading);
         }
         replica.register.stamp = stamp;
@@ -126,7 +138,15 @@ impl HostsPlatform {
     }
 
     pub async fn wish(&self, wish: Wish) -> Result<Register> {
-        self.change(|replica| wish.apply(&mut replica.register, Timestamp::now())).await?;
+        self.request(|register| wish.apply(register, Timestamp::now())).await
+    }
+
+    pub async fn amend(&self, amendment: Amendment) -> Result<Register> {
+        self.request(|register| amendment.apply(register, self.status.borrow().as_ref())).await
+    }
+
+    async fn request(&self, edit: impl FnOnce(&mut Register) -> Result<()>) -> Result<Register> {
+        self.change(|replica| edit(&mut replica.register)).await?;
         self.requested.notify_one();
         Ok(self.replica().register.clone())
     }
@@ -251,6 +271,10 @@ impl Platform for &HostsPlatform {
         Ok(observed)
     }
 
+    fn rotation_window(&self) -> Option<Duration> {
+        Tls::rotation_window(self.replica().register.cluster.spec.tls.as_ref())
+    }
+
     /// Also records the template that each member runs with, because a leader may have stopped between
     /// sending an order and recording it.
     async fn record_starts(&self, members: &[MemberName]) -> Result<()> {
@@ -279,7 +303,7 @@ impl Platform for &HostsPlatform {
             }
             let host = register.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
             let member = MemberEntry::new(name.clone(), host.agent, recipe.clone(), Timestamp::now());
-            register.reserve(member, serial, host.spec.address);
+            register.reserve(member, serial, &host.spec);
             Ok(())
         })
         .await

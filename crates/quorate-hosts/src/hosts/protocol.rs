@@ -1,6 +1,6 @@
 //! The agent protocol: JSON in `POST` requests over mutual TLS. Every response is a serialized `Result`.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{ops::Deref, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::{
@@ -10,12 +10,12 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    extras::Amendment,
     register::{AgentId, Replica},
     wish::Wish,
 };
+use crate::process::network::Network;
 
-/// The port that agents listen on.
-pub(super) const PORT: u16 = 2384;
 /// The path of a [`Request`].
 pub(super) const REQUESTS: &str = "/v1";
 /// The path prefix for uploading part of a snapshot. The offset is appended.
@@ -26,21 +26,23 @@ pub(super) const BODY_LIMIT: usize = 2 << 20;
 /// A request to an agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Returns a [`HostReport`].
+    /// Returns a [`Report`].
     Report,
     /// Returns the agent's view of the cluster as a [`Known`].
     Known,
     /// An order that only the agent with this ID carries out. The agent keeps the cluster state, and rejects
-    /// a state from a superseded leader. Returns a [`HostReport`].
+    /// a state from a superseded leader. Returns a [`Report`].
     Order(AgentId, Box<Replica>, Order),
     /// A change request for the leading agent. Returns the updated cluster state.
     Wish(Wish),
+    /// Like [`Self::Wish`], for changes that the first release does not know.
+    Amend(Amendment),
     /// Returns the etcd flags of the agent's member, if it has been admitted.
     Flags(MemberName),
     /// Starts or stops listening temporarily on etcd's ports. Returns the ports that are already in use.
     Listen(bool),
-    /// Connects to these addresses. Returns the unreachable addresses.
-    Dial(Vec<SocketAddr>),
+    /// Connects to each `HOST:PORT`. Returns those that are unreachable.
+    Dial(Vec<String>),
     /// Keeps the member stopped (`true`) or runs it again (`false`).
     Down(bool),
     /// Deletes all data and leaves the cluster.
@@ -87,7 +89,9 @@ impl Request {
                 Duration::from_secs(5)
             }
             // etcd has ten seconds to shut down.
-            Self::Order(..) | Self::Wish(_) | Self::Down(_) | Self::Wipe => Duration::from_secs(30),
+            Self::Order(..) | Self::Wish(_) | Self::Amend(_) | Self::Down(_) | Self::Wipe => {
+                Duration::from_secs(30)
+            }
             // These copy the whole database. TCP detects a host that fails in the meantime.
             Self::Salvage(_) | Self::Seed(_) => Duration::from_secs(3600),
         }
@@ -102,6 +106,24 @@ pub(super) struct Known {
     pub status: Option<ClusterStatus>,
     /// Why the agent's last campaign for leadership failed.
     pub unelected: Option<String>,
+}
+
+/// A [`HostReport`] with the fields that the first release lacks.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Report {
+    #[serde(flatten)]
+    pub host: HostReport,
+    /// The network settings of the host's member. `None` if the agent is too old to know such settings.
+    #[serde(default)]
+    pub network: Option<Network>,
+}
+
+impl Deref for Report {
+    type Target = HostReport;
+
+    fn deref(&self) -> &HostReport {
+        &self.host
+    }
 }
 
 /// An agent's report on its host.

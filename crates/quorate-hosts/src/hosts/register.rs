@@ -1,33 +1,48 @@
 //! The cluster state ([`Register`]): everything that is recorded about a multi-host cluster, and the rules
 //! for choosing between two copies.
 
-use std::{collections::BTreeMap, fmt, net::IpAddr};
+use std::{collections::BTreeMap, fmt};
 
 use jiff::Timestamp;
-use quorate_api::manifest::hosts::HostSpec;
+use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     Admission, MemberName, Policy, Recipe, Side, Sides, join::JoinRequest, transport::Listen,
 };
 use serde::{Deserialize, Serialize};
 
-use super::error::{HostsError, Result};
+use super::{
+    error::{HostsError, Result},
+    extras::Extras,
+};
 use crate::process::{
+    Names,
     backups::BackupsFile,
+    network::{Network, Site},
     state::{Ports, RecordFile},
     tls::UserFiles,
 };
 
 /// The format version that this release writes.
 pub(super) const FORMAT: u32 = 1;
-/// etcd's standard ports, which are used on every host.
-pub(super) const PORTS: Ports = Ports {
-    address: None,
-    client: 2379,
-    peer: 2380,
-    metrics: 2381,
-    secured: Sides { peer: false, client: false },
-};
+
+/// Returns etcd's ports on a host with this [`HostSpec::port`].
+pub(super) fn ports(first: Option<u16>) -> Ports {
+    let client = first.unwrap_or(DEFAULT_PORT);
+    let [peer, metrics] = [1, 2].map(|offset| client.saturating_add(offset));
+    Ports { address: None, client, peer, metrics, secured: Sides::default() }
+}
+
+/// Returns the agent's port on a host with this [`HostSpec::port`]. It follows etcd's five ports.
+pub(super) fn agent_port(first: Option<u16>) -> u16 {
+    ports(first).client.saturating_add(5)
+}
+
+/// Returns the network settings that the manifest gives a host.
+pub(super) fn network(host: &HostSpec) -> Network {
+    let listen = Sides::each(|side| host.listens_on(side));
+    Network { dns_name: host.dns_name.clone(), listen, optional_client_certificates: false }
+}
 
 /// The random ID of an agent. It is stored in the agent's directory, so a wiped host gets a new ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +53,8 @@ pub struct AgentId(pub String);
 pub struct Stamp {
     /// How many times the cluster's data has been replaced by a restore or a recovery.
     pub life: u64,
-    /// The revision at which the writer acquired the leader key, or 0 before the cluster has formed.
+    /// The revision at which the writer acquired the leader key, or 0 before the cluster has formed. If etcd's
+    /// revision has gone back, it counts on from the previous term instead.
     pub term: i64,
     /// The Raft term if the writer is a stand-in leader (etcd is out of space), and 0 otherwise. For a
     /// stand-in, `term` is the revision at which it took over.
@@ -51,6 +67,14 @@ impl Stamp {
     /// Returns whether the writer of `known` has taken over from the writer of this stamp.
     pub(super) fn is_fenced_by(self, known: Self) -> bool {
         Self { number: 0, ..self } < Self { number: 0, ..known }
+    }
+
+    /// Returns the stamp of a new leader that has confirmed its leadership after it learned of `known`. The
+    /// term never goes back, although the revision does when data directories are replaced with older copies.
+    pub(super) fn after(self, known: Self) -> Self {
+        // Stand-ins share a term, and their Raft terms order them.
+        let next = known.term + i64::from(self.raft_term == 0);
+        Self { term: self.term.max(next), ..self }
     }
 }
 
@@ -81,6 +105,8 @@ pub struct Register {
     pub backups: BackupsFile,
     /// The users whose credential files every agent maintains.
     pub(super) user_files: UserFiles,
+    #[serde(default, skip_serializing_if = "Extras::is_default")]
+    pub(super) extras: Extras,
 }
 
 /// A host in the cluster state.
@@ -155,6 +181,7 @@ impl Register {
             rotate: None,
             join_request: None,
             user_files: UserFiles::default(),
+            extras: Extras::default(),
             backups: BackupsFile::default(),
         }
     }
@@ -188,8 +215,26 @@ impl Register {
         self.members.iter_mut().find(|member| member.name == *name).ok_or(missing)
     }
 
-    pub(super) fn ports(&self, address: IpAddr) -> Ports {
-        Ports { address: Some(address), secured: self.secured, ..PORTS }
+    /// Returns the ports and network settings of a member on this host.
+    pub(super) fn site(&self, host: &HostSpec) -> Site {
+        let optional_client_certificates = self.extras.optional_client_certificates;
+        Site {
+            ports: Ports { address: Some(host.address), secured: self.secured, ..ports(host.port) },
+            network: Network { optional_client_certificates, ..network(host) },
+        }
+    }
+
+    /// Returns the names for the certificates that an agent issues.
+    pub(super) fn names(&self, agent: &AgentId) -> Names {
+        let mut names = Names { admin: self.admin_name(), ..Names::of(&self.cluster.spec) };
+        let Sides { peer, client } = &mut names.extra;
+        client.extend(self.extras.server_names.iter().cloned());
+        if let Some(HostEntry { spec, .. }) = self.host_of(agent) {
+            peer.push(spec.host());
+            client.push(spec.host());
+            client.extend(Some(spec.name.to_ascii_lowercase()).filter(|name| is_dns_name(name)));
+        }
+        names
     }
 
     /// Returns whether manually started members still have to be replaced.
@@ -197,20 +242,25 @@ impl Register {
         self.members.iter().any(|member| member.by_hand.is_some())
     }
 
-    /// Adds a new member at `address` and records its serial as used.
-    pub(super) fn reserve(&mut self, member: MemberEntry, serial: u64, address: IpAddr) {
+    /// Adds a new member on `host` and records its serial as used.
+    pub(super) fn reserve(&mut self, member: MemberEntry, serial: u64, host: &HostSpec) {
         if self.members.is_empty() && self.cluster.record.cluster_id.is_none() {
             self.secured = Sides::each(|side| member.recipe.transport.get(side).listen == Listen::Tls);
         }
         self.cluster.record.serial = serial;
-        self.cluster.record.newest = self.ports(address).urls(Side::Peer, Listen::Both);
+        self.cluster.record.newest = self.site(host).urls(Side::Peer, Listen::Both);
         self.members.push(member);
     }
 
     /// Drops the hosts that are being removed and no longer have a member.
     pub(super) fn drop_left_hosts(&mut self) {
-        self.hosts
-            .retain(|host| !host.leaving || self.members.iter().any(|member| member.agent == host.agent));
+        let has_left = |host: &mut HostEntry| {
+            host.leaving && self.members.iter().all(|member| member.agent != host.agent)
+        };
+        for HostEntry { spec, .. } in self.hosts.extract_if(.., has_left) {
+            self.extras.drained.remove(&spec.name);
+            self.extras.removed.insert(spec.name);
+        }
     }
 
     /// Returns whether the state lists the CA that the key file named `key` belongs to.

@@ -9,10 +9,12 @@ use super::{
     HostsError, Wish,
     authority::AgentAuthority,
     observe::observed,
-    protocol::{HostReport, MemberReport},
+    protocol::{HostReport, MemberReport, Report},
     register::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp},
 };
 use crate::process::state::RecordFile;
+
+mod requests;
 
 fn host(spec: &str, agent: &str) -> HostEntry {
     HostEntry { spec: spec.parse().unwrap(), agent: AgentId(agent.into()), leaving: false }
@@ -129,9 +131,13 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         snapshots: Vec::new(),
     };
     let silent = || Err(HostsError::Failed("silent".into()));
-    let seen =
-        observed(&register().into(), &[Ok((report, ahead)), silent(), silent()], Default::default(), now)
-            .unwrap();
+    let seen = observed(
+        &register().into(),
+        &[Ok((Report { host: report, network: None }, ahead)), silent(), silent()],
+        Default::default(),
+        now,
+    )
+    .unwrap();
     assert_eq!(seen.incarnations[0].process, Process::Running { since: now });
     assert!(
         seen.incarnations

@@ -107,7 +107,7 @@ fn enough_hosts(register: &Register) -> Result<()> {
 }
 
 fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
-    let (name, address) = (&new.spec.name, new.spec.address);
+    let (name, address) = (&new.spec.name, new.spec.host());
     if let Some(known) = register.host_of(&new.agent).filter(|known| known.spec.name != *name) {
         return Err(HostsError::Refused(format!(
             "the host at {address} is already in the cluster as {}, or is a clone of that host's disk",
@@ -115,14 +115,15 @@ fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
         )));
     }
     let Some(known) = register.hosts.iter_mut().find(|known| known.spec.name == *name) else {
+        register.extras.removed.remove(name);
         register.hosts.push(new);
         return Ok(());
     };
     if known.agent != new.agent {
-        if known.spec.address != address {
+        if known.spec.host() != address {
             return Err(HostsError::Refused(format!(
                 "host {name} already exists at {}: choose a different name for the host at {address}",
-                known.spec.address
+                known.spec.host()
             )));
         }
         // The host was wiped. The planner then sees its member as missing and removes it from etcd.

@@ -14,7 +14,7 @@ pub(super) fn of_this_host() -> BTreeSet<IpAddr> {
 
 /// Parses the kernel's address tables. Skips IPv6 link-local addresses, because every container that starts
 /// adds one.
-fn listed(fib_trie: &str, if_inet6: &str) -> BTreeSet<IpAddr> {
+pub(crate) fn listed(fib_trie: &str, if_inet6: &str) -> BTreeSet<IpAddr> {
     let local = fib_trie.split("|-- ").filter(|leaf| leaf.contains("/32 host LOCAL"));
     let v4 = local.filter_map(|leaf| leaf.lines().next()?.parse().ok());
     let v6 = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok());

@@ -91,10 +91,11 @@ impl Binaries {
     /// Returns the error message for a version that has no binary.
     pub fn missing(&self, version: EtcdVersion) -> String {
         let known: Vec<_> = self.by_version.keys().map(ToString::to_string).collect();
+        let or_spec = if known.is_empty() { "" } else { ", or set spec.version to an available version" };
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
         format!(
             "no etcd binary found for version {version} (available: {known}); specify one with --etcd PATH \
-             (download it with `quorate-get-etcd {version}`, or scripts/etcd in the source tree)"
+             (download it with `quorate-get-etcd {version}`, or scripts/etcd in the source tree){or_spec}"
         )
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_api::{EtcdClusterSpec, Tls};
 use quorate_etcd::Credentials;
 use quorate_pki::Authorities;
-use quorate_plan::{Side, Sides, certificates::Certificates, transport::Listen};
+use quorate_plan::{Side, Sides, auth::CLIENT, certificates::Certificates, transport::Listen};
 use quorate_util::files::FileError;
 
 use super::{
@@ -19,10 +19,34 @@ use super::{
 /// How often the users' directories are checked when nothing has changed.
 const USERS_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The names in the certificates that are issued on this machine.
+#[derive(Debug)]
+pub(crate) struct Names {
+    /// The names of a member besides those of the loopback interface and its own addresses.
+    pub extra: Sides<Vec<String>>,
+    /// The common name of the cluster's client certificate.
+    pub admin: &'static str,
+}
+
+impl Default for Names {
+    fn default() -> Self {
+        Self { extra: Sides::default(), admin: CLIENT }
+    }
+}
+
+impl Names {
+    /// Returns the names that the spec asks for.
+    pub fn of(spec: &EtcdClusterSpec) -> Self {
+        Self {
+            extra: Sides { peer: Vec::new(), client: Tls::extra_names(spec.tls.as_ref()) },
+            ..Self::default()
+        }
+    }
+}
+
 impl Members {
-    /// Sets the extra names for member certificates from the spec.
-    pub(crate) fn set_extra_names(&self, spec: &EtcdClusterSpec) {
-        *self.extra_names.lock() = Tls::extra_names(spec.tls.as_ref());
+    pub(crate) fn set_names(&self, names: Names) {
+        *self.names.lock() = names;
     }
 
     /// Returns a task that updates the users' directories, or `None` if no update is due. The task takes
@@ -87,7 +111,12 @@ impl Members {
             self.renew_leaves(&folder, &file, &known)?;
         }
         if known.client.issuer().is_some() {
-            tls::renew_client_leaf(&self.folder, &known.client, self.policy.leaf_life)?;
+            tls::renew_client_leaf(
+                &self.folder,
+                &known.client,
+                self.names.lock().admin,
+                self.policy.leaf_life,
+            )?;
         }
         Ok(())
     }
@@ -104,7 +133,7 @@ impl Members {
                 file,
                 side,
                 known.get(side),
-                &self.extra_names.lock(),
+                self.names.lock().extra.get(side),
                 self.policy.leaf_life,
             )?;
         }

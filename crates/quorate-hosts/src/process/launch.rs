@@ -23,7 +23,8 @@ use super::{
     child::ProcessId,
     folder::MemberFolder,
     life::Life,
-    observe::{client_url, member_names, running},
+    network::Site,
+    observe::{member_names, running},
     ports, setup,
     state::{MemberFile, Ports},
     tls,
@@ -87,7 +88,8 @@ impl Members {
             }
             member => member?,
         };
-        let flags = |admission| arguments(&folder, &file, admission, !file.started, true);
+        let site = Site::of(&folder, &file)?;
+        let flags = |admission| arguments(&folder, &file, &site, admission, !file.started, true);
         Ok(file.admission.as_ref().map(flags))
     }
 
@@ -118,7 +120,8 @@ impl Members {
         let binaries = self.binaries.lock().clone();
         let binary = binaries.get(file.version).ok_or_else(|| refuse(binaries.missing(file.version)))?;
         setup::refuse_copy(name, &folder)?;
-        ports::check(&file).map_err(refuse)?;
+        let site = Site::of(&folder, &file)?;
+        ports::check(&site, &file.transport).map_err(refuse)?;
         self.prepare_certificates(&folder, &file).map_err(|error| refuse(error.to_string()))?;
         let errors = File::create(folder.stderr())
             .map_err(|error| FileError::io("creating", &folder.stderr(), error))?;
@@ -127,7 +130,7 @@ impl Members {
         // data.
         file.started = true;
         files::write_yaml(&folder.file(), &file)?;
-        let arguments = arguments(&folder, &file, &admission, first_start, check);
+        let arguments = arguments(&folder, &file, &site, &admission, first_start, check);
         if let Err(source) = self.spawn(binary, &arguments, &folder, &file, errors) {
             if first_start {
                 // etcd never ran, so it cannot have voted or acknowledged a write.
@@ -192,11 +195,13 @@ impl Members {
         let joining = |(name, life): (&MemberName, &Life)| life.joins.then(|| name.clone());
         let names: Vec<_> = self.lives.lock().iter().filter_map(joining).collect();
         for name in names {
-            let Ok((_, file)) = self.member(&name) else { continue };
-            let readyz = format!("{}/readyz", file.ports.metrics_url());
+            let Ok((folder, file)) = self.member(&name) else { continue };
+            let site = Site::of(&folder, &file)?;
+            let readyz = format!("{}/readyz", site.metrics_url());
             let word = Word::asked(&Http::new(), &readyz, READY_TIMEOUT).await;
             let credentials = self.credentials()?;
-            let unheard = is_unheard(word, || Http::with(credentials), &client_url(&file)).await;
+            let client_url = site.endpoint(&file.transport).client_url;
+            let unheard = is_unheard(word, || Http::with(credentials), &client_url).await;
             if let (Some(_), Some(life)) = (unheard, self.lives.lock().get_mut(&name)) {
                 life.joins = false;
             }
@@ -260,9 +265,9 @@ fn guard(folder: &MemberFolder, file: &MemberFile) -> Result<(), String> {
 
 /// Returns a member's listen and advertise URLs. A member that listens with and without TLS advertises both
 /// URLs to clients. To peers it advertises the URL that the member list had at its first start.
-fn addresses(file: &MemberFile, admission: &Admission) -> Addresses {
-    let urls = |side| file.ports.urls(side, file.transport.get(side).listen);
-    let listen = |side| file.ports.listening().urls(side, file.transport.get(side).listen).join(",");
+fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses {
+    let urls = |side| site.urls(side, file.transport.get(side).listen);
+    let listen = |side| site.listen_urls(side, file.transport.get(side).listen);
     let (client, peer) = (urls(Side::Client), urls(Side::Peer));
     let admitted_url =
         admission.initial_cluster.iter().find(|entry| entry.name == file.name.0).map(|entry| &entry.url);
@@ -272,7 +277,7 @@ fn addresses(file: &MemberFile, admission: &Admission) -> Addresses {
         advertise_client_url: client.join(","),
         advertise_peer_url: advertised.cloned().unwrap_or_default(),
         listen_peer_url: listen(Side::Peer),
-        listen_metrics_url: file.ports.listening().metrics_url(),
+        listen_metrics_url: site.listen_metrics_urls(),
     }
 }
 
@@ -280,22 +285,30 @@ fn addresses(file: &MemberFile, admission: &Admission) -> Addresses {
 fn arguments(
     folder: &MemberFolder,
     file: &MemberFile,
+    site: &Site,
     admission: &Admission,
     first_start: bool,
     initial_check: bool,
 ) -> Vec<String> {
-    render(&Launch {
+    let mut flags = render(&Launch {
         name: &file.name,
         version: file.version,
         options: &file.options,
         admission,
-        addresses: &addresses(file, admission),
+        addresses: &addresses(file, site, admission),
         certificates: &tls::certificate_files(folder, file),
         data_dir: &folder.data().display().to_string(),
         log_file: Some(&folder.log().display().to_string()),
         first_start,
         initial_check,
-    })
+    });
+    if site.network.optional_client_certificates {
+        // Each of these flags makes etcd require a client certificate.
+        flags.retain(|flag| {
+            !flag.starts_with("--trusted-ca-file=") && !flag.starts_with("--client-cert-auth=")
+        });
+    }
+    flags
 }
 
 #[cfg(test)]

@@ -12,10 +12,11 @@ use quorate_util::files;
 use tokio::sync::Notify;
 
 use super::{
-    ProcessError,
+    Names, ProcessError,
     binaries::Binaries,
     folder::{Folder, MemberFolder},
     life::Life,
+    network::Site,
     observe::{self, running},
     state::MemberFile,
     tls::UserFiles,
@@ -32,7 +33,7 @@ pub struct Members {
     pub(crate) ended: Arc<Notify>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(super) certificates: OperatorCredentials,
-    pub(super) extra_names: Mutex<Vec<String>>,
+    pub(super) names: Mutex<Names>,
     /// The input, the CAs and the time of the last update of the users' directories.
     pub(super) handed_out: Mutex<Option<(UserFiles, String, Instant)>>,
     pub(super) policy: Policy,
@@ -48,7 +49,7 @@ impl Members {
             lives: Mutex::default(),
             ended: Arc::default(),
             certificates: OperatorCredentials::default(),
-            extra_names: Mutex::default(),
+            names: Mutex::default(),
             handed_out: Mutex::default(),
             policy: Policy::default(),
         }
@@ -102,8 +103,8 @@ impl Members {
 
     /// Starts taking the snapshot that precedes a minor version change.
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
-        let (_, file) = self.member(name)?;
-        let url = observe::client_url(&file);
+        let (folder, file) = self.member(name)?;
+        let url = Site::of(&folder, &file)?.endpoint(&file.transport).client_url;
         self.snapshots.begin(url, self.credentials()?, to);
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! The next `up` finds each process by its working directory and either its PID and start time or the member
 //! name on its command line.
 
-mod addresses;
+pub(crate) mod addresses;
 pub mod applied;
 pub mod backups;
 pub mod binaries;
@@ -17,6 +17,7 @@ mod life;
 pub mod lock;
 pub mod manifest;
 mod members;
+pub(crate) mod network;
 mod observe;
 pub(crate) mod ports;
 pub mod requests;
@@ -31,11 +32,13 @@ use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
+pub(crate) use self::certificates::Names;
 use self::{
     backups::BackupsFile, binaries::Binaries, folder::Folder, observe::Fingerprint, state::RecordFile,
     tls::TlsError,
 };
 pub use self::{error::ProcessError, members::Members};
+use quorate_api::Tls;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::Authorities;
 use quorate_plan::{
@@ -164,7 +167,7 @@ impl Platform for ProcessPlatform {
         let record = self.record_file()?;
         let renewed = manifest::accept(&self.folder, &record)?.renewed;
         let newest = renewed.as_ref().unwrap_or(&record);
-        self.members.set_extra_names(&newest.spec);
+        self.members.set_names(Names::of(&newest.spec));
         if (newest.spec.auth.is_some() || !newest.users.is_empty())
             && manifest::desired(&self.folder, newest, &Binaries::default(), Vec::new())?.needs_password()
         {
@@ -184,6 +187,10 @@ impl Platform for ProcessPlatform {
         let record = self.record_file()?;
         let problems = manifest::accept(&self.folder, &record)?.problems;
         self.observe_with(record, problems)
+    }
+
+    fn rotation_window(&self) -> Option<Duration> {
+        Tls::rotation_window(self.record_file().ok()?.spec.tls.as_ref())
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.

@@ -117,7 +117,7 @@ impl Members {
 }
 
 /// Returns a member's client URL, preferring TLS.
-pub(super) fn client_url(file: &MemberFile) -> String {
+fn client_url(file: &MemberFile) -> String {
     file.ports.endpoint(&file.transport).client_url
 }
 

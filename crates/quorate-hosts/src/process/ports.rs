@@ -1,10 +1,13 @@
 //! Chooses ports that are free, not assigned to another member, and not recently used.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::{
+    io::ErrorKind,
+    net::{Ipv4Addr, TcpListener},
+};
 
-use quorate_plan::Sides;
+use quorate_plan::{Sides, Transport};
 
-use super::state::{MemberFile, Ports};
+use super::{network::Site, state::Ports};
 
 /// The distance between the port blocks of two members. It makes all blocks end in the same digits as 2379,
 /// 2380 and 2381.
@@ -45,14 +48,21 @@ pub fn base(client: u16, serial: u64) -> Option<u16> {
 ///
 /// # Errors
 /// Returns a message that names the port in use and tells the user what to do.
-pub fn check(file: &MemberFile) -> Result<(), String> {
-    let taken = |port: &u16| TcpListener::bind((file.ports.listening().host(), *port)).is_err();
-    let Some(port) = file.ports.in_use(&file.transport).into_iter().find(taken) else { return Ok(()) };
-    Err(format!(
-        "port {port} on {} is already in use; stop the process that uses it (see \
-         `ss -ltnp 'sport = :{port}'`), and the member starts automatically",
-        file.ports.host()
-    ))
+pub fn check(site: &Site, transport: &Transport) -> Result<(), String> {
+    let failed = |socket| Some((socket, TcpListener::bind(socket).err()?));
+    let Some((socket, error)) = site.sockets(transport).into_iter().find_map(failed) else { return Ok(()) };
+    let (address, port) = (socket.ip(), socket.port());
+    Err(match error.kind() {
+        ErrorKind::AddrNotAvailable => format!(
+            "this host has no address {address}; bring that address up, or correct listen in the manifest and \
+             run `quorate up -f FILE`"
+        ),
+        _ => format!(
+            "port {port} on {} is already in use; stop the process that uses it (see \
+             `ss -ltnp 'sport = :{port}'`), and the member starts automatically",
+            site.host()
+        ),
+    })
 }
 
 /// Returns whether a port is free on the loopback address.

@@ -4,25 +4,31 @@
 //! Quorate never reads the flags or data directories of these members. An etcd process exits when its member
 //! is removed, and the replacement member takes over its ports.
 
-use futures::future::join_all;
+use std::collections::BTreeSet;
+
+use futures::future::{join_all, try_join_all};
 use jiff::Timestamp;
 use quorate_api::{
     Kept,
     manifest::{Manifest, hosts::HostSpec},
     validate,
 };
-use quorate_etcd::{MemberClient, http::Http};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
-    Admission, EtcdVersion, Listed, MemberName, Recipe, Report, Scheme, Transport,
-    maintenance::DEFAULT_QUOTA, status::amount,
+    Admission, EtcdVersion, Listed, MemberName, Recipe, Report, Scheme, Side, Transport,
+    maintenance::DEFAULT_QUOTA,
+    status::amount,
+    transport::{Channel, Listen},
 };
 
+use super::{Admin, exposure};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        register::{HostEntry, MemberEntry, PORTS, Register},
+        register::{HostEntry, MemberEntry, Register, Replica},
     },
-    process::state::{Ports, RecordFile},
+    process::{state::RecordFile, tls::ensure_password},
 };
 
 /// A running, manually started cluster that can be adopted.
@@ -34,6 +40,15 @@ pub struct ByHand {
     recipe: Recipe,
     /// The members, each with the name of its host.
     members: Vec<(Listed, String)>,
+    old: Inspection,
+    server_names: BTreeSet<String>,
+}
+
+/// The member that responds on a host.
+struct Running<'h> {
+    host: &'h HostSpec,
+    client: MemberClient,
+    report: Report,
 }
 
 /// Queries etcd on each host and checks that the cluster can be adopted. Changes nothing.
@@ -41,53 +56,115 @@ pub struct ByHand {
 /// # Errors
 /// Returns the reason why the cluster cannot be adopted.
 pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> {
-    let refused = |why: String| HostsError::Refused(format!("spec.bootstrap.adopt: {why}"));
-    let ask = async |host: &HostSpec| {
-        let mut endpoint = Ports { address: Some(host.address), ..PORTS }.endpoint(&Transport::default());
-        endpoint.metrics_url = None;
-        let client = MemberClient::new(endpoint, Http::new(), None);
-        Some((client.report().await.ok()?, client, host.name.clone()))
-    };
-    let running: Vec<_> = join_all(hosts.iter().map(ask)).await.into_iter().flatten().collect();
-    let (first, client, _) = running
-        .first()
-        .ok_or_else(|| refused("no host has an etcd member that responds without TLS on port 2379".into()))?;
-    let (cluster_id, list) = client.members().await.map_err(|error| refused(error.to_string()))?;
-    // The agents need access to this prefix, which they do not have if etcd authentication is enabled.
-    client.key(cluster_id, "/quorate/").await.map_err(|error| refused(error.to_string()))?;
-    let mut cluster = RecordFile::new(manifest, Kept { version: first.version.clone(), compaction: None });
-    cluster.record.cluster_id = Some(cluster_id);
+    take_in_with(manifest, hosts, &Access::default()).await
+}
+
+/// Like [`take_in`], for a cluster that may use TLS or authentication.
+///
+/// # Errors
+/// Returns the reason why the cluster cannot be adopted.
+pub async fn take_in_with(manifest: &Manifest, hosts: &[HostSpec], access: &Access) -> Result<ByHand> {
+    let credentials = access.credentials()?;
+    let running = find_members(hosts, &Http::with(credentials.clone())).await?;
+    let endpoints: Vec<_> = running.iter().map(|one| one.client.endpoint().client_url.clone()).collect();
+    let old = Inspection::of(&endpoints, access).await.map_err(|error| refused(error.0))?;
+    let version = running.first().map(|first| first.report.version.clone()).unwrap_or_default();
+    let mut cluster = RecordFile::new(manifest, Kept { version, compaction: None });
+    cluster.record.cluster_id = Some(old.cluster_id);
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
     let recipe =
         Recipe { version: desired.version, options: desired.options, transport: Transport::default() };
-    for (report, _, host) in &running {
-        let other = (report.cluster_id != cluster_id)
-            .then(|| "belongs to a different cluster than etcd on the first host".into());
-        if let Some(why) = other.or_else(|| unfit(report, &recipe)) {
-            return Err(refused(format!("etcd on {host} {why}")));
+    let mut server_names = BTreeSet::new();
+    for Running { host, client, report } in &running {
+        let secured = Scheme::of(&client.endpoint().client_url) == Scheme::Https;
+        let why = if secured != old.tls.client {
+            Some("does not use client TLS in the same way as the other members".into())
+        } else if client.serves_v2().await? {
+            Some(
+                "serves the v2 API, which the new members do not: move its clients to the v3 API, and restart \
+                 it without --enable-v2"
+                    .into(),
+            )
+        } else {
+            unfit(report, &recipe)
+        };
+        if let Some(why) = why {
+            return Err(refused(format!("etcd on {} {why}", host.name)));
+        }
+        if let Some(config) = credentials.client.clone().filter(|_| secured) {
+            server_names.extend(exposure::server_names(host, config).await?);
         }
     }
+    let members = place_members(&old, &running)?;
+    // Without TLS, the checks above cover everything, and this machine need not resolve the peer URLs.
+    if (old.tls.peer || old.tls.client) && !old.obstacles.is_empty() {
+        return Err(refused(format!(
+            "{} (the files go into tls.folder of EtcdHosts)",
+            old.obstacles.join("; ")
+        )));
+    }
+    Ok(ByHand { cluster, recipe, members, old, server_names })
+}
+
+/// Returns the members that respond on the hosts' client ports, with TLS or without.
+async fn find_members<'h>(hosts: &'h [HostSpec], http: &Http) -> Result<Vec<Running<'h>>> {
+    let ask = async |host: &'h HostSpec| {
+        let mut failures = Vec::new();
+        let with_tls = http.credentials().client.as_ref().map(|_| Scheme::Https);
+        for scheme in with_tls.into_iter().chain([Scheme::Http]) {
+            let url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
+            let client = MemberClient::new(Endpoint::at(&url), http.clone(), None);
+            match client.report().await {
+                Ok(report) => return Ok(Running { host, client, report }),
+                Err(failure) => failures.push(format!("{url}: {}", failure.message)),
+            }
+        }
+        Err(failures.join("; "))
+    };
+    let (mut running, mut first_failure) = (Vec::new(), None);
+    for answer in join_all(hosts.iter().map(ask)).await {
+        match answer {
+            Ok(member) => running.push(member),
+            Err(failure) => _ = first_failure.get_or_insert(failure),
+        }
+    }
+    if running.is_empty() {
+        return Err(refused(format!(
+            "no host has an etcd member that responds ({}): in the EtcdHosts document, set tls.folder if the \
+             members use TLS, and port if they use another client port",
+            first_failure.unwrap_or_default()
+        )));
+    }
+    Ok(running)
+}
+
+/// Returns each member in etcd's member list with the name of its host.
+fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Listed, String)>> {
     let mut members: Vec<(Listed, String)> = Vec::new();
-    for listed in list {
+    for listed in old.members.iter().map(|member| &member.listed) {
         let member = format!("member {} ({} at {})", listed.id, listed.name, listed.peer_urls.join(", "));
-        let Some((.., host)) = running.iter().find(|(report, ..)| report.id == listed.id) else {
+        let Some(Running { host, .. }) = running.iter().find(|one| one.report.id == listed.id) else {
             return Err(refused(format!(
                 "{member} does not respond on any of the hosts: list its host, start the member, or remove it"
             )));
         };
-        if !matches!(&listed.peer_urls[..], [url] if Scheme::of(url) == Scheme::Http) {
-            return Err(refused(format!("{member} must have exactly one peer URL, without TLS")));
+        if listed.peer_urls.len() != 1 {
+            return Err(refused(format!("{member} must have exactly one peer URL")));
         }
         if members.iter().any(|(other, _)| other.name == listed.name) {
             return Err(refused(format!(
                 "{member} has the same name as another member: restart it with a unique --name"
             )));
         }
-        members.push((listed, host.clone()));
+        members.push((listed.clone(), host.name.clone()));
     }
-    Ok(ByHand { cluster, recipe, members })
+    Ok(members)
+}
+
+fn refused(why: String) -> HostsError {
+    HostsError::Refused(format!("spec.bootstrap.adopt: {why}"))
 }
 
 /// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
@@ -112,22 +189,75 @@ fn unfit(report: &Report, recipe: &Recipe) -> Option<String> {
 }
 
 impl ByHand {
-    /// Builds the initial cluster state.
+    /// Returns `hosts` with the listen addresses of the running members wherever the manifest sets none, so that
+    /// the adoption does not expose the cluster more widely. Needs SSH.
+    ///
+    /// # Errors
+    /// Returns an error if the listen addresses of a member cannot be determined.
+    pub async fn keep_listen_addresses(&self, hosts: &[HostSpec]) -> Result<Vec<HostSpec>> {
+        let occupied = hosts.iter().filter_map(|host| {
+            let (listed, _) = self.members.iter().find(|(_, name)| *name == host.name)?;
+            let peer_port = listed.peer_urls.first()?.rsplit_once(':')?.1.parse().unwrap_or_default();
+            Some(exposure::with_listen_addresses(host.clone(), peer_port))
+        });
+        let occupied = try_join_all(occupied).await?;
+        hosts.iter().map(|host| host.clone().completed(&occupied).map_err(refused)).collect()
+    }
+
+    /// Builds the initial cluster state of a cluster without TLS.
     ///
     /// # Errors
     /// Returns an error if `hosts` lacks a host on which [`take_in`] found a member.
     pub fn register(self, hosts: Vec<HostEntry>) -> Result<Register> {
-        let mut register = Register::new(self.cluster, hosts);
-        for (mut listed, host) in self.members {
+        Ok(self.replica(hosts, &Access::default())?.register)
+    }
+
+    /// Builds the initial cluster state, with the CAs in `access`.
+    ///
+    /// # Errors
+    /// Returns an error if a CA is unusable, or if `hosts` lacks a host on which a member was found.
+    pub fn replica(&self, hosts: Vec<HostEntry>, access: &Access) -> Result<Replica> {
+        let mut replica = Replica::from(Register::new(self.cluster.clone(), hosts));
+        replica.import_cas(access, Timestamp::now())?;
+        let mut recipe = self.recipe.clone();
+        for side in Side::ALL.into_iter().filter(|side| *self.old.tls.get(*side)) {
+            let trust = replica.authorities(side).observed().trusted();
+            *recipe.transport.get_mut(side) = Channel { listen: Listen::Tls, trust };
+        }
+        let register = &mut replica.register;
+        register.secured = self.old.tls;
+        register.extras.server_names.clone_from(&self.server_names);
+        register.extras.optional_client_certificates = self.has_optional_client_certificates();
+        register.extras.made_admin = self.old.auth.enabled;
+        for (listed, host) in &self.members {
             let admission = Admission { id: Some(listed.id), ..Admission::over_data() };
-            let agent = register.host(&host)?.agent.clone();
+            let (name, agent) = (MemberName(listed.name.clone()), register.host(host)?.agent.clone());
             register.members.push(MemberEntry {
                 admission: Some(admission),
                 started: true,
-                by_hand: listed.peer_urls.pop(),
-                ..MemberEntry::new(MemberName(listed.name), agent, self.recipe.clone(), Timestamp::now())
+                by_hand: listed.peer_urls.first().cloned(),
+                ..MemberEntry::new(name, agent, recipe.clone(), Timestamp::now())
             });
         }
-        Ok(register)
+        Ok(replica)
+    }
+
+    /// Returns whether the members accept TLS clients that have no certificate.
+    pub fn has_optional_client_certificates(&self) -> bool {
+        self.old.tls.client && self.old.takes_strangers
+    }
+
+    /// Creates the etcd user that the agents log in as, unless a certificate or nothing at all identifies them.
+    /// This is the first write to the cluster.
+    ///
+    /// # Errors
+    /// Returns an error if the user cannot be created.
+    pub async fn admit_agents(&self, admin: &Admin, access: &Access) -> Result<()> {
+        if !self.old.auth.enabled && !self.has_optional_client_certificates() {
+            return Ok(());
+        }
+        let RecordFile { name, spec, .. } = &self.cluster;
+        let joiner = Joiner { name, spec, password: ensure_password(&admin.folder)?, local: false };
+        joiner.add_admin(&self.old, access).await.map_err(|error| refused(error.0))
     }
 }

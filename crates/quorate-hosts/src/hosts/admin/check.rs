@@ -1,17 +1,21 @@
 //! Preflight checks before a host gets a member: the agents must respond, and etcd's ports must be free and
 //! reachable.
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_api::manifest::hosts::HostSpec;
 use tokio::time::{Instant, sleep};
 
 use super::{Admin, POLL_INTERVAL, all, install::Installation};
-use crate::hosts::{
-    error::{HostsError, Result},
-    protocol::{HostReport, PORT, Request},
-    register::{HostEntry, PORTS, Register},
+use crate::{
+    hosts::{
+        client::Heard,
+        error::{HostsError, Result},
+        protocol::{HostReport, Request},
+        register::{HostEntry, Register, agent_port, ports},
+    },
+    process::network::Network,
 };
 
 /// How long to wait for an agent to start or to load a new agent CA.
@@ -26,7 +30,7 @@ impl Installation {
     pub async fn entries(&self, register: Option<&Register>) -> Result<Vec<HostEntry>> {
         let entry = async |host: &HostSpec| {
             let known =
-                register.and_then(|all| all.hosts.iter().find(|other| other.spec.address == host.address));
+                register.and_then(|all| all.hosts.iter().find(|other| other.spec.host() == host.host()));
             match known.filter(|_| !self.has_reached(host)) {
                 Some(known) => Ok(HostEntry { spec: host.clone(), ..known.clone() }),
                 None => self.admin.await_agent(host).await,
@@ -60,12 +64,27 @@ impl Admin {
                 Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 Err(error) => {
                     return Err(HostsError::Failed(format!(
-                        "{error}; open port {PORT} to this machine and all hosts, or check the agent's log \
-                         (`journalctl -u quorate`, or /var/log/quorate.log without systemd)"
+                        "{error}; open port {} to this machine and all hosts, or check the agent's log \
+                         (`journalctl -u quorate`, or /var/log/quorate.log without systemd)",
+                        agent_port(host.port)
                     )));
                 }
             }
         }
+    }
+
+    /// Checks that no agent that responds is from the first release. As the leader, it would drop the parts of the
+    /// cluster state that `feature` needs.
+    pub(super) async fn check_upgraded(&self, hosts: &[&HostEntry], feature: &str) -> Result<()> {
+        let heard = join_all(hosts.iter().map(|host| self.agents.hear(host, &Request::Report))).await;
+        let is_old = |heard: &Heard| heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
+        let Some((host, _)) = hosts.iter().zip(&heard).find(|(_, heard)| is_old(heard)) else {
+            return Ok(());
+        };
+        Err(HostsError::Refused(format!(
+            "the agent on {} is too old for {feature}: upgrade it with `quorate up`, or upgrade its container",
+            host.spec.name
+        )))
     }
 
     /// Tests every port in both directions between the `new` hosts and all hosts that respond.
@@ -77,6 +96,10 @@ impl Admin {
         let others =
             register.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
+        let has_settings = |host: &&HostEntry| register.site(&host.spec).network != Network::default();
+        if hosts.iter().any(has_settings) || !register.extras.own_cas.is_empty() {
+            self.check_upgraded(&hosts, "listen addresses, DNS names or your own CA").await?;
+        }
         let listen = async |on| {
             let request = Request::Listen(on);
             join_all(hosts.iter().map(|host| self.agents.ask::<Vec<u16>>(&host.spec, &request))).await
@@ -99,19 +122,20 @@ impl Admin {
     }
 
     async fn dial(&self, from: &HostSpec, to: &HostSpec) -> Result<()> {
-        let sockets =
-            PORTS.all().into_iter().chain([PORT]).map(|port| SocketAddr::new(to.address, port)).collect();
-        let closed: Vec<SocketAddr> = self.agents.ask(from, &Request::Dial(sockets)).await?;
+        let all = ports(to.port).all().into_iter().chain([agent_port(to.port)]);
+        let sockets = all.map(|port| to.socket(port)).collect();
+        let closed: Vec<String> = self.agents.ask(from, &Request::Dial(sockets)).await?;
         if closed.is_empty() {
             return Ok(());
         }
-        let closed: Vec<_> = closed.iter().map(|socket| socket.port().to_string()).collect();
+        let closed: Vec<_> = closed.iter().filter_map(|socket| socket.rsplit(':').next()).collect();
         Err(HostsError::Failed(format!(
-            "{} cannot connect to port {} on {} ({}): allow the connection in the firewall",
+            "{} cannot connect to port {} on {} ({}): allow the connection in the firewall{}",
             from.name,
             closed.join(", "),
             to.name,
-            to.address
+            to.host(),
+            if to.dns_name.is_some() { ", and check that the name resolves on that host" } else { "" }
         )))
     }
 }
@@ -120,7 +144,7 @@ fn refuse_taken(name: &str, taken: &[u16]) -> Result<()> {
     let Some(port) = taken.first() else { return Ok(()) };
     Err(HostsError::Failed(format!(
         "port {port} on {name} is already in use: stop the process that uses it (run \
-         `ss -ltnp 'sport = :{port}'` on the host), or set spec.bootstrap.adopt: true to adopt a manually \
-         started etcd"
+         `ss -ltnp 'sport = :{port}'` on the host), choose another port in the EtcdHosts document, or set \
+         spec.bootstrap.adopt: true to adopt a manually started etcd"
     )))
 }

@@ -3,7 +3,10 @@
 
 mod by_hand;
 mod check;
+mod configure;
+mod exposure;
 mod install;
+mod requests;
 mod restore;
 mod ssh;
 
@@ -13,7 +16,11 @@ use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
-pub use self::{by_hand::take_in, install::Installation};
+pub use self::{
+    by_hand::{take_in, take_in_with},
+    install::Installation,
+    restore::losses,
+};
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_engine::{Clients, Observed, look};
 use quorate_etcd::OperatorCredentials;
@@ -21,7 +28,7 @@ use quorate_pki::SecretKey;
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Side, World,
     auth::UserState,
-    status::{ClusterStatus, ConditionType},
+    status::{ClusterStatus, ConditionType, Reason},
 };
 use quorate_util::files::{self, FileError};
 
@@ -32,7 +39,6 @@ use super::{
     observe,
     protocol::{Known, Order, Request},
     register::{HostEntry, Register, Replica},
-    wish::Wish,
 };
 use crate::process::tls::{UserFiles, ensure_password, renew_client_leaf, store_password};
 
@@ -77,7 +83,7 @@ impl Admin {
             .into_iter()
             .flat_map(|replica| replica.register.hosts)
             .map(|host| host.spec);
-        let others = known.filter(|host| named.iter().all(|other| other.address != host.address));
+        let others = known.filter(|host| !named.iter().any(|other| is_same_agent(other, host)));
         let hosts = others.chain(named.iter().cloned()).collect();
         Ok(Self { agents: Agents::new(&pem)?, folder, pem, hosts })
     }
@@ -100,7 +106,7 @@ impl Admin {
             let Some(replica) = known.replica else { continue };
             // The local list of hosts may be out of date.
             for HostEntry { spec, .. } in &replica.register.hosts {
-                if hosts.iter().all(|other| other.address != spec.address) {
+                if !hosts.iter().any(|other| is_same_agent(other, spec)) {
                     hosts.push(spec.clone());
                     asked.push(ask(spec.clone()));
                 }
@@ -142,6 +148,14 @@ impl Admin {
         }
     }
 
+    /// Returns the cluster state that was last saved in the directory. Only its hosts are kept up to date.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be read.
+    pub fn remembered(&self) -> Result<Option<Register>> {
+        Ok(self.folder.read_replica()?.map(|replica| replica.register))
+    }
+
     /// Saves the host addresses, the agent CA, the admin credentials and a client certificate in an
     /// administrator's directory. The keys of etcd's CAs stay on the hosts.
     fn remember(&self, replica: &Replica) -> Result<()> {
@@ -165,7 +179,8 @@ impl Admin {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
         replica.password.iter().try_for_each(|password| store_password(&self.folder, password))?;
-        Ok(renew_client_leaf(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
+        let (authorities, name) = (replica.authorities(Side::Client), replica.register.admin_name());
+        Ok(renew_client_leaf(&self.folder, &authorities, name, Policy::default().leaf_life)?)
     }
 
     /// Writes the credentials of all users to an administrator's directory. Does nothing in an agent's
@@ -206,8 +221,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn world(&self, replica: &Replica) -> Result<World> {
-        Ok(look(self.glance(replica).await?, &mut Clients::new(Arc::default()), Policy::default(), None)
-            .await)
+        Ok(look(self.glance(replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None).await)
     }
 
     /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
@@ -220,36 +234,8 @@ impl Admin {
             Ok((_, status)) => Ok(status.clone()),
             Err(why) => {
                 let decision = Decision::Wait { operation: None, reason: why.clone(), again: POLL_INTERVAL };
-                Ok(plan::status::describe(
-                    &self.world(&survey.replica).await?,
-                    &decision,
-                    None,
-                    None,
-                    Timestamp::now(),
-                ))
-            }
-        }
-    }
-
-    /// Asks the leading agent to apply a request to the cluster state, and returns the updated state.
-    ///
-    /// # Errors
-    /// Returns an error if the request is rejected, or if no agent leads before the timeout.
-    pub async fn wish(&self, wish: Wish) -> Result<Register> {
-        let (request, deadline) = (Request::Wish(wish), Instant::now() + LEADER_TIMEOUT);
-        loop {
-            let answer = match self.survey().await?.engine {
-                Ok((host, _)) => self.agents.ask(&host, &request).await,
-                Err(why) => Err(HostsError::Failed(format!(
-                    "{why}, so the cluster cannot be changed: check `quorate status`, and run \
-                     `quorate recover` if a majority of the hosts is permanently lost"
-                ))),
-            };
-            match answer {
-                Err(HostsError::NotLeading | HostsError::Failed(_)) if Instant::now() < deadline => {
-                    sleep(POLL_INTERVAL).await
-                }
-                answer => return answer,
+                let world = self.world(&survey.replica).await?;
+                Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), why))
             }
         }
     }
@@ -292,6 +278,14 @@ impl Admin {
     /// Returns an error that lists the hosts on which the request failed.
     pub async fn wipe(&self, register: &Register) -> Result<()> {
         self.request_all(register, &Request::Wipe).await?;
+        self.forget_cluster()
+    }
+
+    /// Deletes the keys and the state of a deleted cluster from the directory.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be deleted.
+    pub fn forget_cluster(&self) -> Result<()> {
         files::remove_folder(&self.folder.tls())?;
         Ok([self.folder.authority(), self.folder.register()]
             .iter()
@@ -302,6 +296,26 @@ impl Admin {
         all(join_all(register.hosts.iter().map(|host| self.agents.ask::<()>(&host.spec, request))).await)
             .map(drop)
     }
+}
+
+fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {
+    (one.host(), one.port) == (other.host(), other.port)
+}
+
+/// Marks a status as that of a cluster without a leading agent. However well its members are, nothing repairs
+/// them or takes backups.
+pub(super) fn unmanaged(mut status: ClusterStatus, why: &str) -> ClusterStatus {
+    let message = format!("{why}, so nothing repairs members or takes backups; check the agents' logs");
+    for condition in status.conditions.iter_mut().filter(|one| one.reason() != Some(Reason::Abandoned)) {
+        let value = match (condition.kind(), condition.is_true()) {
+            (Some(ConditionType::Ready), true) => "False",
+            (Some(ConditionType::Degraded), false) => "True",
+            _ => continue,
+        };
+        (condition.status, condition.reason) = (value.into(), Reason::NotObserved.name().into());
+        condition.message.clone_from(&message);
+    }
+    status
 }
 
 /// Collects the results of all hosts. The error lists every failure, so that the user can fix them all at

@@ -10,7 +10,8 @@ use std::path::Path;
 use jiff::Timestamp;
 use quorate_backup::{OnProgress, Restored, timeline::Lineage};
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport,
+    Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport, World, quorum,
+    restore::{self, Losses, Refusal},
     transport::{Channel, Listen},
 };
 use quorate_util::files::FileError;
@@ -20,7 +21,7 @@ use super::Admin;
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        observe::desired,
+        observe::{desired, has_moved},
         protocol::{BODY_LIMIT, Request, SeedOrder},
         register::{HostEntry, MemberEntry, Replica, Stamp},
     },
@@ -30,6 +31,28 @@ use crate::{
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
 /// restore.
 const NAMES_AHEAD: u64 = 1000;
+
+/// Like [`restore::losses`], but also allows a recovery after most hosts got new addresses. Their members have
+/// their data, but need a quorum to tell each other the new addresses.
+///
+/// # Errors
+/// Returns the reason why the cluster must not or cannot be recovered.
+pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
+    let members = &world.incarnations;
+    match restore::losses(world) {
+        Err(Refusal::QuorumHasData { .. })
+            if members.iter().filter(|member| !has_moved(member)).count() < quorum(members.len()) =>
+        {
+            let (intact, lost): (Vec<_>, Vec<_>) =
+                members.iter().partition(|member| member.ahead.is_some() && member.data.present);
+            Ok(Losses {
+                survivors: intact.into_iter().map(|member| member.name.clone()).collect(),
+                lost: lost.into_iter().map(|member| member.name.to_string()).collect(),
+            })
+        }
+        losses => losses,
+    }
+}
 
 impl Admin {
     /// Updates the agent IDs of hosts that were wiped and reinstalled.
@@ -120,14 +143,15 @@ impl Admin {
         register.reserve(
             MemberEntry::new(name.clone(), host.agent.clone(), recipe.clone(), Timestamp::now()),
             serial,
-            host.spec.address,
+            &host.spec,
         );
-        // A host that was being removed may hold the only data, and its agent then has to lead.
+        // A host that was drained or being removed may hold the only data, and its agent then has to lead.
+        register.extras.drained.remove(&host.spec.name);
         register.hosts.iter_mut().for_each(|other| other.leaving &= other.agent != host.agent);
         register.drop_left_hosts();
         let order = SeedOrder {
             version: recipe.version,
-            peer_url: register.ports(host.spec.address).endpoint(&recipe.transport).peer_url,
+            peer_url: register.site(&host.spec).endpoint(&recipe.transport).peer_url,
             token: format!("{}-{name}", register.cluster.uid),
             // The term is an etcd revision too.
             seen: seen

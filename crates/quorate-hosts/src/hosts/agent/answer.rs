@@ -6,14 +6,14 @@ use quorate_util::files;
 use serde_json::{Value, to_value};
 use tokio::time::Instant;
 
-use super::{Agent, ports};
+use super::{Agent, ListenFile, ports};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        protocol::{HostReport, Known, Order, Request},
+        protocol::{HostReport, Known, Order, Report, Request},
         register::Replica,
     },
-    process::{binaries::Binaries, requests},
+    process::{binaries::Binaries, network::Network, requests},
 };
 
 impl Agent {
@@ -39,8 +39,15 @@ impl Agent {
                 to_value(self.report())
             }
             Request::Wish(wish) => to_value(leading.ok_or(HostsError::NotLeading)?.wish(wish).await?),
+            Request::Amend(amendment) => {
+                to_value(leading.ok_or(HostsError::NotLeading)?.amend(amendment).await?)
+            }
             Request::Flags(name) => to_value(self.members.flags(self.own(&name)?)?),
-            Request::Listen(on) => to_value(self.listeners.listen(on)),
+            Request::Listen(true) => to_value(self.listeners.open(&ListenFile::read(&self.folder)?)),
+            Request::Listen(false) => {
+                self.listeners.close();
+                to_value(Vec::<u16>::new())
+            }
             Request::Dial(sockets) => to_value(ports::unreachable(sockets).await),
             Request::Down(down) => to_value(self.down(down).await?),
             Request::Wipe => to_value(self.wipe().await?),
@@ -78,14 +85,15 @@ impl Agent {
         }
     }
 
-    fn report(&self) -> HostReport {
+    fn report(&self) -> Report {
         let now = Timestamp::now();
         // Rescanned because `up` installs binaries while the agent runs.
         let binaries = Binaries::installed(&self.programs);
         let versions = binaries.versions().collect();
         *self.members.binaries.lock() = binaries;
         let certificates = self.members.observe_certificates().unwrap_or_default();
-        HostReport {
+        let network = self.member().and_then(|name| Network::read(&self.folder.member(&name)).ok());
+        let host = HostReport {
             agent: self.id(),
             now,
             trouble: self.trouble.borrow().clone(),
@@ -93,11 +101,15 @@ impl Agent {
             member: self.member_report(now),
             leaves: Sides { peer: certificates.peer.leaves, client: certificates.client.leaves },
             snapshots: self.members.snapshots.seen(),
-        }
+        };
+        Report { host, network: Some(network.unwrap_or_default()) }
     }
 
     async fn down(&self, down: bool) -> Result<()> {
         if !down {
+            if self.folder.down_request().exists() {
+                self.requested_start.set(true);
+            }
             self.wake.notify_one();
             return Ok(files::remove(&self.folder.down_request())?);
         }

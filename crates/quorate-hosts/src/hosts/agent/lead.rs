@@ -20,7 +20,7 @@ use crate::hosts::{
     observe,
     platform::HostsPlatform,
     protocol::Request,
-    register::{Register, Replica},
+    register::{HostEntry, Register, Replica},
 };
 
 /// How often an agent tries to acquire the leader key while it receives no orders from a leading agent.
@@ -56,12 +56,13 @@ impl Agent {
         }
     }
 
-    /// Returns whether this agent may lead. The agent of a host that is being removed or is down never leads.
+    /// Returns whether this agent may lead. The agent of a host that is leaving, drained or down never leads.
     /// Until the cluster has formed, only the agent of the first host leads.
     fn may_lead(&self, register: &Register, elected: bool) -> bool {
+        let stays = |host: &&HostEntry| !host.leaving && !register.is_drained(&host.spec.name);
         let candidates = register.hosts.iter().take(if elected { usize::MAX } else { 1 });
         elected == register.cluster.record.cluster_id.is_some()
-            && candidates.filter(|host| !host.leaving).any(|host| host.agent == self.id())
+            && candidates.filter(stays).any(|host| host.agent == self.id())
             && !self.folder.down_request().exists()
     }
 
@@ -85,7 +86,7 @@ impl Agent {
                 (Err(why), Some(member))
                     if self.heard.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
                 {
-                    let own = register.ports(host.spec.address).endpoint(&member.recipe.transport);
+                    let own = register.site(&host.spec).endpoint(&member.recipe.transport);
                     Some(election.stand_in(&own).await.ok_or(why)?)
                 }
                 (lease, _) => lease?,
@@ -146,7 +147,7 @@ impl Agent {
     pub async fn resign(&self) {
         let Some(platform) = self.leading.take() else { return };
         info!("stepped down as the leading agent");
-        *self.metrics.lock() = Arc::default();
+        *self.metrics.lock() = Arc::new(Metrics::of_agent(false));
         self.heard.take();
         if let Some((election, lease)) = &platform.elected {
             election.resign(lease).await;
@@ -154,11 +155,11 @@ impl Agent {
     }
 
     async fn passes(&self, platform: &HostsPlatform, serves: watch::Sender<Option<i64>>) {
-        let metrics = Metrics::default().of_cluster("", &platform.replica().register.cluster.name);
+        let metrics = Metrics::of_agent(true).of_cluster("", &platform.replica().register.cluster.name);
         *self.metrics.lock() = Arc::clone(&metrics);
         let connections = ConnectionLimit::new(1);
         connections.settled(true);
-        let mut engine = Engine::new(platform, Policy::default(), metrics, None).sharing(connections);
+        let mut engine = Engine::new(platform, Policy::hosts(), metrics, None).sharing(connections);
         engine.run(&mut LeaderDriver { agent: self, serves }).await;
         // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {

@@ -8,6 +8,7 @@ use std::{convert::Infallible, fs, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::{Data, MemberName, Policy, Process, Recipe, elapsed};
+use quorate_telemetry::complaint::Complaint;
 use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
@@ -16,10 +17,11 @@ use super::{Agent, AgentFile};
 use crate::{
     hosts::{
         error::{HostsError, Result},
+        extras::drain_notice,
         protocol::MemberReport,
-        register::MemberEntry,
+        register::{MemberEntry, Register},
     },
-    process::{ProcessError, ports, state::Ports},
+    process::{ProcessError, network::Site, ports},
 };
 
 /// How often the member is checked when nothing signals a change.
@@ -29,6 +31,7 @@ const MIN_FREE_BYTES: u64 = 64_000_000;
 
 impl Agent {
     pub(super) async fn manage_member(&self) -> Infallible {
+        let mut complaint = Complaint::default();
         loop {
             let trouble = self.reconcile_member().await.err().map(|error| error.to_string());
             if self.trouble.replace(trouble.clone()) != trouble
@@ -37,6 +40,11 @@ impl Agent {
                 warn!(error = %trouble, "cannot manage the member on this host");
             }
             self.hand_out().await;
+            match self.share_credentials().map_err(|error| error.to_string()) {
+                Err(error) if complaint.is_new(&error) => warn!(%error, "failed to share user credentials"),
+                Err(_) => {}
+                Ok(()) => _ = complaint.settle(),
+            }
             tokio::select! {
                 () = self.wake.notified() => {}
                 () = self.members.ended.notified() => {}
@@ -64,7 +72,7 @@ impl Agent {
         // The member keeps running on its own disk even if the agent's disk is full.
         let saved = self.save();
         let register = &replica.register;
-        self.members.set_extra_names(&register.cluster.spec);
+        self.members.set_names(register.names(&self.id()));
         let host = register.host_of(&self.id());
         let wanted = host.and_then(|host| register.member_on(host)).filter(|member| member.by_hand.is_none());
         // Check the directories too: a remounted disk may hold a member that has since been removed.
@@ -84,7 +92,7 @@ impl Agent {
         };
         if let Some(member) = wanted {
             if self.member().is_none() {
-                self.create_member(member, register.ports(host.spec.address))?;
+                self.create_member(member, &register.site(&host.spec))?;
             }
             self.members.stop_stalled_joiners().await?;
             self.keep_running(member)?;
@@ -113,11 +121,13 @@ impl Agent {
 
     /// Creates the member's directory. Every step can be repeated after a crash, and etcd does not start
     /// before the last step is complete.
-    fn create_member(&self, member: &MemberEntry, ports: Ports) -> Result<()> {
+    fn create_member(&self, member: &MemberEntry, site: &Site) -> Result<()> {
         let (name, folder) = (&member.name, self.folder.member(&member.name));
         if !folder.root().exists() {
-            self.members.create_member_dir(name, ports, &member.recipe)?;
+            self.members.create_member_dir(name, site.ports, &member.recipe)?;
         }
+        site.network.write(&folder)?;
+        self.requested_start.set(true);
         if member.started {
             let restored = self.folder.seeds().join(&name.0).join("data");
             if restored.exists() {
@@ -152,15 +162,18 @@ impl Agent {
             self.members.edit_member(name, |file| file.admission.clone_from(&member.admission))?;
         }
         let due = match self.members.state(&mut file, now)?.0 {
-            Process::Running { .. } => false,
+            Process::Running { .. } => {
+                self.requested_start.set(false);
+                false
+            }
             Process::NotStarted | Process::Blocked { .. } => true,
             Process::Exited { at, failures, .. } => {
                 at > now || elapsed(at, now) >= Policy::default().restart_after(failures)
             }
         };
         let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);
-        if due && may_start && !self.ending.get() && !self.folder.down_request().exists() {
-            self.listeners.listen(false);
+        if due && may_start && !self.ending.get() && self.hold().is_none() {
+            self.listeners.close();
             // etcd's initial corruption check waits 7 s for each peer that is not serving. If an agent leads,
             // most peers are serving.
             if self.members.start(name, self.has_live_leader()).is_ok() {
@@ -170,16 +183,32 @@ impl Agent {
         Ok(())
     }
 
+    /// Returns why a stopped member is not started again, and the command that ends this.
+    fn hold(&self) -> Option<String> {
+        if self.folder.down_request().exists() {
+            return Some("it was stopped by `quorate down`; run `quorate up` to start it".into());
+        }
+        let replica = self.replica()?;
+        let (register, host) = (&replica.register, &replica.register.host_of(&self.id())?.spec.name);
+        if register.is_drained(host) {
+            return Some(drain_notice(host));
+        }
+        (register.cluster.spec.paused && !self.requested_start.get())
+            .then(|| "the cluster is paused; remove spec.paused and run `quorate up -f FILE`".into())
+    }
+
     /// Stops the member so that it is started again. If `recipe` is given, also applies that template and the
-    /// host's current address.
+    /// host's current address and network settings.
     pub(super) async fn restart(&self, name: &MemberName, recipe: Option<&Recipe>) -> Result<()> {
         let working = self.working.lock().await;
         self.members.stop_process(self.own(name)?).await?;
-        let address =
-            self.replica().and_then(|replica| Some(replica.register.host_of(&self.id())?.spec.address));
-        if let (Some(recipe), Some(address)) = (recipe, address) {
+        let site = |register: &Register| Some(register.site(&register.host_of(&self.id())?.spec));
+        if let (Some(recipe), Some(site)) =
+            (recipe, self.replica().and_then(|replica| site(&replica.register)))
+        {
             self.members.recreate(name, recipe).await?;
-            self.members.edit_member(name, |file| file.ports.address = Some(address))?;
+            site.network.write(&self.folder.member(name))?;
+            self.members.edit_member(name, |file| file.ports.address = site.ports.address)?;
         }
         drop(working);
         self.wake.notify_one();
@@ -267,10 +296,11 @@ impl Agent {
         };
         let process = match process {
             // A new member is added to etcd only once its ports are free.
-            Process::NotStarted => ports::check(&file).map_or_else(blocked, |()| Process::NotStarted),
-            Process::Exited { .. } if self.folder.down_request().exists() => {
-                blocked("it was stopped by `quorate down`; run `quorate up` to start it".into())
-            }
+            Process::NotStarted => Site::of(&self.folder.member(&name), &file)
+                .map_err(|error| error.to_string())
+                .and_then(|site| ports::check(&site, &file.transport))
+                .map_or_else(blocked, |()| Process::NotStarted),
+            exited @ Process::Exited { .. } => self.hold().map_or(exited, blocked),
             other => other,
         };
         Some(MemberReport { name, made: Some((file.recipe(), file.ports.host())), process, data })

@@ -8,6 +8,8 @@ mod member;
 mod ports;
 mod seed;
 mod server;
+mod services;
+mod sockets;
 
 use std::{
     cell::{Cell, RefCell},
@@ -21,22 +23,22 @@ use std::{
 use parking_lot::Mutex;
 use quorate_pki::SecretKey;
 use quorate_plan::{MemberName, Side, backups::Recording};
-use quorate_telemetry::{http::everywhere, metrics::Metrics};
+use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
 use quorate_util::files;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    net::TcpListener,
     sync::{Notify, watch},
     time::{Instant, sleep},
 };
 use tracing::{info, warn};
 
+pub(super) use self::sockets::ListenFile;
+use self::sockets::Sockets;
 use super::{
     client::Agents,
     error::{HostsError, Result},
     folder::HostFolder,
     platform::HostsPlatform,
-    protocol::PORT,
     register::{AgentId, Replica},
 };
 use crate::process::{
@@ -46,7 +48,7 @@ use crate::process::{
     tls::{mirror_authorities, store_password},
 };
 
-/// How often the agent CA file is reread. `up` installs the first CA, and `quorate host rekey` replaces it.
+/// How often the agent CA and the listen addresses are reread. `up` installs the first CA, and `quorate host rekey` replaces it.
 const AUTHORITY_INTERVAL: Duration = Duration::from_secs(1);
 /// The leading agent contacts every host at least this often.
 const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(3);
@@ -85,6 +87,8 @@ pub struct Agent {
     wake: Notify,
     /// The member that the leading agent last ordered to start for the first time.
     to_start: RefCell<Option<MemberName>>,
+    /// Whether a command has asked for the member to run, which overrides `spec.paused` once.
+    requested_start: Cell<bool>,
     /// Whether the member stays stopped because the agent is shutting down.
     ending: Cell<bool>,
     /// When the last order from a leading agent arrived.
@@ -92,7 +96,7 @@ pub struct Agent {
     leading: RefCell<Option<Rc<HostsPlatform>>>,
     unelected: RefCell<Option<String>>,
     listeners: ports::Listeners,
-    /// The reconciler's metrics. They are empty while another agent leads.
+    /// The agent's metrics. Those of the reconciler are empty while another agent leads.
     pub metrics: Arc<Mutex<Arc<Metrics>>>,
 }
 
@@ -137,12 +141,13 @@ impl Agent {
             working: tokio::sync::Mutex::default(),
             wake: Notify::new(),
             to_start: RefCell::default(),
+            requested_start: Cell::default(),
             ending: Cell::default(),
             heard: Cell::default(),
             leading: RefCell::default(),
             unelected: RefCell::default(),
             listeners: ports::Listeners::default(),
-            metrics: Arc::default(),
+            metrics: Arc::new(Mutex::new(Arc::new(Metrics::of_agent(false)))),
         })
     }
 
@@ -152,9 +157,8 @@ impl Agent {
     /// # Errors
     /// Returns an error if the agent's port cannot be bound.
     pub async fn run(&self, beside: impl Beside) -> Result<Infallible> {
-        let listener = TcpListener::bind(&everywhere(PORT)[..]).await;
-        let listener =
-            listener.map_err(|error| HostsError::Failed(format!("cannot listen on port {PORT}: {error}")))?;
+        let sockets = Sockets::default();
+        sockets.follow(&self.folder)?;
         let member = async {
             // The member may have been removed while the host was down. Unreachable hosts do not block
             // startup.
@@ -165,12 +169,13 @@ impl Agent {
         };
         tokio::select! {
             never = Box::pin(member) => Ok(never),
-            never = Box::pin(self.serve_and_campaign(&listener, beside)) => Ok(never),
+            never = Box::pin(self.serve_and_campaign(&sockets, beside)) => Ok(never),
+            never = Box::pin(self.run_hooks()) => Ok(never),
         }
     }
 
     /// Serves requests and campaigns for leadership. Restarts both whenever the agent CA changes.
-    async fn serve_and_campaign(&self, listener: &TcpListener, beside: impl Beside) -> Infallible {
+    async fn serve_and_campaign(&self, sockets: &Sockets, beside: impl Beside) -> Infallible {
         loop {
             let pem = self.authority();
             let work = async {
@@ -178,7 +183,7 @@ impl Agent {
                     .and_then(|agents| Ok((agents.authority.server()?, Rc::new(agents))))
                 {
                     Ok((config, agents)) => {
-                        tokio::join!(self.serve(listener, config), self.campaign_loop(&agents, &beside)).0
+                        tokio::join!(self.serve(sockets, config), self.campaign_loop(&agents, &beside)).0
                     }
                     Err(error) => {
                         info!(reason = %error, "waiting for a usable agent CA");
@@ -187,8 +192,15 @@ impl Agent {
                 }
             };
             let changed = async {
+                let mut complaint = Complaint::default();
                 while self.authority() == pem {
                     sleep(AUTHORITY_INTERVAL).await;
+                    let failure = sockets.follow(&self.folder).err().map(|error| error.to_string());
+                    match failure {
+                        Some(error) if complaint.is_new(&error) => warn!(%error, "cannot accept requests"),
+                        Some(_) => {}
+                        None => _ = complaint.settle(),
+                    }
                 }
             };
             tokio::select! {
@@ -251,6 +263,7 @@ impl Agent {
             mirror_authorities(&self.folder, side, replica.entries(side))?;
         }
         replica.password.iter().try_for_each(|password| store_password(&self.folder, password))?;
+        self.members.set_names(replica.register.names(&self.id()));
         self.members.renew_certificates();
         self.saved.set(true);
         Ok(())

@@ -2,15 +2,15 @@
 
 use std::{
     cell::RefCell,
-    net::{SocketAddr, TcpListener},
+    net::TcpListener,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
-use quorate_telemetry::http::everywhere;
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::hosts::register::PORTS;
+use super::ListenFile;
+use crate::hosts::register::ports;
 
 /// Long enough for one TCP retransmission.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -23,18 +23,23 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Listeners(RefCell<Vec<(TcpListener, Instant)>>);
 
 impl Listeners {
-    /// Starts or stops listening, and returns the ports that are already in use.
-    pub fn listen(&self, on: bool) -> Vec<u16> {
-        let mut listeners = self.0.borrow_mut();
-        listeners.clear();
+    /// Starts listening on the agent's addresses, and returns the ports that are already in use.
+    pub fn open(&self, file: &ListenFile) -> Vec<u16> {
+        self.close();
         let mut taken = Vec::new();
-        for port in PORTS.all().into_iter().filter(|_| on) {
-            match TcpListener::bind(&everywhere(port)[..]) {
-                Ok(listener) => listeners.push((listener, Instant::now())),
-                Err(_) => taken.push(port),
+        for port in ports(file.port).all() {
+            for sockets in file.sockets(port) {
+                match TcpListener::bind(&sockets[..]) {
+                    Ok(listener) => self.0.borrow_mut().push((listener, Instant::now())),
+                    Err(_) => taken.push(port),
+                }
             }
         }
         taken
+    }
+
+    pub fn close(&self) {
+        self.0.borrow_mut().clear();
     }
 
     pub fn expire(&self) {
@@ -42,9 +47,10 @@ impl Listeners {
     }
 }
 
-pub(super) async fn unreachable(sockets: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    let closed = async |socket| {
-        (!matches!(timeout(DIAL_TIMEOUT, TcpStream::connect(socket)).await, Ok(Ok(_)))).then_some(socket)
+pub(super) async fn unreachable(sockets: Vec<String>) -> Vec<String> {
+    let closed = async |socket: String| {
+        let is_open = matches!(timeout(DIAL_TIMEOUT, TcpStream::connect(&socket)).await, Ok(Ok(_)));
+        (!is_open).then_some(socket)
     };
     join_all(sockets.into_iter().map(closed)).await.into_iter().flatten().collect()
 }

@@ -14,12 +14,12 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use serde_json::Value;
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::Agent;
+use super::{Agent, Sockets};
 use crate::hosts::{
     error::{HostsError, Result},
     protocol::{BODY_LIMIT, PARTS, REQUESTS},
@@ -33,13 +33,13 @@ const CONNECTIONS: usize = 512;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Agent {
-    pub(super) async fn serve(&self, listener: &TcpListener, config: ServerConfig) -> Infallible {
+    pub(super) async fn serve(&self, sockets: &Sockets, config: ServerConfig) -> Infallible {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
-                accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
-                    Ok((stream, _)) => connections.push(self.connection(&acceptor, stream)),
+                accepted = sockets.accept(), if connections.len() < CONNECTIONS => match accepted {
+                    Ok(stream) => connections.push(self.connection(&acceptor, stream)),
                     Err(_) => sleep(RETRY_INTERVAL).await,
                 },
                 Some(()) = connections.next() => {}

@@ -46,10 +46,11 @@ pub(in crate::process) fn renew_leaf(
     let folder = member.certificate(side);
     let kept = read(&folder, ["tls.crt", "tls.key"], known)?;
     let mut names = BTreeSet::from(NAMES.map(str::to_owned));
-    names.extend(extra_names.iter().filter(|_| side == Side::Client).cloned());
+    names.extend(extra_names.iter().cloned());
     if let Some(address) = file.ports.address {
         // etcd rejects a peer whose source address is not in its certificate.
-        names.extend(addresses::of_this_host().iter().chain([&address]).map(ToString::to_string));
+        names.extend(addresses::of_this_host().iter().map(ToString::to_string));
+        names.extend((!address.is_unspecified()).then(|| address.to_string()));
     }
     let request = Request { common_name: file.name.0.clone(), names: names.into_iter().collect() };
     let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
@@ -70,6 +71,7 @@ pub(in crate::process) fn client_leaf(
 pub(crate) fn renew_client_leaf(
     folder: &Folder,
     known: &Authorities,
+    common_name: &str,
     life: Duration,
 ) -> Result<(), TlsError> {
     let place = folder.tls();
@@ -79,7 +81,7 @@ pub(crate) fn renew_client_leaf(
         Kept::Leaf(_) if trusts_others => Kept::Unreadable { why: "the CA bundle has changed".into() },
         kept => kept,
     };
-    let request = Request { common_name: CLIENT.into(), names: Vec::new() };
+    let request = Request { common_name: common_name.into(), names: Vec::new() };
     let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
     let key = issued.key.reveal();
     set::write(&place, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;

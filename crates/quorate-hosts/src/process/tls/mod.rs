@@ -23,8 +23,8 @@ pub(crate) use leaves::renew_client_leaf;
 pub(super) use leaves::{certificate_files, client_leaf, identities, leaf, renew_leaf, write_trust};
 pub use login::ensure_password;
 pub(crate) use login::{read_password, store_password};
-pub(crate) use users::UserFiles;
 pub(super) use users::remove_users;
+pub(crate) use users::{UserFiles, read_user_files, share_user_files};
 
 use quorate_etcd::IdentityError;
 use quorate_pki::PkiError;

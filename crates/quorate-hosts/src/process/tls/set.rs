@@ -2,9 +2,9 @@
 //! through a directory symlink, and only that directory symlink is swapped.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink},
     path::Path,
 };
 
@@ -16,10 +16,15 @@ const CURRENT: &str = "..data";
 /// Replaces the files in a directory so that they all change at the same instant. Only the owner can read
 /// them.
 pub(super) fn write(dir: &Path, files: &[(&str, &str)]) -> Result<(), FileError> {
-    write_out(dir, files).map_err(|error| FileError::io("writing", dir, error))
+    write_out(dir, files, false).map_err(|error| FileError::io("writing", dir, error))
 }
 
-fn write_out(dir: &Path, files: &[(&str, &str)]) -> io::Result<()> {
+/// Like [`write`], but the directory's group can read the files too. The directory must have the setgid bit.
+pub(super) fn write_for_group(dir: &Path, files: &[(&str, &str)]) -> Result<(), FileError> {
+    write_out(dir, files, true).map_err(|error| FileError::io("writing", dir, error))
+}
+
+fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<()> {
     create_private_dir(dir)?;
     let stale: Vec<_> = versions(dir)?;
     let fresh = format!("..{}", stale.iter().map(|(number, _)| number + 1).max().unwrap_or_default());
@@ -32,7 +37,14 @@ fn write_out(dir: &Path, files: &[(&str, &str)]) -> io::Result<()> {
             .mode(0o400)
             .open(dir.join(&fresh).join(name))?;
         file.write_all(text.as_bytes())?;
+        if for_group {
+            file.set_permissions(Permissions::from_mode(0o440))?;
+        }
         file.sync_all()?;
+    }
+    if for_group {
+        // This comes last, because it clears the setgid bit from which the files got their group.
+        fs::set_permissions(dir.join(&fresh), Permissions::from_mode(0o750))?;
     }
     let swap = dir.join("..swap");
     let _ = fs::remove_file(&swap);
@@ -67,8 +79,6 @@ pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     #[test]

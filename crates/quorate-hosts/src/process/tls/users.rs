@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     time::Duration,
 };
 
@@ -50,19 +51,35 @@ impl UserFiles {
         remove_users(folder, |name| !self.users.contains_key(name))?;
         for (user, _) in self.users.iter().filter(|(_, state)| **state == UserState::Ready) {
             let place = all.join(user);
-            let read = |name: &str| Some((name.to_owned(), files::read(&place.join(name)).ok()??));
-            let held = USER_FILES.into_iter().filter_map(read).collect();
+            let held = read_user_files(&place);
             let wanted =
                 known.user_files(user, &endpoints, password.as_ref(), &held, Timestamp::now(), life)?;
             if wanted != held {
-                set::write(
-                    &place,
-                    &Vec::from_iter(wanted.iter().map(|(name, text)| (name.as_str(), text.as_str()))),
-                )?;
+                set::write(&place, &pairs(&wanted))?;
             }
         }
         Ok(())
     }
+}
+
+/// Returns the readable files in a user's directory, by name.
+pub(crate) fn read_user_files(dir: &Path) -> BTreeMap<String, String> {
+    let read = |name: &str| Some((name.to_owned(), files::read(&dir.join(name)).ok()??));
+    USER_FILES.into_iter().filter_map(read).collect()
+}
+
+/// Makes the directory `shared`, which a group can read, match a user's own directory.
+pub(crate) fn share_user_files(own: &Path, shared: &Path) -> Result<(), FileError> {
+    let wanted = read_user_files(own);
+    if wanted == read_user_files(shared) {
+        return Ok(());
+    }
+    // For a deleted user, this leaves only dangling links.
+    set::write_for_group(shared, &pairs(&wanted))
+}
+
+fn pairs(files: &BTreeMap<String, String>) -> Vec<(&str, &str)> {
+    files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect()
 }
 
 /// Deletes the directories of the users that `which` selects. Entries that Quorate did not create are kept.

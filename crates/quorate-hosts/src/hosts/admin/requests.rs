@@ -1,0 +1,145 @@
+//! Sends requests to the leading agent. The requests that can restore quorum also work while no agent leads.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_api::{EtcdClusterSpec, manifest::hosts::HostSettings};
+use quorate_plan::Process;
+use tokio::time::{Instant, sleep};
+
+use super::{Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey};
+use crate::hosts::{
+    error::{HostsError, Result},
+    extras::Amendment,
+    protocol::{Order, Request},
+    register::{HostEntry, Register, Replica},
+    wish::Wish,
+};
+
+/// How long to wait for a leading agent before a request goes to all agents. Longer than the leader's lease.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(8);
+
+/// Applies a request to the cluster state on this machine.
+type Edit<'e> = &'e dyn Fn(&mut Register) -> Result<()>;
+
+impl Admin {
+    /// Asks the leading agent to apply a request to the cluster state, and returns the updated state.
+    ///
+    /// # Errors
+    /// Returns an error if the request is rejected, or if no agent leads before the timeout.
+    pub async fn wish(&self, wish: Wish) -> Result<Register> {
+        self.submit(Request::Wish(wish), None).await
+    }
+
+    /// Records new addresses of hosts, whose members may have lost quorum when the addresses changed.
+    ///
+    /// # Errors
+    /// Returns an error if the addresses are rejected, or if no agent responds.
+    pub async fn move_hosts(&self, hosts: Vec<HostEntry>) -> Result<Register> {
+        self.wish_in_outage(Wish::Apply(None, hosts)).await
+    }
+
+    /// Removes `spec.paused`, which may be what keeps a majority of the members stopped.
+    ///
+    /// # Errors
+    /// Returns an error if no agent responds.
+    pub async fn resume(&self, register: &Register) -> Result<Register> {
+        let spec = EtcdClusterSpec { paused: false, ..register.cluster.spec.clone() };
+        self.wish_in_outage(Wish::Apply(Some(Box::new(spec)), Vec::new())).await
+    }
+
+    /// Requests that a host's member be stopped safely and kept stopped.
+    ///
+    /// # Errors
+    /// Returns an error if the host is unreachable, if the cluster would lose quorum, or if an agent is too old.
+    pub async fn drain(&self, register: &Register, host: &HostEntry) -> Result<Register> {
+        self.agents.hear(host, &Request::Report).await?;
+        self.check_upgraded(&Vec::from_iter(&register.hosts), "drains").await?;
+        self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None).await
+    }
+
+    /// Returns whether the agent of a host reports that its member is not running.
+    pub async fn has_stopped(&self, host: &HostEntry) -> bool {
+        self.agents.hear(host, &Request::Report).await.is_ok_and(|(report, _)| {
+            report.member.as_ref().is_none_or(|member| !matches!(member.process, Process::Running { .. }))
+        })
+    }
+
+    /// Ends the drain of a host, even if another member has failed in the meantime.
+    ///
+    /// # Errors
+    /// Returns an error if the host does not exist, or if no agent responds.
+    pub async fn undrain(&self, host: &str) -> Result<Register> {
+        let amendment = Amendment::Undrain(host.to_owned());
+        let edit = |register: &mut Register| amendment.clone().apply(register, None);
+        self.submit(Request::Amend(amendment.clone()), Some(&edit)).await
+    }
+
+    /// Applies the fields of the EtcdHosts document. Sends nothing if they are unchanged, because an older agent
+    /// does not know the request.
+    ///
+    /// # Errors
+    /// Returns an error if no agent leads before the timeout.
+    pub async fn apply_settings(&self, register: &Register, settings: &HostSettings) -> Result<()> {
+        let mut wanted = register.clone();
+        wanted.apply_settings(settings)?;
+        if wanted == *register {
+            return Ok(());
+        }
+        self.submit(Request::Amend(Amendment::of(settings)), None).await.map(drop)
+    }
+
+    /// Like [`Self::survey_patiently`], but also waits up to `limit` for an agent to lead.
+    ///
+    /// # Errors
+    /// Returns an error if no agent responds, or if no agent has a cluster.
+    pub async fn await_leader(&self, limit: Duration) -> Result<Survey> {
+        let deadline = Instant::now() + limit;
+        loop {
+            let survey = self.survey_patiently().await?;
+            if survey.engine.is_ok() || Instant::now() >= deadline {
+                return Ok(survey);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn wish_in_outage(&self, wish: Wish) -> Result<Register> {
+        let edit = |register: &mut Register| wish.clone().apply(register, Timestamp::now());
+        self.submit(Request::Wish(wish.clone()), Some(&edit)).await
+    }
+
+    async fn submit(&self, request: Request, without_leader: Option<Edit<'_>>) -> Result<Register> {
+        let began = Instant::now();
+        loop {
+            let Survey { replica, engine } = self.survey().await?;
+            let answer = match (engine, without_leader) {
+                (Ok((host, _)), _) => self.agents.ask(&host, &request).await,
+                (Err(_), Some(edit)) if began.elapsed() >= LEADERLESS_AFTER => {
+                    self.distribute(replica, edit).await
+                }
+                (Err(why), _) => Err(HostsError::Failed(format!(
+                    "{why}, so the cluster cannot be changed: check `quorate status`, and run \
+                     `quorate recover` if a majority of the hosts is permanently lost"
+                ))),
+            };
+            match answer {
+                Err(HostsError::NotLeading | HostsError::Failed(_)) if began.elapsed() < LEADER_TIMEOUT => {
+                    sleep(POLL_INTERVAL).await
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Sends a changed cluster state to all agents under the term of the last leader, so that any later leader
+    /// supersedes it. An agent that misses the change fetches it from the others.
+    async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<Register> {
+        edit(&mut replica.register)?;
+        replica.register.stamp.number += 1;
+        let answers = self.agents.order_all(&replica, Order::Keep).await;
+        answers.into_iter().reduce(Result::or).transpose()?;
+        self.remember(&replica)?;
+        Ok(replica.register)
+    }
+}

@@ -1,0 +1,107 @@
+//! Gives the services on this host the credentials of their etcd users, and runs a hook when they change.
+//!
+//! Root decides both: it creates a user's directory in [`SHARED`] for a group, and installs the hook. Nothing in
+//! the cluster state can grant access to a file or run a program.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use quorate_util::files::{self, FileError};
+use ring::digest::{SHA256, digest};
+use tokio::{
+    process::Command,
+    time::{Instant, sleep, timeout},
+};
+use tracing::{info, warn};
+
+use super::Agent;
+use crate::{
+    hosts::{
+        error::{HostsError, Result},
+        folder::{HOOKS, SHARED},
+    },
+    process::tls::{read_user_files, share_user_files},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait before running a failed hook again. Several attempts fit into a CA rotation's window.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+
+impl Agent {
+    /// Copies the users' files into the directories that root has created for them.
+    pub(super) fn share_credentials(&self) -> Result<()> {
+        for user in files::names(Path::new(SHARED))? {
+            share_user_files(&self.folder.users().join(&user), &Path::new(SHARED).join(&user))?;
+        }
+        Ok(())
+    }
+
+    /// Runs each user's hook until it has succeeded for the user's current files.
+    pub(super) async fn run_hooks(&self) -> Infallible {
+        let mut failed = BTreeMap::new();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            failed.retain(|_, at: &mut Instant| at.elapsed() < RETRY_INTERVAL);
+            for user in files::names(Path::new(HOOKS)).unwrap_or_default() {
+                if !failed.contains_key(&user)
+                    && let Err(error) = self.notify(&user).await
+                {
+                    warn!(%user, %error, "failed to run the hook for new credentials");
+                    failed.insert(user, Instant::now());
+                }
+            }
+        }
+    }
+
+    async fn notify(&self, user: &str) -> Result<()> {
+        let shared = Path::new(SHARED).join(user);
+        let dir = if shared.is_dir() { shared } else { self.folder.users().join(user) };
+        let held = read_user_files(&dir);
+        let sum = digest(&SHA256, &serde_json::to_vec(&(&dir, &held))?);
+        let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        // The mark is on disk, so that a renewal is not missed when the agent restarts.
+        let mark = self.folder.users().join(format!(".notified-{user}"));
+        if held.is_empty() || files::read(&mark)?.as_ref() == Some(&sum) {
+            return Ok(());
+        }
+        let hook = installed_by_root(Path::new(HOOKS).join(user))?;
+        let mut command = Command::new(&hook);
+        // The agent's environment holds the credentials of the backup store.
+        command.env_clear().env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+        command.arg(&dir).stdin(Stdio::null()).kill_on_drop(true);
+        let why = match timeout(HOOK_TIMEOUT, command.status()).await {
+            Ok(Ok(status)) if status.success() => {
+                info!(%user, "ran the hook for new credentials");
+                return Ok(files::write(&mark, &sum)?);
+            }
+            Ok(Ok(status)) => status.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("timed out after {} s", HOOK_TIMEOUT.as_secs()),
+        };
+        Err(HostsError::Failed(format!("{}: {why}", hook.display())))
+    }
+}
+
+/// Returns the real path of a hook if only root can change it. A hook runs as the agent's user, so it can read
+/// all keys of the cluster.
+fn installed_by_root(hook: PathBuf) -> Result<PathBuf> {
+    let real = hook.canonicalize().map_err(|error| FileError::io("reading", &hook, error))?;
+    let is_safe =
+        |path: &Path| fs::metadata(path).is_ok_and(|file| file.uid() == 0 && file.mode() & 0o022 == 0);
+    let unsafe_path =
+        hook.ancestors().chain(real.ancestors()).find(|path| !is_safe(path)).map(Path::to_owned);
+    unsafe_path.map_or(Ok(real), |path| {
+        Err(HostsError::Refused(format!(
+            "{} must belong to root and be writable only by root",
+            path.display()
+        )))
+    })
+}

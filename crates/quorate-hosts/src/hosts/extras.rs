@@ -1,0 +1,225 @@
+//! The parts of the cluster state that the first release lacks, and the requests that change them.
+//!
+//! An agent of that release ignores these fields, so none of them may matter until its feature is used.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use quorate_api::manifest::hosts::HostSettings;
+use quorate_join::Access;
+use quorate_pki::Authorities;
+use quorate_plan::{
+    OPERATOR, Side,
+    auth::CLIENT,
+    quorum,
+    status::{ClusterStatus, Role},
+    transport::AuthorityId,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    error::{HostsError, Result},
+    register::{Register, Replica},
+};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Extras {
+    /// The hosts whose members are kept stopped.
+    pub drained: BTreeSet<String>,
+    /// The hosts that were removed or forgotten, which an outdated manifest may still list.
+    pub removed: BTreeSet<String>,
+    /// The CAs that the user provided.
+    pub own_cas: BTreeSet<AuthorityId>,
+    /// The names in the server certificates of adopted members, which clients may rely on.
+    pub server_names: BTreeSet<String>,
+    /// Whether TLS clients connect without a certificate, as they did before the cluster was adopted.
+    pub optional_client_certificates: bool,
+    /// Whether the adoption created the admin user.
+    pub made_admin: bool,
+    /// See [`HostSettings::credential_groups`].
+    pub credential_groups: BTreeMap<String, String>,
+}
+
+impl Extras {
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A request to change the [`Extras`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum Amendment {
+    /// Stops the host's member safely, and keeps it stopped.
+    Drain(String),
+    /// Lets the host's member run again.
+    Undrain(String),
+    /// Applies the fields of the EtcdHosts document.
+    Settings { require_client_certificates: bool, credential_groups: BTreeMap<String, String> },
+}
+
+impl Amendment {
+    pub fn of(settings: &HostSettings) -> Self {
+        Self::Settings {
+            require_client_certificates: settings.require_client_certificates,
+            credential_groups: settings.credential_groups.clone(),
+        }
+    }
+
+    /// Applies the request. `status` is the latest status of the leading agent.
+    pub fn apply(self, register: &mut Register, status: Option<&ClusterStatus>) -> Result<()> {
+        match self {
+            Self::Drain(name) if !register.is_drained(&name) => {
+                check_drain(register, &name, status)?;
+                set_restart(register, &name, true)?;
+                register.extras.drained.insert(name);
+            }
+            Self::Drain(_) => {}
+            Self::Undrain(name) => {
+                register.host(&name)?;
+                if register.extras.drained.remove(&name) {
+                    set_restart(register, &name, false)?;
+                }
+            }
+            Self::Settings { require_client_certificates, credential_groups } => {
+                let extras = &mut register.extras;
+                // Commands wait until the status reflects the latest generation.
+                if require_client_certificates && std::mem::take(&mut extras.optional_client_certificates) {
+                    register.cluster.generation += 1;
+                }
+                extras.credential_groups = credential_groups;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A drain stops the member as a restart does: the planner moves clients and leadership away first.
+fn set_restart(register: &mut Register, host: &str, restart: bool) -> Result<()> {
+    let agent = register.host(host)?.agent.clone();
+    let on_host = register.members.iter_mut().filter(|member| member.agent == agent);
+    on_host.for_each(|member| member.restart = restart);
+    Ok(())
+}
+
+fn check_drain(register: &Register, name: &str, status: Option<&ClusterStatus>) -> Result<()> {
+    let refused = |why: String| Err(HostsError::Refused(format!("cannot drain host {name}: {why}")));
+    if register.cluster.record.cluster_id.is_none() {
+        return refused("the cluster has not formed yet".into());
+    }
+    let Some(member) = register.member_on(register.host(name)?) else { return Ok(()) };
+    if member.by_hand.is_some() {
+        return refused(format!("no agent manages {}, which was started manually", member.name));
+    }
+    if register.cluster.spec.paused {
+        return refused("the cluster is paused; remove spec.paused first".into());
+    }
+    let members = status.ok_or(HostsError::NotLeading)?.members.iter();
+    let others = members.filter(|other| other.role() != Some(Role::Learner) && other.node != name);
+    let (up, down): (Vec<_>, Vec<_>) =
+        others.partition(|other| other.ready && !register.is_drained(&other.node));
+    let voters = up.len() + down.len() + 1;
+    if up.len() >= quorum(voters) {
+        return Ok(());
+    }
+    let causes = down.iter().map(|other| match register.is_drained(&other.node) {
+        true => format!("; {}", drain_notice(&other.node)),
+        false => format!("; member {} is not ready", other.name),
+    });
+    refused(format!(
+        "only {} of {voters} voters would remain, and quorum needs {}{}",
+        up.len(),
+        quorum(voters),
+        causes.collect::<String>()
+    ))
+}
+
+/// Says that a host is drained, and how to end the drain.
+pub(super) fn drain_notice(host: &str) -> String {
+    format!("host {host} is drained until you run `quorate host undrain {host}`")
+}
+
+impl Register {
+    /// Returns whether `quorate host drain` keeps the member on this host stopped.
+    pub fn is_drained(&self, host: &str) -> bool {
+        self.extras.drained.contains(host)
+    }
+
+    /// Returns whether a host with this name was removed or forgotten, or is being removed.
+    pub fn was_removed(&self, host: &str) -> bool {
+        self.extras.removed.contains(host) || self.host(host).is_ok_and(|known| known.leaving)
+    }
+
+    /// Returns the Unix group that can read the credentials of an EtcdUser on the hosts, by user.
+    pub fn credential_groups(&self) -> &BTreeMap<String, String> {
+        &self.extras.credential_groups
+    }
+
+    /// Returns whether administrators log in with a password because the cluster was adopted that way.
+    pub fn has_adopted_login(&self) -> bool {
+        self.extras.made_admin
+    }
+
+    /// Returns whether TLS clients may connect without a certificate.
+    pub fn has_optional_client_certificates(&self) -> bool {
+        self.extras.optional_client_certificates
+    }
+
+    /// Returns whether the members trust a peer or client CA that the user provided.
+    pub fn trusts_own_ca(&self, side: Side) -> bool {
+        self.extras.own_cas.iter().any(|id| self.authorities.get(side).contains_key(&format!("{id}.crt")))
+    }
+
+    /// Returns whether the cluster was created with every CA that has its key in `access`.
+    ///
+    /// # Errors
+    /// Returns an error if the files of a CA are invalid.
+    pub fn was_created_with(&self, access: &Access) -> Result<bool> {
+        for side in Side::ALL.into_iter().filter(|side| access.has_key(*side)) {
+            if !Authorities::of(&access.authorities(side)?)
+                .observed()
+                .trusted()
+                .is_subset(&self.extras.own_cas)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the common name of the administrators' client certificate. The user's own CA may issue the name
+    /// `client` to anyone, so that etcd user does not get the `root` role.
+    pub(super) fn admin_name(&self) -> &'static str {
+        if self.extras.own_cas.is_empty() { CLIENT } else { OPERATOR }
+    }
+
+    /// Applies the fields of the EtcdHosts document to a cluster that does not exist yet.
+    ///
+    /// # Errors
+    /// Returns an error if a field cannot be applied.
+    pub fn apply_settings(&mut self, settings: &HostSettings) -> Result<()> {
+        Amendment::of(settings).apply(self, None)
+    }
+}
+
+impl Replica {
+    /// Makes the CAs in `access` the CAs of a cluster that does not exist yet.
+    ///
+    /// # Errors
+    /// Returns an error if a CA is incomplete, invalid or expired.
+    pub fn import_cas(&mut self, access: &Access, now: Timestamp) -> Result<()> {
+        for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
+            let entries = access.authorities(side)?;
+            let seen = Authorities::of(&entries).observed();
+            if let Some(end) = seen.authority_expires().filter(|end| *end <= now) {
+                return Err(HostsError::Refused(format!("the {side} CA in tls.folder expired at {end:.0}")));
+            }
+            self.register.extras.own_cas.extend(seen.trusted());
+            self.change_authorities(
+                side,
+                entries.into_iter().map(|(name, text)| (name, Some(text))).collect(),
+            );
+        }
+        Ok(())
+    }
+}

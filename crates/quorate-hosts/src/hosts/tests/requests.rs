@@ -1,0 +1,160 @@
+//! Drains, the review of a manifest, and what the planner is told about hosts.
+
+use quorate_api::manifest::{self, hosts::HostSettings};
+use quorate_plan::{
+    hosts::choose,
+    status::{ClusterStatus, ConditionType, MemberStatus},
+};
+use serde_json::json;
+
+use super::*;
+use crate::hosts::{admin::unmanaged, changes, client::Heard, extras::Amendment};
+
+fn heard(agent: &str, versions: &[&str]) -> Heard {
+    let host = HostReport {
+        agent: AgentId(agent.into()),
+        now: Timestamp::now(),
+        trouble: None,
+        versions: versions.iter().map(|version| version.parse().unwrap()).collect(),
+        member: None,
+        leaves: Default::default(),
+        snapshots: Vec::new(),
+    };
+    // The report of an older agent is a bare `HostReport`.
+    Ok((serde_json::from_value(serde_json::to_value(host).unwrap()).unwrap(), SignedDuration::ZERO))
+}
+
+#[test]
+fn a_new_leader_supersedes_a_term_that_is_ahead_of_the_revision() {
+    let stamp = |life, term, raft_term| Stamp { life, term, raft_term, number: 0 };
+    for (known, own, takes_over) in [
+        (stamp(0, 409, 0), stamp(0, 29, 0), true),
+        (stamp(0, 29, 0), stamp(0, 29, 0), true),
+        (stamp(0, 409, 0), stamp(0, 29, 3), true),
+        (stamp(0, 29, 4), stamp(0, 29, 3), false),
+        (stamp(1, 5, 0), stamp(0, 29, 0), false),
+    ] {
+        assert_eq!(known.is_fenced_by(own.after(known)), takes_over, "{known:?} {own:?}");
+    }
+}
+
+#[test]
+fn a_cluster_without_a_leading_agent_is_never_green() {
+    let condition = |kind, status| json!({"type": kind, "status": status, "reason": "AsExpected", "message": "", "lastTransitionTime": ""});
+    let conditions =
+        [condition("Ready", "True"), condition("Available", "True"), condition("Degraded", "False")];
+    let status = unmanaged(serde_json::from_value(json!({"conditions": conditions})).unwrap(), "no leader");
+    let holds = [ConditionType::Ready, ConditionType::Available, ConditionType::Degraded]
+        .map(|kind| status.holds(kind));
+    assert_eq!(holds, [false, true, true]);
+}
+
+#[test]
+fn a_drain_never_costs_the_quorum() {
+    let status = |down: &str| {
+        let member = |name: &str| MemberStatus {
+            name: name.into(),
+            node: name.into(),
+            ready: name != down,
+            ..MemberStatus::default()
+        };
+        ClusterStatus { members: ["a", "b", "c"].map(member).into(), ..ClusterStatus::default() }
+    };
+    let drain = |register: &mut Register, host: &str, down| {
+        Amendment::Drain(host.into()).apply(register, Some(&status(down))).map_err(|error| error.to_string())
+    };
+    assert!(drain(&mut register(), "a", "b").unwrap_err().contains("member b is not ready"));
+    assert_eq!(drain(&mut register(), "b", "b"), Ok(()));
+
+    let mut register = register();
+    let members = register.members.clone();
+    drain(&mut register, "a", "").unwrap();
+    assert!(register.is_drained("a") && register.members[0].restart);
+    assert!(drain(&mut register, "b", "").unwrap_err().contains("`quorate host undrain a`"));
+    Amendment::Undrain("a".into()).apply(&mut register, None).unwrap();
+    assert_eq!((register.is_drained("a"), &register.members), (false, &members));
+    assert!(!serde_json::to_string(&register).unwrap().contains("extras"));
+}
+
+#[test]
+fn a_new_member_goes_to_a_spare_that_can_run_it() {
+    let mut register = register();
+    register.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
+    Amendment::Drain("e".into()).apply(&mut register, None).unwrap();
+    let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| heard(agent, &[DEFAULT_VERSION]));
+    all[1] = Err(HostsError::Failed("cannot reach the agent on b".into()));
+    all[3] = heard("d", &["3.5.35"]);
+    let seen = observed(&register.into(), &all, Default::default(), Timestamp::now()).unwrap();
+    assert_eq!(choose(&seen.hosts).unwrap().name, "f");
+    assert!(seen.hosts[1].trouble.as_ref().unwrap().ends_with("run `quorate host forget b`"));
+    assert!(seen.incarnations.iter().all(|member| member.behind.is_none()));
+}
+
+#[test]
+fn changes_are_listed_with_their_risks() {
+    let read = |spec: &str, user: &str| {
+        let text = format!(
+            "{{apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster, metadata: {{name: demo}}, spec: {{{spec}}}}}\n\
+             ---\n{{kind: EtcdUser, metadata: {{name: {user}}}, \
+             spec: {{cluster: demo, access: [{{prefix: /, may: Read}}]}}}}"
+        );
+        manifest::read(&text).unwrap()
+    };
+    let old = read("size: 5, version: 3.6.16, auth: {mode: Enabled}", "pg");
+    let new = read(
+        "size: 3, version: 3.6.9, auth: {mode: Disabled}, tls: {client: {mode: Disabled}}, \
+         etcd: {extraEnv: {TOKEN: secret}}",
+        "app",
+    );
+    let lines = |from: &Manifest, to: &Manifest| {
+        let before = RecordFile::new(from, Kept::of_spec(&from.spec));
+        Vec::from_iter(changes::of_spec(&before, &to.spec, &to.users).iter().map(ToString::to_string))
+    };
+    let expected = [
+        "spec.auth.mode: Enabled → Disabled (turns off authentication)",
+        "spec.etcd.extraEnv.TOKEN: changed",
+        "spec.size: 5 → 3 (shrinks the cluster)",
+        "spec.tls.client.mode: unset → Disabled (turns off TLS)",
+        "spec.version: 3.6.16 → 3.6.9 (downgrades etcd)",
+        "user app: added",
+        "user pg: removed (deletes a user)",
+    ];
+    assert_eq!(lines(&old, &new), expected);
+    assert_eq!(lines(&new, &old).iter().filter(|line| line.ends_with(')')).count(), 1);
+    assert!(lines(&old, &old).is_empty());
+}
+
+#[test]
+fn a_removed_host_is_remembered_until_it_is_added_again() {
+    let (mut register, spare) = (register(), host("d=10.0.0.4", "d"));
+    let risks = |register: &Register| {
+        let changes =
+            changes::of_hosts(register, std::slice::from_ref(&spare.spec), &HostSettings::default());
+        Vec::from_iter(changes.into_iter().map(|change| change.risk))
+    };
+    assert_eq!(risks(&register), [None]);
+    for (wish, expected) in [
+        (Wish::Apply(None, vec![spare.clone()]), vec![]),
+        (Wish::RemoveHost("d".into()), vec![Some("brings back a removed host")]),
+        (Wish::Apply(None, vec![spare.clone()]), vec![]),
+    ] {
+        wish.apply(&mut register, Timestamp::now()).unwrap();
+        assert_eq!(risks(&register), expected);
+    }
+}
+
+#[test]
+fn changes_of_hosts_that_would_stop_members_are_refused() {
+    let mut register = register();
+    let other_port = register.hosts[0].spec.clone().with_port(Some(4000));
+    assert!(
+        changes::check_hosts(&register, &[other_port], true).unwrap_err().contains("cannot change to 4000")
+    );
+
+    let moved = ["a=10.1.0.1", "b=10.1.0.2"].map(|spec| spec.parse().unwrap());
+    assert_eq!(changes::check_hosts(&register, &moved, true), Ok(()));
+    register.hosts.iter_mut().for_each(|host| host.spec.listen = [host.spec.address].into());
+    assert!(changes::check_hosts(&register, &moved, true).unwrap_err().contains("would lose quorum"));
+    assert_eq!(changes::check_hosts(&register, &moved[..1], true), Ok(()));
+    assert_eq!(changes::check_hosts(&register, &moved, false), Ok(()));
+}

@@ -1,0 +1,157 @@
+//! Creates a cluster on hosts: empty, from a backup, by adoption or by migration.
+
+use std::path::PathBuf;
+
+use jiff::Timestamp;
+
+use super::{
+    data, refused,
+    setup::{self, Inspected, Install},
+};
+use crate::{
+    api::{
+        BackupSource, Kept,
+        manifest::{
+            Manifest,
+            hosts::{self, HostSettings, HostSpec},
+        },
+    },
+    cli::{
+        backup::restore::{self, Receiver},
+        client::restorer::Restorer,
+        exit::{self, CommandError},
+        join::inspect_source,
+    },
+    hosts::{
+        admin::{Admin, take_in_with},
+        changes,
+        register::{Register, Replica},
+    },
+    join::Access,
+    plan::Side,
+    process::state::RecordFile,
+};
+
+/// The creation of a cluster on hosts that have none.
+pub(super) struct Creation<'a> {
+    pub inspected: &'a Inspected,
+    pub manifest: &'a Manifest,
+    /// The etcd binaries from `--etcd`.
+    pub etcd: &'a [PathBuf],
+    pub dry_run: bool,
+}
+
+impl Creation<'_> {
+    /// Creates the cluster, with the data in `from` if that is given.
+    pub async fn run(&self, from: Option<&BackupSource>) -> Result<(), CommandError> {
+        let (Inspected { installation, hosts, .. }, manifest) = (self.inspected, self.manifest);
+        hosts::check_size(manifest.spec.size, hosts.len()).map_err(refused)?;
+        changes::check_manifest(manifest, &self.settings(), None).map_err(refused)?;
+        let access = Access::of_hosts(&self.settings())?;
+        setup::check(installation, None)?;
+        if manifest.spec.join().is_some() {
+            return self.join().await;
+        }
+        if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt) {
+            return self.adopt(&access).await;
+        }
+        let cluster = Receiver { name: &manifest.name, spec: &manifest.spec, current: (None, None) };
+        let origin = match from {
+            Some(from) => restore::find_optional(from, cluster).await?,
+            None => None,
+        };
+        if origin.is_none() {
+            installation.check_empty()?;
+        }
+        let cluster = RecordFile::new(manifest, Kept::of_new_cluster());
+        let mut replica = Replica::from(Register::new(cluster, Vec::new()));
+        replica.import_cas(&access, Timestamp::now())?;
+        if !self.announce("creating", hosts).await? {
+            return Ok(());
+        }
+        replica.register.hosts = self.install(hosts, &replica.register.cluster).run(installation).await?;
+        self.prepare(&mut replica).await?;
+        match origin {
+            Some(origin) => {
+                let restorer = data::HostsRestorer { admin: self.admin(), replica, etcd: self.etcd };
+                restorer.replace(data::Data::Backup(origin)).await
+            }
+            None => self.found(&replica).await,
+        }
+    }
+
+    /// Takes over the members on the hosts. Nothing is written to their cluster until the hosts are ready.
+    async fn adopt(&self, access: &Access) -> Result<(), CommandError> {
+        let Inspected { installation, hosts, .. } = self.inspected;
+        let running = take_in_with(self.manifest, hosts, access).await?;
+        let hosts = running.keep_listen_addresses(hosts).await?;
+        hosts::check(&hosts).map_err(refused)?;
+        if running.has_optional_client_certificates() {
+            changes::check_users(self.manifest, &self.settings()).map_err(refused)?;
+        }
+        if !self.announce("adopting", &hosts).await? {
+            return Ok(());
+        }
+        let entries = self.install(&hosts, &running.cluster).run(installation).await?;
+        let mut replica = running.replica(entries, access)?;
+        self.prepare(&mut replica).await?;
+        running.admit_agents(self.admin(), access).await?;
+        self.found(&replica).await
+    }
+
+    /// Starts a migration. Nothing is written to the source cluster until the hosts are ready.
+    async fn join(&self) -> Result<(), CommandError> {
+        let Inspected { installation, hosts, .. } = self.inspected;
+        if !self.announce("migrating to", hosts).await? {
+            return Ok(());
+        }
+        let (joiner, old, access) = inspect_source(self.manifest, &self.admin().folder, false).await?;
+        let cluster = RecordFile::of_join(self.manifest, joiner.check(&old, &access)?.join);
+        let entries = self.install(hosts, &cluster).run(installation).await?;
+        let mut replica = Replica::from(Register::new(cluster, entries));
+        self.prepare(&mut replica).await?;
+        for (side, entries) in joiner.begin(&old, &access).await?.authorities {
+            replica.change_authorities(side, entries);
+        }
+        self.found(&replica).await
+    }
+
+    /// Checks the listen addresses, and prints what is about to happen. Returns whether to go ahead.
+    async fn announce(&self, doing: &str, hosts: &[HostSpec]) -> Result<bool, CommandError> {
+        self.inspected.installation.check_listen(hosts).await?;
+        let Manifest { name, spec, .. } = self.manifest;
+        let mut text = format!("{doing} cluster {name} with {} members on these hosts:\n", spec.size);
+        for host in hosts {
+            let listen = Vec::from_iter(host.listens_on(Side::Client).iter().map(ToString::to_string));
+            let listen = if listen.is_empty() { "all addresses".to_owned() } else { listen.join(", ") };
+            text +=
+                &format!("  {} at {}, listening on {listen}\n", host.name, host.socket(host.client_port()));
+        }
+        exit::print(&text)?;
+        Ok(!self.dry_run)
+    }
+
+    fn install<'i>(&'i self, hosts: &'i [HostSpec], cluster: &'i RecordFile) -> Install<'i> {
+        let credential_groups = self.inspected.settings.as_ref().map(|settings| &settings.credential_groups);
+        Install { hosts, cluster, register: None, credential_groups, etcd: self.etcd }
+    }
+
+    /// Completes the initial cluster state, and tests the ports between its hosts.
+    async fn prepare(&self, Replica { register, .. }: &mut Replica) -> Result<(), CommandError> {
+        register.apply_settings(&self.settings())?;
+        Ok(self.admin().check_ports(register, &register.hosts).await?)
+    }
+
+    async fn found(&self, replica: &Replica) -> Result<(), CommandError> {
+        let first = replica.register.hosts.first().ok_or_else(|| refused("the manifest lists no hosts"))?;
+        Ok(self.admin().found(replica, first).await?)
+    }
+
+    fn admin(&self) -> &Admin {
+        &self.inspected.installation.admin
+    }
+
+    fn settings(&self) -> HostSettings {
+        self.inspected.settings.clone().unwrap_or_default()
+    }
+}

@@ -1,0 +1,59 @@
+//! `quorate host drain` and `quorate host undrain`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use super::HostArgs;
+use crate::{
+    cli::{
+        Dir,
+        client::hosts::{until, until_observed},
+        exit::{self, CommandError},
+        seconds,
+    },
+    hosts::admin::Admin,
+};
+
+/// The arguments of `quorate host drain`.
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    #[command(flatten)]
+    pub(super) dir: Dir,
+    /// The name of the host.
+    name: String,
+    /// How many seconds to wait until the member has stopped. The drain continues after a timeout.
+    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
+    timeout: Duration,
+    /// Has no effect, because the command always waits.
+    #[arg(long, hide = true)]
+    wait: bool,
+}
+
+/// Drains a host. Always waits, because the next step of a script is a reboot.
+pub(super) async fn drain(
+    admin: &Admin,
+    DrainArgs { name, timeout, .. }: &DrainArgs,
+) -> Result<(), CommandError> {
+    let register = admin.survey().await?.replica.register;
+    let host = register.host(name)?;
+    admin.drain(&register, host).await?;
+    until_observed(admin, *timeout, async |survey| {
+        let handed_over = survey.engine.as_ref().is_ok_and(|(leader, _)| leader.name != *name);
+        handed_over && admin.has_stopped(host).await
+    })
+    .await?;
+    exit::print(&format!(
+        "host {name} is drained and can be rebooted; afterwards, run `quorate host undrain {name}`\n"
+    ))
+}
+
+pub(super) async fn undrain(
+    admin: &Admin,
+    HostArgs { name, wait, .. }: &HostArgs,
+) -> Result<(), CommandError> {
+    admin.undrain(name).await?;
+    exit::print(&format!("host {name} is no longer drained\n"))?;
+    until(admin, wait, |_, status| status.members.iter().all(|member| member.node != *name || member.ready))
+        .await
+}

@@ -1,0 +1,207 @@
+//! Applies a manifest to an existing cluster on hosts.
+
+use std::{
+    io::{IsTerminal, stdin},
+    path::Path,
+    time::Duration,
+};
+
+use super::{
+    refused,
+    setup::{self, Inspected, Install},
+};
+use crate::{
+    api::manifest::{
+        Manifest,
+        hosts::{self, HostSettings, HostSpec},
+    },
+    cli::{
+        UpArgs,
+        backup::restore::confirm,
+        exit::{self, CommandError},
+        manifest,
+    },
+    hosts::{
+        Wish,
+        admin::Admin,
+        changes::{self, Change},
+        register::{HostEntry, Register},
+    },
+    join::Access,
+    plan::quorum,
+    process::{manifest::follow, state::RecordFile},
+};
+
+/// How long the agents may take to elect a leader after they have learned new addresses.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Shows what the manifest changes and, unless this is a dry run, installs the agents and applies it.
+pub(super) async fn update(
+    inspected: &Inspected,
+    wanted: Option<&(String, Manifest)>,
+    file: &Path,
+    args: &UpArgs,
+) -> Result<(), CommandError> {
+    let Inspected { installation, settings, .. } = inspected;
+    let (register, leads) = installation.cluster_state().await?;
+    let cluster = match wanted {
+        Some((text, manifest)) => accept(&register, text, manifest, settings.as_ref(), file)?,
+        None => register.cluster.clone(),
+    };
+    let hosts = checked_hosts(inspected, &register, leads, file).await?;
+    if wanted.is_some() {
+        let mut changes = changes::of_spec(&register.cluster, &cluster.spec, &cluster.users);
+        changes.extend(settings.iter().flat_map(|settings| changes::of_hosts(&register, &hosts, settings)));
+        show(&cluster.name, &changes)?;
+        let mut risks: Vec<_> = changes.iter().filter_map(|change| change.risk).collect();
+        risks.dedup();
+        // Scripts keep working without --yes.
+        let unasked = risks.is_empty() || args.yes || args.dry_run || !stdin().is_terminal();
+        confirm(&format!("{} {}", file.display(), risks.join(" and ")), unasked)?;
+    }
+    if args.dry_run {
+        return Ok(installation.check_kept(&register)?);
+    }
+    if let Err(error) = installation.check_kept(&register) {
+        installation.withdraw(&exit::note).await;
+        return Err(error.into());
+    }
+    let credential_groups = settings.as_ref().map(|settings| &settings.credential_groups);
+    let install = Install {
+        hosts: &hosts,
+        cluster: &cluster,
+        register: Some(&register),
+        credential_groups,
+        etcd: &args.etcd,
+    };
+    let mut entries = install.run(installation).await?;
+    // Skip unchanged hosts, so that a pending removal is not canceled.
+    entries
+        .retain(|new| !register.hosts.iter().any(|old| (&old.spec, &old.agent) == (&new.spec, &new.agent)));
+    let admin = &installation.admin;
+    if !entries.is_empty()
+        && let Err(error) = admin.check_ports(&register, &entries).await
+    {
+        installation.withdraw(&exit::note).await;
+        return Err(error.into());
+    }
+    let register = restore_quorum(admin, register, &entries, &cluster).await?;
+    if let Some(settings) = settings {
+        admin.apply_settings(&register, settings).await?;
+    }
+    // Apply the users before the spec, which may enable authentication.
+    if cluster.users != register.cluster.users && wanted.is_some() {
+        admin.wish(Wish::Users(cluster.users)).await?;
+    }
+    admin.wish(Wish::Apply(wanted.map(|_| Box::new(cluster.spec)), entries)).await?;
+    Ok(())
+}
+
+/// Prints the changes that a manifest makes to a cluster.
+pub(in crate::cli) fn show(cluster: &str, changes: &[Change]) -> Result<(), CommandError> {
+    if changes.is_empty() {
+        return exit::print(&format!("the manifest makes no changes to cluster {cluster}\n"));
+    }
+    let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
+    exit::print(&format!("changes to cluster {cluster}:\n{lines}"))
+}
+
+/// Validates a manifest as an update, and returns the cluster record with its spec and users.
+fn accept(
+    register: &Register,
+    text: &str,
+    manifest: &Manifest,
+    settings: Option<&HostSettings>,
+    file: &Path,
+) -> Result<RecordFile, CommandError> {
+    let (before, settings) = (&register.cluster, settings.cloned().unwrap_or_default());
+    if manifest.name != before.name {
+        return Err(refused(format!(
+            "these hosts run cluster {}, but the manifest is for cluster {}: a host runs only one cluster, and \
+             each cluster needs its own --dir",
+            before.name, manifest.name
+        )));
+    }
+    let spec = follow(before, manifest).map_err(|problems| manifest::refused(text, file, &problems))?;
+    changes::check_manifest(manifest, &settings, Some(&before.spec)).map_err(refused)?;
+    if register.has_optional_client_certificates() {
+        changes::check_users(manifest, &settings).map_err(refused)?;
+    }
+    // The files are needed only to create the cluster, so they may have been locked away since.
+    if let Ok(access) = Access::of_hosts(&settings)
+        && !register.was_created_with(&access)?
+    {
+        return Err(refused(format!(
+            "{}: tls.folder has a CA that cluster {} was not created with, and the CA of an existing cluster \
+             cannot be replaced with your own: remove the field, or restore a backup into a new cluster",
+            file.display(),
+            before.name
+        )));
+    }
+    Ok(RecordFile { spec, users: manifest.users.clone(), ..before.clone() })
+}
+
+/// Checks the listed hosts against the cluster, and returns them with their listen addresses completed.
+async fn checked_hosts(
+    Inspected { installation, hosts, .. }: &Inspected,
+    register: &Register,
+    leads: bool,
+    file: &Path,
+) -> Result<Vec<HostSpec>, CommandError> {
+    let file = file.display();
+    for HostSpec { name, .. } in hosts {
+        if register.was_removed(name) && register.host(name).is_err() && !installation.reaches(name) {
+            return Err(refused(format!(
+                "host {name} was removed from the cluster and is unreachable, but {file} still lists it: delete \
+                 it from the file"
+            )));
+        }
+    }
+    setup::check(installation, Some(register))?;
+    let known: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
+    let hosts: Result<Vec<_>, _> = hosts.iter().map(|host| host.clone().completed(&known)).collect();
+    let hosts = hosts.map_err(refused)?;
+    hosts::check(&hosts).and(changes::check_hosts(register, &hosts, leads)).map_err(refused)?;
+    installation.check_listen(&hosts).await?;
+    for HostSpec { name, .. } in &known {
+        if hosts.iter().all(|host| host.name != *name) && !register.was_removed(name) {
+            exit::note(&format!(
+                "host {name} is not listed in {file} but remains in the cluster; to remove it, run \
+                 `quorate host remove {name}`"
+            ));
+        }
+    }
+    Ok(hosts)
+}
+
+/// Makes the changes that need no leading agent, because no agent may be able to lead without them.
+async fn restore_quorum(
+    admin: &Admin,
+    mut register: Register,
+    changed: &[HostEntry],
+    wanted: &RecordFile,
+) -> Result<Register, CommandError> {
+    let has_moved = |new: &&HostEntry| {
+        register.hosts.iter().any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
+    };
+    let moved: Vec<_> = changed.iter().filter(has_moved).cloned().collect();
+    let staying = register.placed().filter(|(_, old)| moved.iter().all(|new| new.agent != old.agent)).count();
+    let is_majority = !moved.is_empty() && staying < quorum(register.members.len());
+    if !moved.is_empty() {
+        register = admin.move_hosts(moved).await?;
+    }
+    if register.cluster.spec.paused && !wanted.spec.paused {
+        register = admin.resume(&register).await?;
+    }
+    if let Err(silent) = admin.down(&register, false).await {
+        silent.to_string().lines().for_each(exit::note);
+    }
+    if is_majority && admin.await_leader(ELECTION_TIMEOUT).await?.engine.is_err() {
+        return Err(CommandError::failed(
+            "recorded the new addresses, but the members look for each other at the old ones, and etcd needs a \
+             quorum to change that: run `quorate recover`, which continues with the newest data of all members, \
+             and then run this command again",
+        ));
+    }
+    Ok(register)
+}

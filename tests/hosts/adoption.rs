@@ -1,0 +1,121 @@
+//! Adoption of members that use TLS and passwords, and that listen only on some addresses.
+
+use std::fs;
+
+use tempfile::TempDir;
+
+use crate::common::{
+    hosts::{Hosts, MEMBERS, assert_refused, succeeded},
+    old::{Etcdctl, certificates, tls_flags},
+    users,
+};
+
+const ADOPT: &str = "size: 3, bootstrap: {adopt: true}";
+
+/// A cluster with TLS and authentication on three hosts that also have a second address.
+struct Old {
+    hosts: Hosts,
+    certificates: TempDir,
+    /// The CA and the password, without a client certificate.
+    given: TempDir,
+    port: u16,
+}
+
+impl Old {
+    fn start(port: u16, keep_flag: impl Fn(&str) -> bool) -> Self {
+        let hosts = Hosts::prepare(3);
+        let names: String = (1..=3).map(|n| format!("IP:{},", hosts.address(n))).collect();
+        let certificates = certificates(&format!("{names}DNS:etcd.example"));
+        let peers: Vec<_> = (1..=3).map(|n| format!("m{n}=https://{}:2380", hosts.address(n))).collect();
+        let mut flags = tls_flags("/srv".as_ref(), "/srv".as_ref());
+        flags.retain(|flag| keep_flag(flag));
+        for n in 1..=3 {
+            hosts.upload(n, certificates.path());
+            let (address, second) = (hosts.address(n), hosts.address(10 + n));
+            hosts.sh(n, &format!(
+                "ip addr add {second}/24 dev eth0
+                 setsid -f /usr/local/lib/quorate/etcd/{}/etcd --name m{n} --data-dir /var/lib/etcd --initial-cluster {} \
+                 --listen-peer-urls https://{address}:2380 --initial-advertise-peer-urls https://{address}:2380 \
+                 --listen-client-urls https://{address}:{port},https://127.0.0.1:{port} \
+                 --advertise-client-urls https://{address}:{port} --bcrypt-cost 4 {} >>/var/log/etcd.log 2>&1",
+                hosts.binary.version,
+                peers.join(","),
+                flags.join(" ")
+            ));
+        }
+        (1..=3).for_each(|n| hosts.wait_on(n, "grep -q 'ready to serve client requests' /var/log/etcd.log"));
+        let given = tempfile::tempdir().unwrap();
+        for name in ["ca.crt", "ca.key"] {
+            fs::copy(certificates.path().join(name), given.path().join(name)).unwrap();
+        }
+        fs::write(given.path().join("password"), "secret\n").unwrap();
+        let old = Self { hosts, certificates, given, port };
+        for words in ["put before yes", "user add root:secret", "user grant-role root root", "auth enable"] {
+            old.etcdctl(&old.certificate()).run(words);
+        }
+        old
+    }
+
+    fn etcdctl(&self, flags: &str) -> Etcdctl {
+        let urls = [1, 2, 3].map(|n| format!("https://{}:{}", self.hosts.address(n), self.port));
+        let trust = self.certificates.path().join("ca.crt");
+        Etcdctl::at(&self.hosts.binary, &urls, &format!("--cacert={} {flags}", trust.display()))
+    }
+
+    fn certificate(&self) -> String {
+        format!("--cert={0}/client.crt --key={0}/client.key", self.certificates.path().display())
+    }
+
+    /// Writes a manifest whose EtcdHosts document has the given directory `fields`, followed by `rest`.
+    fn manifest(&self, fields: &[&str], rest: &str) -> String {
+        let folder = self.given.path().display();
+        let fields: String = fields.iter().map(|field| format!("{field}: {{folder: {folder}}}\n")).collect();
+        self.hosts.edited_manifest(ADOPT, 3, |text| format!("{text}port: {}\n{fields}{rest}", self.port))
+    }
+
+    fn assert_adopted_privately(&self) {
+        assert!(self.hosts.wait_well().iter().all(|name| name.starts_with("demo-")));
+        let (address, port) = (self.hosts.address(2), self.port);
+        let mut expected = Vec::from([0, 1, 2, 5].map(|offset| format!("{address}:{}", port + offset)));
+        expected.push(format!("127.0.0.1:{port}"));
+        assert_eq!(self.hosts.listening(2), expected);
+    }
+}
+
+#[test]
+fn old_client_certificates_keep_working_and_no_address_is_opened() {
+    let old = Old::start(2379, |_| true);
+    let hosts = &old.hosts;
+    assert_refused(&hosts.apply(&old.manifest(&[], ""), &[]), 3, "set tls.folder");
+    assert_refused(&hosts.apply(&old.manifest(&["tls"], ""), &[]), 3, "provide the password");
+    let manifest = old.manifest(&["tls", "login"], "");
+    let listen = format!("listening on {}, 127.0.0.1", hosts.address(1));
+    assert!(succeeded(hosts.apply(&manifest, &["--dry-run"])).contains(&listen));
+    assert_eq!(old.etcdctl(&old.certificate()).run("user list"), "root");
+
+    assert!(succeeded(hosts.apply(&manifest, &[])).contains("ETCDCTL_USER=quorate-admin:"));
+    old.assert_adopted_privately();
+    assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
+    let password = fs::read_to_string(hosts.dir().join("login/password")).unwrap();
+    let users = hosts.etcdctl(&["user", "list", &format!("--user=quorate-admin:{password}")]);
+    assert_eq!(users, "quorate-admin\nroot\n");
+    hosts.sh(1, &format!("openssl x509 -in {MEMBERS}/*/tls/client/tls.crt -text | grep -q DNS:etcd.example"));
+    assert!(succeeded(hosts.apply(&manifest, &[])).contains("makes no changes"));
+    old.assert_adopted_privately();
+}
+
+#[test]
+fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
+    let old = Old::start(4001, |flag| flag != "--client-cert-auth" && !flag.starts_with("--trusted-ca"));
+    let (hosts, by_password) = (&old.hosts, old.etcdctl("--user=root:secret"));
+    let with_user = old.manifest(&["tls", "login"], &users::many(1));
+    assert_refused(&hosts.apply(&with_user, &[]), 3, "requireClientCertificates: true");
+    assert!(succeeded(hosts.apply(&old.manifest(&["tls", "login"], ""), &[])).contains("ETCDCTL_USER="));
+    old.assert_adopted_privately();
+    assert_eq!(by_password.run("get before --print-value-only"), "yes");
+
+    succeeded(hosts.apply(&old.manifest(&[], "requireClientCertificates: true\n"), &[]));
+    hosts.wait_well();
+    assert!(!by_password.command("get before --dial-timeout=1s").output().unwrap().status.success());
+    assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
+}
