@@ -65,7 +65,7 @@ fn the_v2_api_and_v2_data_are_detected_on_a_running_member() {
 }
 
 #[test]
-fn the_status_names_v2_data_and_a_remedy_that_works() {
+fn v2_data_holds_an_upgrade_and_the_named_remedy_works() {
     let (old, new) = (binary(Minor::V3_5), binary(Minor::V3_6));
     let mut up = Up::prepare(&old, 3);
     up.others.push(new.clone());
@@ -78,23 +78,24 @@ fn the_status_names_v2_data_and_a_remedy_that_works() {
     let members = up.names();
     put_v2_key(&up.status().members[0].client_url);
 
-    let stopped = |fields: &str| {
+    let pids = || members.iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
+    let held = |fields: &str| {
+        let before = pids();
         up.write_manifest(&format!("{{size: 3, version: {}, etcd: {{{fields}}}}}", new.version));
-        wait_for(&up, "Progressing", "False", &["v2 data", "snapshotCount: 1", "write-only-skip-check}"]);
+        wait_for(&up, "Progressing", "True", &["v2 data", "snapshotCount: 1", "write-only-skip-check}"]);
+        assert_eq!(pids(), before, "no member is restarted");
     };
     let rolled = |version: String, fields: &str| {
-        let pids = || members.iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
         let before = pids();
         up.write_manifest(&format!("{{size: 3, version: {version}, etcd: {{{fields}}}}}"));
         up.wait(&format!("{version} with {fields:?}"), SECONDS(180), |status| {
             status.is("Ready") && pids().iter().zip(&before).all(|(now, before)| now != before)
         });
     };
-    // The key is first in the raft log, and then in a raft snapshot. etcd 3.6 fails differently on each.
-    stopped("");
-    rolled(old.version.to_string(), "snapshotCount: 1");
-    stopped("snapshotCount: 1");
-    rolled(new.version.to_string(), "snapshotCount: 1, extraArgs: {v2-deprecation: write-only-skip-check}");
+    let remedy = "snapshotCount: 1, extraArgs: {v2-deprecation: write-only-skip-check}";
+    held("");
+    rolled(old.version.to_string(), remedy);
+    rolled(new.version.to_string(), remedy);
     rolled(new.version.to_string(), "");
     assert_eq!(up.names(), members, "no member was replaced");
 }

@@ -125,6 +125,11 @@ fn planned(report: &mut Report, hosts: &Hosts) {
         change(hosts, "3 → 5", || hosts.carry_out(&["scale", "5"])),
         change(hosts, "5 → 3", || hosts.carry_out(&["scale", "3"])),
         change(hosts, "rolling restart", || hosts.carry_out(&["restart", "--all"])),
+        change(hosts, "drain and undrain the leader's host (target: 250 ms)", || {
+            let host = format!("host{}", hosts.leader());
+            succeeded(hosts.command(&["host", "drain", &host]));
+            hosts.carry_out(&["host", "undrain", &host]);
+        }),
         change(hosts, "3.6 → 3.7", || _ = hosts.up(&upgrade, 5)),
         change(hosts, "remove the leader's host", || {
             hosts.carry_out(&["host", "remove", &format!("host{}", hosts.leader())])

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, thread::sleep, time::Duration};
 
+use quorate::plan::status::ClusterStatus;
+
 use crate::{
     common::{
         SECONDS,
@@ -10,7 +12,7 @@ use crate::{
     machines::{NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
     members::STATEFUL_SET,
     namespace::TestNamespace,
-    report::{Report, ms, quantile, several},
+    report::{Report, ms, quantile, s, several},
 };
 
 const RATE: u32 = 200;
@@ -29,6 +31,7 @@ pub fn measure(report: &mut Report) {
             gap
         })
         .collect();
+    named(report, &namespace);
     planned(report, &namespace);
     drop(namespace);
     let bare = bare();
@@ -42,8 +45,26 @@ pub fn measure(report: &mut Report) {
     report.table(&["gap", "Quorate", "StatefulSet", "ratio of medians (target: 1.5)"], &[row]);
 }
 
+/// Measures how long the status takes to name a node that Kubernetes has marked as not ready.
+fn named(report: &mut Report, namespace: &TestNamespace) {
+    let node = leading_node(namespace);
+    nodes(&["off", &node]);
+    namespace.kubectl.must(&["wait", "node", &node, "--for=condition=Ready=Unknown", "--timeout=180s"], "");
+    let message = |status: &ClusterStatus| {
+        status.condition("Degraded").map(|one| one.message.clone()).unwrap_or_default()
+    };
+    let took =
+        namespace.wait("demo", "the node is named", SECONDS(60), |status| message(status).contains("silent"));
+    let message = message(&namespace.status("demo"));
+    report.paragraph(&format!(
+        "A dead node is named {} after it is NotReady (target: 15 s): {message}",
+        s(took)
+    ));
+}
+
 fn planned(report: &mut Report, namespace: &TestNamespace) {
     prepare(namespace, &NODES);
+    namespace.wait_ready("demo", 3);
     let change = |name: &str, size: i64, work: &dyn Fn()| {
         let load = namespace.load(RATE);
         sleep(SECONDS(2));

@@ -138,7 +138,7 @@ uninstall() {
     userdel quorate
   fi
   ! created $program || rm -f $program
-  rm -f $program.new $lib/etcd/*/etcd $lib/etcd/*/etcdutl $lib/etcd/*/*.new $preexisting
+  rm -f $program.new $lib/etcd/*/etcd $lib/etcd/*/etcdutl $lib/etcd/*/etcdctl $lib/etcd/*/*.new $preexisting
   rmdir $lib/etcd/* $lib/etcd $lib 2>/dev/null || true
   for path in $program $lib $dir /etc/default/quorate $unit.d; do [ ! -e "$path" ] || echo "kept $path"; done
 }

@@ -207,5 +207,21 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'etcd cluster demo in prod is at risk'
-        description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a database that is filling up, a slow disk, clock skew, an expiring CA or a failed defragmentation.'
+        description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a database that is filling up, a slow disk, clock skew, an expiring CA, a failed defragmentation, or a quorum on one node or in one zone.'
         runbook_url: docs/runbooks/EtcdAtRisk.md
+- name: the leading agent of one cluster is replaced, and that of another is not
+  interval: 1m
+  input_series:
+  - {series: 'quorate_agent_leading{job="a", instance="1"}', values: '1x2 stale'}
+  - {series: 'quorate_agent_leading{job="a", instance="2"}', values: '0x3 1x20'}
+  - {series: 'quorate_agent_leading{job="b", instance="1"}', values: '1x2 0x20'}
+  alert_rule_test:
+  - {eval_time: 6m, alertname: QuorateNoLeadingAgent}
+  - eval_time: 10m
+    alertname: QuorateNoLeadingAgent
+    exp_alerts:
+    - exp_labels: {job: b, severity: critical}
+      exp_annotations:
+        summary: 'No Quorate agent of job b is leading'
+        description: 'No agent has been the leading agent for 5 minutes. The members may keep serving, but nothing is repaired, renewed or backed up.'
+        runbook_url: docs/runbooks/QuorateNoLeadingAgent.md

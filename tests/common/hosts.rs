@@ -86,7 +86,8 @@ impl Hosts {
             let place = format!("/usr/local/lib/quorate/etcd/{version}");
             script += &format!("mkdir -p {place}\n");
             script.extend(
-                ["etcd", "etcdutl"].map(|name| link(&path.with_file_name(name), format!("{place}/{name}"))),
+                ["etcd", "etcdutl", "etcdctl"]
+                    .map(|name| link(&path.with_file_name(name), format!("{place}/{name}"))),
             );
         }
         (1..=self.count).for_each(|host| _ = self.sh(host, &script));

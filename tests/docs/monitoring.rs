@@ -71,6 +71,7 @@ fn problem(one: &Selected, known: &Families) -> Option<String> {
 #[test]
 fn alerts_and_dashboard_use_metrics_that_exist() {
     let mut known = series::of_the_operator();
+    known.extend(series::of_an_agent());
     known.extend(series::of_the_registrator());
     // Every supported etcd version must have the metrics.
     let members: Vec<Families> = binaries().iter().map(series::of_etcd).collect();

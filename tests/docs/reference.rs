@@ -249,6 +249,12 @@ fn the_page_of_the_metrics_is_that_of_the_registries() {
     let local =
         "Served with `--http ADDRESS`, also by the leading agent on hosts. `etcd_namespace` is empty.";
     table(&mut page, "quorate up", local, &series::of_local_mode());
+    table(
+        &mut page,
+        "Agents on hosts",
+        "Served by every agent with `--http ADDRESS`.",
+        &series::of_an_agent(),
+    );
     table(&mut page, "quorate-registrator", "Served with `-listen ADDRESS`.", &series::of_the_registrator());
     check("docs/reference/metrics.md", &page);
 }

@@ -146,6 +146,14 @@ pub fn of_local_mode() -> Families {
     read(&metrics.render().unwrap())
 }
 
+/// The metrics that an agent has in addition to those of `quorate up`.
+pub fn of_an_agent() -> Families {
+    let mut own = read(&telemetry::metrics::Metrics::of_agent(false).render().unwrap());
+    let local = of_local_mode();
+    own.retain(|name, _| !local.contains_key(name));
+    own
+}
+
 /// The metrics of `quorate operator`.
 pub fn of_the_operator() -> Families {
     let metrics = telemetry::metrics::Metrics::of_operator();

@@ -141,6 +141,14 @@ groups:
       summary: 'The change log of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is not being recorded'
       description: 'spec.backup.continuous is set, but the recorder has not worked for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
       runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
+  - alert: QuorateNoLeadingAgent
+    expr: max by (job) (quorate_agent_leading) == 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: 'No Quorate agent of job {{ $labels.job }} is leading'
+      description: 'No agent has been the leading agent for 5 minutes. The members may keep serving, but nothing is repaired, renewed or backed up.'
+      runbook_url: docs/runbooks/QuorateNoLeadingAgent.md
 - name: quorate-members
   rules:
   - alert: EtcdSlowDisk

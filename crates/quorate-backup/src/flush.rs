@@ -6,7 +6,7 @@
 
 use std::{convert::Infallible, io, path::Path, time::Duration};
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::fs::{self, File};
 
 /// The number of bytes to write between flushes.
@@ -35,10 +35,10 @@ pub(super) async fn shrink(file: &Path) -> io::Result<()> {
 }
 
 /// Flushes a file that a child process writes, until the future is dropped. The child is paused during each
-/// flush, because it would otherwise write faster than the disk.
+/// flush, because it would otherwise write faster than the disk. The caller must drop the future when it reaps
+/// the child, whose PID can then be reused.
 pub(super) async fn while_writing(child: Option<Pid>, file: &Path) -> Infallible {
-    let child = child.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
-    let signal = |signal| child.as_ref().map(|child| pidfd_send_signal(child, signal));
+    let signal = |signal| child.map(|child| kill_process(child, signal));
     let mut flushed = 0;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

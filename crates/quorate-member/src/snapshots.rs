@@ -4,11 +4,10 @@ use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorate_etcd::{
-    Credentials,
-    snapshot::{self, SnapshotError},
-};
+use quorate_etcd::{Credentials, snapshot};
 use quorate_plan::{Snapshot, SnapshotState, version::Minor};
+
+use crate::v2::Precheck;
 
 /// A directory of snapshots. Running and failed snapshots are tracked only in memory, so only complete files
 /// are reported after a restart.
@@ -31,6 +30,17 @@ impl Snapshots {
     /// Starts saving a snapshot of the member at `client_url` in the background. Does nothing if a snapshot
     /// for the version `to` is already running.
     pub fn begin(self: &Arc<Self>, client_url: String, credentials: Credentials, to: Minor) {
+        self.begin_after(None, client_url, credentials, to);
+    }
+
+    /// Like [`Self::begin`], but the snapshot fails if `precheck` finds v2 data. No version changes without a snapshot.
+    pub fn begin_after(
+        self: &Arc<Self>,
+        precheck: Option<Precheck>,
+        client_url: String,
+        credentials: Credentials,
+        to: Minor,
+    ) {
         let mut attempts = self.attempts.lock();
         if attempts.insert(to, SnapshotState::Running) == Some(SnapshotState::Running) {
             return;
@@ -38,12 +48,17 @@ impl Snapshots {
         drop(attempts);
         let this = Arc::clone(self);
         tokio::spawn(async move {
+            if let Some(precheck) = precheck
+                && let Some(why) = precheck.obstacle(&this.dir.join(".v2-check")).await
+            {
+                return this.record_result(to, Err(why.to_owned()));
+            }
             let saved = snapshot::save(&client_url, &credentials, &this.path(to)).await;
-            this.record_result(to, saved);
+            this.record_result(to, saved.map_err(|error| error.to_string()));
         });
     }
 
-    fn record_result(&self, to: Minor, saved: Result<u64, SnapshotError>) {
+    fn record_result(&self, to: Minor, saved: Result<u64, String>) {
         let path = self.path(to);
         let mut attempts = self.attempts.lock();
         match saved {
@@ -51,9 +66,8 @@ impl Snapshots {
                 tracing::info!(path = %path.display(), bytes, "saved snapshot");
                 attempts.remove(&to);
             }
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "failed to save snapshot");
-                let why = error.to_string();
+            Err(why) => {
+                tracing::warn!(path = %path.display(), error = why, "failed to save snapshot");
                 attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), why });
             }
         }

@@ -7,7 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_plan::evidence::{shorten, telling_line};
+use quorate_plan::{
+    EtcdOptions, EtcdVersion,
+    evidence::{V2_DATA, shorten, telling_line},
+    version::Minor,
+};
 use quorate_util::{
     files::{self, FileError},
     programs,
@@ -34,6 +38,36 @@ pub enum V2Error {
     /// etcdutl printed no verdict.
     #[error("cannot check for v2 data: {0}")]
     Failed(String),
+}
+
+/// The check of one member before its cluster is upgraded from 3.5.
+#[derive(Debug)]
+pub struct Precheck {
+    etcdutl: PathBuf,
+    data: PathBuf,
+    ignores_keys: bool,
+}
+
+impl Precheck {
+    /// Returns the check for a member that runs the binary `etcd`, or `None` if its version needs none.
+    pub fn of(version: EtcdVersion, options: &EtcdOptions, etcd: &Path, data: PathBuf) -> Option<Self> {
+        let ignores_keys =
+            options.extra_args.get("v2-deprecation").is_some_and(|stage| stage == "write-only-skip-check");
+        (version.minor() == Minor::V3_5).then(|| Self {
+            etcdutl: etcd.with_file_name("etcdutl"),
+            data,
+            ignores_keys,
+        })
+    }
+
+    /// Returns why the upgrade must wait. A check without a verdict is no obstacle, because an upgrade that fails
+    /// stops at the first member anyway.
+    pub(crate) async fn obstacle(&self, scratch: &Path) -> Option<&'static str> {
+        let found = check(&self.etcdutl, &self.data, scratch).await;
+        let found =
+            found.inspect_err(|error| tracing::warn!(%error, "skipped the check for v2 data")).ok()?;
+        (found.requests || (found.keys && !self.ignores_keys)).then_some(V2_DATA)
+    }
 }
 
 /// Checks a data directory, which may be in use. `scratch` is a directory that this function creates and deletes.

@@ -16,10 +16,10 @@ const CORRUPTION: &[(&str, &str)] = &[
     ("page already freed", "its database file is corrupt"),
 ];
 
-/// A raft snapshot removes v2 requests from the log, and the flag makes etcd 3.6 ignore v2 keys in that
-/// snapshot. The text must be short enough for [`shorten`].
-const V2_DATA: &str = "detected disallowed v2 data; to discard it, return to 3.5 with spec.etcd.snapshotCount: 1, \
-                       then upgrade with spec.etcd.extraArgs: {v2-deprecation: write-only-skip-check}";
+/// The message about v2 data. A raft snapshot removes v2 requests from the log, and the flag makes etcd ignore v2
+/// keys in that snapshot. The text must be short enough for [`shorten`].
+pub const V2_DATA: &str = "etcd 3.6 cannot start on v2 data; to discard it, run 3.5 with spec.etcd.snapshotCount: 1 and \
+                           spec.etcd.extraArgs: {v2-deprecation: write-only-skip-check}, then upgrade";
 
 /// Describes the data corruption that a log proves, if any. An unavailable image, a port conflict, a full
 /// disk or an out-of-memory kill is never evidence of corruption.

@@ -15,7 +15,10 @@ use crate::{
         manifest as manifest_file, status,
     },
     files,
-    plan::{MemberName, Policy, status::ClusterStatus},
+    plan::{
+        MemberName, Policy,
+        status::{ClusterStatus, ConditionType, blind},
+    },
     process::{folder::Folder, lock::Lock, manifest::follow, requests, state::RecordFile},
 };
 
@@ -42,6 +45,10 @@ impl Client for Folder {
             exit::note(&format!(
                 "`quorate up` is not running in {root}; showing the last status that it wrote"
             ));
+            // A process that was killed leaves a healthy status behind.
+            if status.holds(ConditionType::Available) {
+                return Ok(blind(Some(&status), "`quorate up` is not running", Timestamp::now()));
+            }
         }
         Ok(status)
     }

@@ -53,7 +53,10 @@ pub fn creating(cases: &mut Vec<Case>) {
         create(&format!("{{size: 3, tls: {{rotationWindow: {window}}}}}"), Accepted);
     }
     for window in ["\"\"", "0s", "\"120\"", "1000s", "1h30m", "2d", "-1m", "+1m", "1é"] {
-        create(&format!("{{size: 3, tls: {{rotationWindow: {window}}}}}"), Refused("such as 90s, 10m or 24h"));
+        create(
+            &format!("{{size: 3, tls: {{rotationWindow: {window}}}}}"),
+            Refused("such as 90s, 10m or 24h"),
+        );
     }
 
     for token in ["a", "prod-1", "A.b_c-9"] {

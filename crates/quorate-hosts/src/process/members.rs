@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_etcd::OperatorCredentials;
 use quorate_member::Snapshots;
+use quorate_member::v2::Precheck;
 use quorate_plan::{MemberName, Policy, Recipe, status::ClusterStatus, version::Minor};
 use quorate_util::files;
 use tokio::sync::Notify;
@@ -105,7 +106,10 @@ impl Members {
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
         let (folder, file) = self.member(name)?;
         let url = Site::of(&folder, &file)?.endpoint(&file.transport).client_url;
-        self.snapshots.begin(url, self.credentials()?, to);
+        let precheck = self
+            .program(name)
+            .and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, folder.data()));
+        self.snapshots.begin_after(precheck, url, self.credentials()?, to);
         Ok(())
     }
 

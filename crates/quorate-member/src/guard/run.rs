@@ -97,6 +97,7 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_folder), certificates));
     let readiness = Arc::new(Readiness::new(Http::keeping(), command::readyz(&addresses)));
+    state.etcd.get_or_init(|| etcd.clone());
     let guard = Guard { state: Arc::clone(&state), etcd, addresses, readiness: Arc::clone(&readiness) };
     tokio::select! {
         ended = server::serve(listener, state, readiness) => {

@@ -19,6 +19,7 @@ use super::{
     readiness::Readiness,
     state::{SharedState, StartError},
 };
+use crate::v2::Precheck;
 
 /// The maximum size of a request body in bytes. A start request for nine members takes 2 kB.
 const LIMIT: usize = 64 * 1024;
@@ -80,7 +81,12 @@ async fn snapshot(
     let credentials = shared.credentials().with_password(request.password);
     let urls = shared.assignment.client_url.split(',');
     let url = leadership::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
-    shared.snapshots.begin(url.to_owned(), credentials, request.to);
+    let own = &shared.assignment;
+    let precheck = shared
+        .etcd
+        .get()
+        .and_then(|etcd| Precheck::of(own.version, &own.options, etcd, shared.markers.data()));
+    shared.snapshots.begin_after(precheck, url.to_owned(), credentials, request.to);
     Ok(StatusCode::ACCEPTED)
 }
 

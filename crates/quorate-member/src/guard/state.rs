@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -32,6 +32,8 @@ pub(super) struct SharedState {
     /// The directory of the member's certificates.
     certificates: PathBuf,
     pub(super) snapshots: Arc<Snapshots>,
+    /// The path of the etcd binary, once the guard has found it.
+    pub(super) etcd: OnceLock<PathBuf>,
     began: Instant,
     current: Mutex<Current>,
     /// Notified when a new start request is accepted.
@@ -80,6 +82,7 @@ impl SharedState {
             assignment,
             markers,
             certificates,
+            etcd: OnceLock::new(),
             snapshots,
             began: Instant::now(),
             current: Mutex::new(current),

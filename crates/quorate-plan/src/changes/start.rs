@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     decision::{Decision, Operation, OperationKind},
-    evidence::{shorten, telling_line},
+    evidence::{V2_DATA, shorten, telling_line},
     presence::Presence,
     quorum::quorum,
     step::Step,
@@ -118,6 +118,7 @@ fn names(members: &[&&Incarnation]) -> String {
 
 fn last_log_line(log: &str) -> String {
     match telling_line(log) {
+        Some(V2_DATA) => format!("; {V2_DATA}"),
         Some(line) => format!("; last log line: {}", shorten(line)),
         None => String::new(),
     }

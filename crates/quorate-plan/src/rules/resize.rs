@@ -193,7 +193,7 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
     let first = gone.first()?;
     let reason = match first.admission {
         Some(_) => {
-            format!("deleting {} and its data: etcd confirmed that it is no longer a member", first.name)
+            format!("deleting {}: etcd confirmed that it is no longer a member", first.name)
         }
         None => {
             let why = first.misplaced.as_deref().or_else(|| view.world.silence(first));

@@ -71,8 +71,8 @@ pub(super) fn check_foreign(
         format!("{} has architecture {}, but this machine has {ARCH}", host.name, found.architecture);
     let is_usable =
         |place: &&str| found.programs.contains_key(*place) && (*place != PROGRAM || found.build.is_some());
-    let missing: Vec<_> =
-        programs.iter().map(|one| one.place.as_str()).filter(|place| !is_usable(place)).collect();
+    let needed = programs.iter().map(|one| one.place.as_str()).filter(|place| !place.ends_with("/etcdctl"));
+    let missing: Vec<_> = needed.filter(|place| !is_usable(place)).collect();
     if !missing.is_empty() {
         return Err(HostsError::Refused(format!(
             "{differs}: install a matching build at {} on the host",

@@ -103,7 +103,7 @@ impl Installation {
     /// Returns an error that lists the hosts that had a member but have no cluster state.
     pub fn check_kept(&self, register: &Register) -> Result<()> {
         let check = |(host, found): (&HostSpec, &Inspection)| {
-            let (name, address) = (&host.name, host.address);
+            let (name, address) = (&host.name, host.host());
             let member = register.host(name).ok().and_then(|known| register.member_on(known));
             match member.filter(|member| member.started && member.by_hand.is_none() && found.pem.is_none()) {
                 Some(member) => Err(HostsError::Refused(format!(
@@ -161,7 +161,7 @@ impl Installation {
     /// Returns an error that lists every problem found.
     pub fn check(&self, register: Option<&Register>) -> Result<Vec<String>> {
         let known = |host: &HostSpec| {
-            register.is_some_and(|all| all.hosts.iter().any(|other| other.spec.address == host.address))
+            register.is_some_and(|all| all.hosts.iter().any(|other| other.spec.host() == host.host()))
         };
         let checked = self.hosts.iter().map(|(host, found)| match found {
             Err(error) if known(host) => Ok(Some(format!("skipping installation on {error}"))),
@@ -222,8 +222,9 @@ impl Installation {
                 }
                 return Err(HostsError::Failed(binaries.missing(*version)));
             };
-            for (name, path) in [("etcd", etcd.to_owned()), ("etcdutl", etcd.with_file_name("etcdutl"))] {
-                // Only backups need etcdutl, and they report it when it is missing.
+            let tools = ["etcdutl", "etcdctl"].map(|name| (name, etcd.with_file_name(name)));
+            for (name, path) in [("etcd", etcd.to_owned())].into_iter().chain(tools) {
+                // Backups report a missing etcdutl, and only administrators use etcdctl.
                 let Ok(path) = path.canonicalize() else { continue };
                 self.link(&path, *version, name)?;
                 programs.push(Program::read(&path, place(name)).await?);
