@@ -117,10 +117,12 @@ fn every_permission_that_is_granted_is_used() {
         granted("Role").is_subset(&own_namespace),
         "the Role grants more than was used: {own_namespace:#?}"
     );
-    // The OwnerReferencesPermissionEnforcement admission plugin checks these two for `blockOwnerDeletion`,
-    // which does not appear as a request in the audit log.
-    let asked_about = |(_, resource, _): &&Permission| {
-        ["etcdclusters/finalizers", "etcdmembers/finalizers"].contains(&resource.as_str())
+    // The OwnerReferencesPermissionEnforcement admission plugin checks these for `blockOwnerDeletion` and for
+    // adopting an object, which does not appear as a request in the audit log.
+    let asked_about = |(_, resource, verb): &&Permission| {
+        let adopted =
+            ["services", "secrets", "certificates", "poddisruptionbudgets"].contains(&resource.as_str());
+        resource.ends_with("/finalizers") || (adopted && verb == "delete")
     };
     let all = granted("ClusterRole");
     let unused: Vec<_> = all.difference(&elsewhere).filter(|permission| !asked_about(permission)).collect();
