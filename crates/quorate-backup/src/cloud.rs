@@ -216,7 +216,12 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         E::PermissionDenied { .. } | E::Unauthenticated { .. } => {
             "; check the backup store's credentials and their permissions"
         }
-        E::NotFound { .. } => "; check the URL, and that the bucket, container or directory exists",
+        // A listing reports a missing bucket as a generic error.
+        _ if matches!(error, E::NotFound { .. })
+            || ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| output.contains(code)) =>
+        {
+            "; check the URL, and that the bucket, container or directory exists"
+        }
         E::AlreadyExists { .. } => "; another backup started at the same time",
         _ if output.contains("x-amz-checksum-") || output.contains("Content-MD5") => {
             "; a bucket with Object Lock needs the setting AWS_CHECKSUM_ALGORITHM=sha256"
