@@ -73,7 +73,13 @@ fn planned(report: &mut Report, namespace: &TestNamespace) {
         sleep(SECONDS(2));
         let outcome = load.finish();
         assert_eq!(outcome.lost, 0, "{name}");
-        vec![name.to_owned(), ms(outcome.longest_gap()), outcome.failed.to_string()]
+        vec![
+            name.to_owned(),
+            ms(outcome.longest_gap()),
+            ms(outcome.held_up),
+            ms(outcome.disk),
+            outcome.failed.to_string(),
+        ]
     };
     let drain = || {
         let node = leading_node(namespace);
@@ -89,7 +95,10 @@ fn planned(report: &mut Report, namespace: &TestNamespace) {
     rows.push(change("replace the leader", 3, &|| {
         _ = namespace.quorate(&["replace", &namespace.leader(), "--wait"])
     }));
-    report.table(&["change on several nodes", "longest gap", "failed after a retry"], &rows);
+    report.table(
+        &["change on several nodes", "longest gap", "load stalled", "disk stalled", "failed after a retry"],
+        &rows,
+    );
 }
 
 /// Returns the longest write gap after a node loses power, for a client that knows the addresses of all `pods`.
