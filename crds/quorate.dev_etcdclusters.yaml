@@ -1088,6 +1088,14 @@ spec:
                       rule: has(self.secretName) == (has(self.mode) && self.mode == 'Secret')
                     - message: issuerRef is required when mode is CertManager, and not allowed otherwise
                       rule: has(self.issuerRef) == (has(self.mode) && self.mode == 'CertManager')
+                  rotationWindow:
+                    description: "How long clients have to load their new files during the rotation of a managed CA, such as 90s, 10m or 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA is no longer trusted. Defaults to 2m, and to 5s in local mode."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use 1 to 999 seconds, minutes or hours, such as 90s, 10m or 24h
+                      rule: self.matches('^[1-9][0-9]{0,2}[smh]$')
                 type: object
               version:
                 description: "etcd version, without a leading \"v\": a release of 3.5 (3.5.11 or later), 3.6 or 3.7. If unset, a new cluster gets Quorate's default version and an existing cluster keeps its version. Changing this field starts a rolling update. You can upgrade or downgrade by one minor version at a time. Moving between 3.5 and 3.6 requires 3.5.32 or later, and moving between 3.6 and 3.7 requires 3.6.11 or later."
@@ -1241,7 +1249,7 @@ spec:
                         description: "The source of the certificates: `Managed` if the cluster's own CA issues them, or `Given` if they are provided externally."
                         type: string
                       step:
-                        description: "The current step of a CA rotation: `Trust` (members are updated to trust both CAs), `Reissue` (the new CA reissues all certificates) or `Drop` (members are updated to trust only the new CA)."
+                        description: "The current step of a CA rotation: `Pending` (it has not begun), `Trust` (members are updated to trust both CAs), `Reissue` (the new CA reissues all certificates) or `Drop` (members are updated to trust only the new CA)."
                         nullable: true
                         type: string
                     type: object
@@ -1274,7 +1282,7 @@ spec:
                         description: "The source of the certificates: `Managed` if the cluster's own CA issues them, or `Given` if they are provided externally."
                         type: string
                       step:
-                        description: "The current step of a CA rotation: `Trust` (members are updated to trust both CAs), `Reissue` (the new CA reissues all certificates) or `Drop` (members are updated to trust only the new CA)."
+                        description: "The current step of a CA rotation: `Pending` (it has not begun), `Trust` (members are updated to trust both CAs), `Reissue` (the new CA reissues all certificates) or `Drop` (members are updated to trust only the new CA)."
                         nullable: true
                         type: string
                     type: object

@@ -122,7 +122,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
 rules:
-# Cluster-scoped reads, to detect volumes whose node is gone and StorageClasses that cannot expand volumes.
+# Cluster-scoped reads, to detect failed nodes, zones, local volumes, and StorageClasses that cannot expand volumes.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list]

@@ -187,7 +187,7 @@ metadata:
   annotations:
     example.com/contact: storage
 rules:
-# Cluster-scoped reads, to detect volumes whose node is gone and StorageClasses that cannot expand volumes.
+# Cluster-scoped reads, to detect failed nodes, zones, local volumes, and StorageClasses that cannot expand volumes.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list]
