@@ -14,10 +14,19 @@ use crate::{
         },
         validate,
     },
-    hosts::changes,
+    hosts::changes::{self, Change},
     kubernetes::render,
     member, yaml,
 };
+
+/// Prints the changes that a manifest makes to a cluster.
+pub(super) fn show_changes(cluster: &str, changes: &[Change]) -> Result<(), CommandError> {
+    if changes.is_empty() {
+        return exit::print(&format!("the manifest makes no changes to cluster {cluster}\n"));
+    }
+    let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
+    exit::print(&format!("changes to cluster {cluster}:\n{lines}"))
+}
 
 /// Runs `quorate validate`: applies the CRD's rules offline, and warns about anything that the operator would
 /// report in the `SpecApplied` condition.

@@ -13,7 +13,6 @@ use super::{
     backup::restore::{self, PlaceArgs, Receiver},
     cluster_dir::open,
     exit::{self, CommandError},
-    hosts::show_changes,
     join::inspect_source,
     live::LiveView,
     manifest,
@@ -91,7 +90,7 @@ pub(super) fn dry_run(args: &UpArgs, (text, wanted): &(String, Manifest)) -> Res
         Some(record) => {
             let spec =
                 follow(&record, wanted).map_err(|problems| manifest::refused(text, &file, &problems))?;
-            show_changes(&record.name, &changes::of_spec(&record, &spec, &wanted.users))?;
+            super::manifest::show_changes(&record.name, &changes::of_spec(&record, &spec, &wanted.users))?;
         }
         None => {
             manifest::check_new(text, wanted, &file)?;

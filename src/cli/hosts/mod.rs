@@ -9,14 +9,14 @@ mod drain;
 mod list;
 mod setup;
 mod uninstall;
+mod up;
 mod update;
 
 use clap::{Args, Subcommand};
 
 pub(super) use self::{
     down::down,
-    setup::{restore_new, up},
-    update::show as show_changes,
+    up::{restore_new, up},
 };
 use super::{
     Dir, WaitArgs,

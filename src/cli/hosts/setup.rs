@@ -1,4 +1,4 @@
-//! `quorate up` on hosts, and the installation that it shares with `quorate host add`.
+//! The inspection and installation of hosts, which `quorate up` and `quorate host add` share.
 //!
 //! Both commands check the hosts, install the agents, and only then send a request. They are safe to run
 //! again after an interruption at any point.
@@ -8,18 +8,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_hosts::daemon::etcdctl;
-
-use super::{create::Creation, data, refused, update::update};
+use super::{data, refused};
 use crate::{
-    api::manifest::{
-        Manifest,
-        hosts::{HostSettings, HostSpec},
-    },
+    api::manifest::hosts::{HostSettings, HostSpec},
     cli::{
-        Dir, UpArgs, WaitArgs,
-        backup::restore::RestoreArgs,
-        client::hosts::until,
+        Dir,
         exit::{self, CommandError},
         manifest,
         target::Place,
@@ -28,10 +21,6 @@ use crate::{
         admin::{Admin, Installation},
         folder::HostFolder,
         register::{HostEntry, Register},
-    },
-    plan::{
-        auth::ADMIN,
-        status::{ClusterStatus, ConditionType, Reason},
     },
     process::{folder::Folder, state::RecordFile},
 };
@@ -43,133 +32,6 @@ pub(super) struct Inspected {
     pub hosts: Vec<HostSpec>,
     /// The other fields of the EtcdHosts document, if the manifest has one.
     pub settings: Option<HostSettings>,
-}
-
-/// Creates the cluster in the manifest, or applies the manifest to the existing cluster.
-///
-/// Without a manifest, the existing spec is kept.
-pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(), CommandError> {
-    if args.http.is_some() || args.port != 2379 {
-        return Err(refused(
-            "--http and --port only apply to local mode; on hosts, set port in the EtcdHosts document, and \
-             QUORATE_HTTP for the agents",
-        ));
-    }
-    let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
-    let inspected = inspect(&args.dir, wanted.as_ref().map(|(text, _)| (&**text, file))).await?;
-    let (installation, admin) = (&inspected.installation, &inspected.installation.admin);
-    check_same_cluster(&inspected, file)?;
-    match &wanted {
-        Some((text, manifest)) if !installation.has_cluster() && admin.survey().await.is_err() => {
-            manifest::check_new(text, manifest, file)?;
-            let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-            let creation =
-                Creation { inspected: &inspected, manifest, etcd: &args.etcd, dry_run: args.dry_run };
-            Box::pin(creation.run(from)).await?;
-        }
-        wanted => Box::pin(update(&inspected, wanted.as_ref(), file, args)).await?,
-    }
-    if args.dry_run {
-        return exit::print("dry run: nothing was changed\n");
-    }
-    // A settled cluster is accepted too, so that a spec that cannot be applied does not block the command.
-    until(admin, &WaitArgs { wait: true, timeout: args.timeout }, |register, status| {
-        let settled = status.reason(ConditionType::Progressing) == Some(Reason::Settled);
-        let held = status.holds(ConditionType::Paused) || drained(register).next().is_some();
-        status.holds(ConditionType::Available) && (status.holds(ConditionType::Ready) || settled || held)
-    })
-    .await?;
-    let survey = admin.survey_patiently().await?;
-    let (status, register) = (admin.status(&survey).await?, &survey.replica.register);
-    warnings(register, &status).iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
-    if let Some(joined) = status.joining() {
-        exit::note(&joined.message);
-    } else {
-        admin.hand_out(&survey.replica, &status)?;
-        if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
-            admin.down(register, true).await?;
-            return exit::print(
-                "the cluster is asleep; to wake it up, remove spec.asleep and run `quorate up -f FILE`\n",
-            );
-        }
-    }
-    let mut variables = etcdctl(&status, &admin.folder);
-    let by_certificate = variables.contains("ETCDCTL_CERT=") && !register.has_optional_client_certificates();
-    // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
-    let logs_in = register.has_adopted_login() || register.cluster.spec.auth.is_some() && !by_certificate;
-    if logs_in && !variables.contains("ETCDCTL_USER=") {
-        let password = admin.folder.login().join("password");
-        variables += &format!(" ETCDCTL_USER={ADMIN}:$(cat {})", password.display());
-    }
-    exit::print(&format!("the cluster is ready: {variables}\n"))
-}
-
-/// Returns the drained hosts that have a member.
-fn drained(register: &Register) -> impl Iterator<Item = &String> {
-    register.placed().map(|(_, host)| &host.spec.name).filter(|name| register.is_drained(name))
-}
-
-fn warnings(register: &Register, status: &ClusterStatus) -> Vec<String> {
-    let unready = status.get(ConditionType::AuthReady).filter(|one| !one.is_true());
-    let users = unready.map(|one| format!("cannot write the credentials of every user: {}", one.message));
-    // If the spec is applied, any warnings follow a semicolon in the condition's message.
-    let spec = status.get(ConditionType::SpecApplied).and_then(|one| match one.is_true() {
-        true => one.message.split_once("; ").map(|(_, warnings)| warnings.to_owned()),
-        false => Some(one.message.clone()),
-    });
-    let drains = drained(register)
-        .map(|name| format!("no member is changed until you run `quorate host undrain {name}`"));
-    users.into_iter().chain(spec).chain(drains).collect()
-}
-
-/// Refuses a manifest that has no host in common with the cluster in the directory. A host whose address has
-/// changed is recognized by its agent CA.
-fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandError> {
-    let Inspected { installation, hosts, .. } = inspected;
-    let Some(known) = installation.admin.remembered()? else { return Ok(()) };
-    let is_known = |host: &HostSpec| known.hosts.iter().any(|other| other.spec.host() == host.host());
-    if hosts.is_empty() || hosts.iter().any(is_known) {
-        return Ok(());
-    }
-    let unchecked = installation.check(None).err();
-    if installation.has_cluster() && unchecked.is_none() {
-        return Ok(());
-    }
-    let names: Vec<_> =
-        known.hosts.iter().map(|host| format!("{}={}", host.spec.name, host.spec.host())).collect();
-    Err(refused(format!(
-        "{} lists none of the hosts of cluster {} in {} ({}), so it describes another cluster: give each cluster \
-         its own directory with --dir{}",
-        file.display(),
-        known.cluster.name,
-        installation.admin.folder.root().display(),
-        names.join(", "),
-        unchecked.map(|error| format!("\n{error}")).unwrap_or_default()
-    )))
-}
-
-/// Runs `quorate restore -f` on hosts that have no cluster yet.
-pub async fn restore_new(
-    dir: &Dir,
-    args: &RestoreArgs,
-    file: &Path,
-    (text, manifest): &(String, Manifest),
-) -> Result<(), CommandError> {
-    manifest::check_new(text, manifest, file)?;
-    let inspected = inspect(dir, Some((text, file))).await?;
-    if inspected.installation.has_cluster() {
-        return Err(refused(
-            "cannot create a cluster: these hosts already have one; to restore its data, run the command without \
-             -f, with its cluster directory or on one of the hosts",
-        ));
-    }
-    // The directory of a cluster that has lost all its hosts can be reused.
-    if inspected.installation.admin.survey().await.is_ok() {
-        check_same_cluster(&inspected, file)?;
-    }
-    let from = args.source(&manifest.name, manifest.spec.backup.as_ref())?;
-    let creation = Creation { inspected: &inspected, manifest, etcd: &args.place.etcd, dry_run: false };
-    Box::pin(creation.run(Some(&from))).await
 }
 
 /// Returns the directory of a cluster on hosts, which may not exist yet.
@@ -188,7 +50,7 @@ pub(super) fn host_folder(dir: &Dir) -> Result<HostFolder, CommandError> {
 }
 
 /// Inspects the hosts in the manifest, or else the hosts of the existing cluster.
-async fn inspect(dir: &Dir, wanted: Option<(&str, &Path)>) -> Result<Inspected, CommandError> {
+pub(super) async fn inspect(dir: &Dir, wanted: Option<(&str, &Path)>) -> Result<Inspected, CommandError> {
     let folder = host_folder(dir)?;
     let (hosts, settings) =
         match wanted.map(|(text, file)| manifest::hosts(text, file)).transpose()?.flatten() {

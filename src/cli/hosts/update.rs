@@ -24,7 +24,7 @@ use crate::{
     hosts::{
         Wish,
         admin::Admin,
-        changes::{self, Change},
+        changes,
         register::{HostEntry, Register},
     },
     join::Access,
@@ -52,7 +52,7 @@ pub(super) async fn update(
     if wanted.is_some() {
         let mut changes = changes::of_spec(&register.cluster, &cluster.spec, &cluster.users);
         changes.extend(settings.iter().flat_map(|settings| changes::of_hosts(&register, &hosts, settings)));
-        show(&cluster.name, &changes)?;
+        manifest::show_changes(&cluster.name, &changes)?;
         let mut risks: Vec<_> = changes.iter().filter_map(|change| change.risk).collect();
         risks.dedup();
         // Scripts keep working without --yes.
@@ -95,15 +95,6 @@ pub(super) async fn update(
     }
     admin.wish(Wish::Apply(wanted.map(|_| Box::new(cluster.spec)), entries)).await?;
     Ok(())
-}
-
-/// Prints the changes that a manifest makes to a cluster.
-pub(in crate::cli) fn show(cluster: &str, changes: &[Change]) -> Result<(), CommandError> {
-    if changes.is_empty() {
-        return exit::print(&format!("the manifest makes no changes to cluster {cluster}\n"));
-    }
-    let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
-    exit::print(&format!("changes to cluster {cluster}:\n{lines}"))
 }
 
 /// Validates a manifest as an update, and returns the cluster record with its spec and users.

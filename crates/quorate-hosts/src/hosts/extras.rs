@@ -1,8 +1,6 @@
-//! The parts of the cluster state that the first release lacks, and the requests that change them.
-//!
-//! An agent of that release ignores these fields, so none of them may matter until its feature is used.
+//! Drains, and the EtcdHosts settings that are kept in the [`Extras`](super::register::Extras) of the cluster state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use quorate_api::manifest::hosts::HostSettings;
@@ -13,7 +11,6 @@ use quorate_plan::{
     auth::CLIENT,
     quorum,
     status::{ClusterStatus, Role},
-    transport::AuthorityId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,32 +19,7 @@ use super::{
     register::{Register, Replica},
 };
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct Extras {
-    /// The hosts whose members are kept stopped.
-    pub drained: BTreeSet<String>,
-    /// The hosts that were removed or forgotten, which an outdated manifest may still list.
-    pub removed: BTreeSet<String>,
-    /// The CAs that the user provided.
-    pub own_cas: BTreeSet<AuthorityId>,
-    /// The names in the server certificates of adopted members, which clients may rely on.
-    pub server_names: BTreeSet<String>,
-    /// Whether TLS clients connect without a certificate, as they did before the cluster was adopted.
-    pub optional_client_certificates: bool,
-    /// Whether the adoption created the admin user.
-    pub made_admin: bool,
-    /// See [`HostSettings::credential_groups`].
-    pub credential_groups: BTreeMap<String, String>,
-}
-
-impl Extras {
-    pub fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-/// A request to change the [`Extras`].
+/// A request to change these settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Amendment {
     /// Stops the host's member safely, and keeps it stopped.

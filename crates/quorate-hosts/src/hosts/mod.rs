@@ -29,6 +29,7 @@ mod election;
 mod error;
 mod extras;
 pub mod folder;
+mod listen;
 mod observe;
 mod platform;
 pub mod protocol;

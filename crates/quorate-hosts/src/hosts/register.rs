@@ -1,20 +1,22 @@
 //! The cluster state ([`Register`]): everything that is recorded about a multi-host cluster, and the rules
 //! for choosing between two copies.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use jiff::Timestamp;
 use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    Admission, MemberName, Policy, Recipe, Side, Sides, join::JoinRequest, transport::Listen,
+    Admission, MemberName, Policy, Recipe, Side, Sides,
+    join::JoinRequest,
+    transport::{AuthorityId, Listen},
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    error::{HostsError, Result},
-    extras::Extras,
-};
+use super::error::{HostsError, Result};
 use crate::process::{
     Names,
     backups::BackupsFile,
@@ -107,6 +109,33 @@ pub struct Register {
     pub(super) user_files: UserFiles,
     #[serde(default, skip_serializing_if = "Extras::is_default")]
     pub(super) extras: Extras,
+}
+
+/// The parts of the cluster state that the first release lacks. An agent of that release ignores these fields, so
+/// none of them may matter until its feature is used.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Extras {
+    /// The hosts whose members are kept stopped.
+    pub drained: BTreeSet<String>,
+    /// The hosts that were removed or forgotten, which an outdated manifest may still list.
+    pub removed: BTreeSet<String>,
+    /// The CAs that the user provided.
+    pub own_cas: BTreeSet<AuthorityId>,
+    /// The names in the server certificates of adopted members, which clients may rely on.
+    pub server_names: BTreeSet<String>,
+    /// Whether TLS clients connect without a certificate, as they did before the cluster was adopted.
+    pub optional_client_certificates: bool,
+    /// Whether the adoption created the admin user.
+    pub made_admin: bool,
+    /// The Unix group that may read the credentials of each etcd user.
+    pub credential_groups: BTreeMap<String, String>,
+}
+
+impl Extras {
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A host in the cluster state.

@@ -1,6 +1,9 @@
 //! The state that all clusters share, and the state that each cluster keeps between reconcile passes.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -10,7 +13,7 @@ use quorate_pki::Password;
 use quorate_plan::{MemberName, backups::Backups, status::ClusterStatus};
 use tokio::sync::{Notify, mpsc};
 
-use super::{guards::Guards, nodes::Nodes, tolerations::Examined, volumes::Volumes};
+use super::{guards::Guards, nodes::Nodes, volumes::Volumes};
 use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
     cache::{store::Key, users::UserStore},
@@ -71,8 +74,8 @@ pub struct KubernetesPlatform {
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
     pub(super) nodes: Nodes,
-    /// The Pods whose tolerations are in order.
-    pub(super) examined: Examined,
+    /// The UIDs of the Pods whose tolerations are in order. A restarted operator examines each Pod once more.
+    pub(super) examined: Mutex<BTreeSet<String>>,
     /// When each member's data was first observed to be lost. An operator restart resets these times.
     pub(super) lost: Mutex<BTreeMap<MemberName, Timestamp>>,
     /// When each Pod was first observed in its current readiness state, keyed by UID and that state.
@@ -96,7 +99,7 @@ impl KubernetesPlatform {
             changed,
             volumes: Volumes::default(),
             nodes: Nodes::default(),
-            examined: Examined::default(),
+            examined: Mutex::default(),
             lost: Mutex::default(),
             seen: Mutex::default(),
             credentials: OperatorCredentials::default(),

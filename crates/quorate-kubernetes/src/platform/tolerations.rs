@@ -9,7 +9,6 @@
 
 use std::collections::BTreeSet;
 
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
@@ -25,10 +24,6 @@ use crate::{
 /// The taints that Kubernetes puts on a node that is silent or not ready.
 const TAINTS: [&str; 2] = ["node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"];
 
-/// The UIDs of the Pods that need no further attention. A restarted operator examines each Pod once more.
-#[derive(Debug, Default)]
-pub struct Examined(Mutex<BTreeSet<String>>);
-
 impl KubernetesPlatform {
     /// Removes the time limit from the tolerations of members that cannot move. A failure only leaves the default
     /// in place, so it does not fail the pass.
@@ -41,7 +36,7 @@ impl KubernetesPlatform {
                     && !pod.identity.deleting
             });
             let Some(pod) = own else { continue };
-            let known = self.examined.0.lock().contains(&pod.identity.uid);
+            let known = self.examined.lock().contains(&pod.identity.uid);
             match if known { Ok(()) } else { Box::pin(self.tolerate(&member, &pod)).await } {
                 Err(error) if error.passes() || error.conflict() => continue,
                 Err(error) => {
@@ -51,7 +46,7 @@ impl KubernetesPlatform {
             }
             examined.insert(pod.identity.uid.clone());
         }
-        *self.examined.0.lock() = examined;
+        *self.examined.lock() = examined;
     }
 
     async fn tolerate(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {

@@ -10,9 +10,9 @@ use tokio::io::empty;
 use super::{all, install::Installation, ssh};
 use crate::{
     hosts::{
-        agent::ListenFile,
         error::{HostsError, Result},
         folder::AGENT,
+        listen::ListenFile,
         register::{Register, Replica},
     },
     process::addresses,

@@ -6,10 +6,11 @@ use quorate_util::files;
 use serde_json::{Value, to_value};
 use tokio::time::Instant;
 
-use super::{Agent, ListenFile, ports};
+use super::{Agent, ports};
 use crate::{
     hosts::{
         error::{HostsError, Result},
+        listen::ListenFile,
         protocol::{HostReport, Known, Order, Report, Request},
         register::Replica,
     },

@@ -32,7 +32,6 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-pub(super) use self::sockets::ListenFile;
 use self::sockets::Sockets;
 use super::{
     client::Agents,

@@ -9,7 +9,7 @@ use std::{
 use futures::future::join_all;
 use tokio::{net::TcpStream, time::timeout};
 
-use super::ListenFile;
+use crate::hosts::listen::ListenFile;
 use crate::hosts::register::ports;
 
 /// Long enough for one TCP retransmission.
