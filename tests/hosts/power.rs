@@ -58,7 +58,15 @@ fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
 
     hosts.turn("off", &[1, 2]);
     hosts.wait_on(3, "quorate status 2>&1 | grep -q 'there is no leading agent'");
-    assert!(hosts.succeed(&["status"]).contains("cannot reach the agent on host1"));
+    let status = hosts.succeed(&["status"]);
+    for words in [
+        "MajorityDown",
+        "1 of 3 voters are known to be running",
+        "silent hosts: host1, host2",
+        "`quorate recover`",
+    ] {
+        assert!(status.contains(words), "{words:?} is not in\n{status}");
+    }
     hosts.turn("on", &[1, 2]);
     assert_eq!(hosts.wait_well(), members);
     hosts.end_load("reboots");
