@@ -44,20 +44,24 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     let store = tempfile::tempdir().unwrap();
     let (up, first) = backed_up(store.path());
     let back_up = ["backup", "--to", store.path().to_str().unwrap()];
-    let folders = || files::names(first.life().as_ref()).unwrap();
+    // The timeline's directory also holds marks, whose names do not start with a year.
+    let folders = || {
+        let names = files::names(first.life().as_ref()).unwrap().into_iter();
+        names.filter(|name| name.starts_with("20")).collect::<Vec<_>>()
+    };
     let newest = || Place::of_folder(&format!("{}/{}", first.life(), folders().pop().unwrap())).unwrap();
 
     let old = aged(&first, 1);
     kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
     assert_eq!(files::names(old.folder.as_ref()).unwrap(), ["snapshot.db"], "retention");
-    // Kill during the upload, and between writing the snapshot and writing the manifest.
-    for (day, call) in [(2, "rename"), (3, "link")] {
-        kill_at(&up, &back_up, call, None);
-        aged(&newest(), day);
-    }
-    assert_eq!((manifests(store.path()).len(), folders().len()), (2, 7));
+    // Kill during the upload.
+    kill_at(&up, &back_up, "rename", None);
+    aged(&newest(), 2);
+    // A kill between the snapshot and the manifest leaves this state. No system call identifies that moment.
+    fs::remove_file(aged(&first, 3).manifest()).unwrap();
+    assert_eq!((manifests(store.path()).len(), folders().len()), (2, 6));
     up.succeed(&back_up);
-    assert_eq!((manifests(store.path()).len(), folders().len()), (3, 5), "{:?}", folders());
+    assert_eq!((manifests(store.path()).len(), folders().len()), (3, 4), "{:?}", folders());
     assert!(folders().iter().all(|name| !name.starts_with("2020")));
 }
 
