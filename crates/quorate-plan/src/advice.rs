@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
-
 use crate::{
+    changes::start,
     decision::Decision,
     view::View,
     world::{Incarnation, Process, World, elapsed},
@@ -39,17 +38,26 @@ fn replacement(view: &View<'_>, reason: &str) -> Option<String> {
             .filter(|member| out(member) && (!seat.healthy(view.world) || member.closed.is_some()))
     });
     let reserved = view.unlisted().filter(|member| member.admission.is_none());
-    let name = &voters.chain(reserved).find(|member| is_overdue(member, view.now))?.name;
+    let overdue = voters.chain(reserved).filter(|member| is_overdue(view, member));
+    let member = overdue.min_by_key(|member| member.replace_requested)?;
+    // A requested replacement waits for the quorum, which this member may be needed for.
+    if member.replace_requested {
+        return Some(format!(
+            "{}; fix that, or revert a change of the spec that caused it",
+            start::obstacle(member)?
+        ));
+    }
+    let name = &member.name;
     Some(format!("if {name} does not recover, fix the cause or run `quorate replace {name}`"))
 }
 
-fn is_overdue(member: &Incarnation, now: Timestamp) -> bool {
-    !member.replace_requested
-        && match member.process {
-            Process::Running { since: at } => elapsed(at, now) >= PATIENCE,
-            // A start that the planner retries gets a new time at each attempt.
-            Process::Blocked { at, .. } => !member.supervised || elapsed(at, now) >= PATIENCE,
-            Process::Exited { .. } => member.keeps_ending().is_some(),
-            Process::NotStarted => false,
-        }
+fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
+    // Outside Kubernetes, a failed start is retried and gets a new time at each attempt.
+    let (now, retried) = (view.now, view.world.domain.is_none() && member.admission.is_some());
+    match member.process {
+        Process::Running { since: at } => elapsed(at, now) >= PATIENCE,
+        Process::Blocked { at, .. } => retried || elapsed(at, now) >= PATIENCE,
+        Process::Exited { .. } => member.keeps_ending().is_some(),
+        Process::NotStarted => false,
+    }
 }
