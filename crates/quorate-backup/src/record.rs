@@ -164,7 +164,7 @@ impl<'s> Session<'s> {
     async fn follow(&self, report: &(dyn Fn(Told) + Sync)) -> Result<Infallible, RecordError> {
         let mut buffer = Buffer::after(self.written.lock().last);
         let Err(error) = self.watch(&mut buffer, report).await;
-        // The member may have stopped for good, and this may be the last copy of the buffered changes.
+        // The member may have stopped permanently, and this may be the last copy of the buffered changes.
         if !matches!(error, RecordError::Store(_)) {
             self.write(&mut buffer, true).await?;
         }

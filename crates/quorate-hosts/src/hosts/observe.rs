@@ -185,7 +185,7 @@ fn trouble(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdV
         Ok((report, _)) => report,
         Err(error) if error.starts_with(UNREACHABLE) => {
             let silent = format!(
-                "host {name} is silent ({error}); if it is gone for good, run `quorate host forget {name}`"
+                "host {name} is silent ({error}); if it is permanently lost, run `quorate host forget {name}`"
             );
             return Some([silent].into_iter().chain(drained).collect::<Vec<_>>().join("; "));
         }

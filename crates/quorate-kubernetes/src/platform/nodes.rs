@@ -122,7 +122,7 @@ fn trouble(node: &Node) -> Option<String> {
         "Unknown" => format!("silent{since}"),
         _ => format!("not ready{since} ({})", ready.message),
     };
-    Some(format!("node {name} has been {state}; if it is gone for good, run `kubectl delete node {name}`"))
+    Some(format!("node {name} has been {state}; if it is permanently lost, run `kubectl delete node {name}`"))
 }
 
 fn deleted(name: &str) -> String {
@@ -157,7 +157,7 @@ mod tests {
             host(&node("True", &[])),
             Host { name: "node2".into(), zone: "a".into(), ..Host::default() }
         );
-        let advice = "if it is gone for good, run `kubectl delete node node2`";
+        let advice = "if it is permanently lost, run `kubectl delete node node2`";
         let trouble = |ready| host(&node(ready, &[])).trouble.unwrap();
         assert_eq!(
             trouble("Unknown"),

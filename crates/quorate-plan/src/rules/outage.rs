@@ -150,7 +150,7 @@ fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
     let named = format!("; silent {kind}: {}", machines.join(", "));
     match voters.intact.len() - silent.count() < quorum(voters.count) {
         true => format!(
-            "{named}. The cluster needs them back; if they are gone for good, run {first}`quorate recover`"
+            "{named}. The cluster needs them back; if they are permanently lost, run {first}`quorate recover`"
         ),
         false => named,
     }

@@ -30,7 +30,7 @@ use crate::{
     render::{self, StoreTask},
 };
 
-/// The age at which a Pod that reads the store is deleted, because whoever created it is gone: an earlier operator
+/// The age at which a Pod that reads the store is deleted, because its creator has exited: an earlier operator
 /// process, or a `quorate` command.
 const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
