@@ -78,6 +78,11 @@ fn accept(
     Ok(RecordFile { spec, ..record })
 }
 
+/// Fails if a local mode directory holds no cluster.
+pub(super) fn existing(folder: &Folder) -> Result<&Folder, CommandError> {
+    if folder.record().exists() { Ok(folder) } else { Err(CommandError::no_cluster(folder)) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,7 @@
 //! Dispatches each command to its implementation for the cluster's platform.
 
+mod backup;
+
 use std::path::Path;
 
 use clap::CommandFactory;
@@ -9,17 +11,16 @@ use super::{
     UpArgs, WaitArgs,
     backup::local_restorer::LocalRestorer,
     backup::{
-        list::{self, ListArgs},
-        pod, recover,
+        recover,
         restore::{self, RestoreArgs},
-        take::{self, BackupCommand},
     },
     client::Request,
-    cluster_dir, down, exit, explain, export, guard,
+    cluster_dir::{self, existing},
+    down, exit, explain, export, guard,
     hosts::{self, data::HostsRestorer},
     inspect,
     kubernetes::{self, KubernetesRestorer},
-    manifest, manual, operator, requests, status,
+    manifest, manual, operator, report, requests, status,
     target::Place::{Hosts, Kubernetes, Local},
     up, version,
 };
@@ -70,15 +71,7 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Join(JoinCommand::Abandon(args)) => {
             request(&args.which, Request::Join(JoinRequest::Abandon), &args.wait).await
         }
-        Command::Backup(args) => match (&args.command, args.which.target.place()) {
-            (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
-            (Some(BackupCommand::Check(args)), _) => pod::check(args).await,
-            (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
-            (Some(BackupCommand::Record(args)), _) => pod::record(args, cli.log_format).await,
-            (None, Local(folder)) => take::run(existing(&folder)?, &args).await,
-            (None, Hosts(folder)) => take::run(&Admin::open(folder)?, &args).await,
-            (None, Kubernetes) => kubernetes::backup(&args).await,
-        },
+        Command::Backup(args) => Box::pin(backup::run(&args, cli.log_format)).await,
         Command::Restore(args) => match args.which.target.place() {
             Local(_) | Hosts(_) => Box::pin(restore(&args.which.target.dir, &args)).await,
             Kubernetes => restore::run(KubernetesRestorer::open(&args.which).await?, &args).await,
@@ -100,6 +93,7 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             Hosts(folder) => explain::run(&Admin::open(folder)?, output).await,
             Kubernetes => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
         },
+        Command::Report(args) => Box::pin(report::run(&args, build)).await,
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
         Command::Export { which, to } => match which.target.place() {
             Local(folder) => Box::pin(export::of_local(existing(&folder)?)).await?.write(&to),
@@ -125,11 +119,6 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         }
         Command::Version { output } => exit::print(&version::text(build, output)?),
     }
-}
-
-/// Fails if a local mode directory holds no cluster.
-fn existing(folder: &Folder) -> Result<&Folder, CommandError> {
-    if folder.record().exists() { Ok(folder) } else { Err(CommandError::no_cluster(folder)) }
 }
 
 async fn status_of(which: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
@@ -170,18 +159,6 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
                 args,
             )
             .await
-        }
-    }
-}
-
-/// Runs `quorate backup list`.
-async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
-    match (args.direct(), args.which.target.place()) {
-        (Some(url), _) => list::of_store(url, args.of.as_deref()).await,
-        (None, Local(folder)) => list::of_cluster(existing(&folder)?, args).await,
-        (None, Hosts(folder)) => list::of_cluster(&Admin::open(folder)?, args).await,
-        (None, Kubernetes) => {
-            kubernetes::list_backups(&args.which, |policy| args.store(policy), args.of.as_deref()).await
         }
     }
 }

@@ -20,6 +20,7 @@ mod manifest;
 mod manual;
 mod operator;
 mod progress;
+mod report;
 mod requests;
 mod status;
 mod table;
@@ -218,6 +219,12 @@ pub enum Command {
         #[arg(short, long, value_enum, default_value = "text")]
         output: ExplainOutput,
     },
+    /// Write an archive for a bug report.
+    ///
+    /// The archive contains the spec, the status, the output of `quorate explain`, events, and the logs and metrics
+    /// of the members. It contains no private keys, passwords or etcd values. The cluster is not changed.
+    #[command(after_help = report::EXAMPLES)]
+    Report(report::ReportArgs),
     /// Validate a manifest offline.
     ///
     /// Applies the validation rules of the CRD, and warns about settings that would not be applied. No

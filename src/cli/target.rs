@@ -142,6 +142,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
             None => return Ok(()),
         },
         Command::Restore(args) => (&mut args.which.target, args.which.cluster.is_some()),
+        Command::Report(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Recover(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Replace(args) => (&mut args.target, false),
         Command::Restart(args) => (&mut args.target, args.all && args.name.is_some()),

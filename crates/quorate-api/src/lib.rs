@@ -47,7 +47,7 @@ pub use storage::{
     ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage,
 };
 pub use tls::{ClientTls, ExternalCertificates, IssuerRef, PeerTls, Tls};
-pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, permissions};
+pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, UserPassword, UserSecret, permissions};
 
 use quorate_plan::options::scalars;
 

@@ -98,6 +98,12 @@ pub struct ClientTls {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub plaintext: bool,
+    /// Uses TLS only to encrypt connections and to identify the members. Clients present no certificate, and log
+    /// in with a password. Requires spec.auth.mode: Enabled, and is not allowed when mode is Disabled.
+    /// Changing this field starts a rolling update. Defaults to false.
+    #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("nullable" = true))]
+    pub server_only: bool,
     /// Additional DNS names and IP addresses (subject alternative names) for the server certificates that the
     /// operator or cert-manager issues. At most 64 entries, in lowercase. Changing this field does not
     /// restart members.

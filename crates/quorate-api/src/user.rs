@@ -1,5 +1,7 @@
 //! The `EtcdUser` resource and `spec.auth`: authentication and key permissions.
 
+use std::collections::BTreeMap;
+
 use kube::{CustomResource, KubeSchema};
 use quorate_plan::{
     auth::{May, Permission},
@@ -30,7 +32,7 @@ pub struct Auth {
 }
 
 /// The desired state of the user.
-#[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(CustomResource, KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
     group = "quorate.dev",
     version = "v1alpha1",
@@ -68,6 +70,55 @@ pub struct EtcdUserSpec {
     #[schemars(length(min = 1, max = user_rules::ENTRIES))]
     #[x_kube(validation = user_rules::no_overlap())]
     pub access: Vec<Access>,
+    /// Makes the user log in with a password even if the cluster has client TLS. Clients of etcd's JSON gateway,
+    /// such as Patroni and APISIX, need this. Use {} for a generated password. The user's certificate then has no
+    /// common name, and grants no access without the password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<UserPassword>,
+    /// Name and keys of the Secret with the user's credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<UserSecret>,
+}
+
+/// The source of a user's password. The password is generated unless secretName or file is set.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = user_rules::key_needs_secret(), validation = user_rules::no_password_file())]
+#[serde(rename_all = "camelCase")]
+pub struct UserPassword {
+    /// Absolute path of a file that holds the password, on the machine that runs `quorate up`. Not supported on
+    /// Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// Name of a Secret in the user's namespace that holds the password. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::NAME_LENGTH))]
+    #[x_kube(validation = rules::object_name())]
+    pub secret_name: Option<String>,
+    /// Key of the password in that Secret. Defaults to password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::NAME_LENGTH), regex(pattern = user_rules::KEY_PATTERN))]
+    pub key: Option<String>,
+}
+
+/// The form of the Secret with a user's credentials.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserSecret {
+    /// Name of the Secret. Defaults to <name>-etcd. If you change the name, the previous Secret is no longer
+    /// renewed, and is deleted with the EtcdUser. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::NAME_LENGTH))]
+    #[x_kube(validation = rules::object_name())]
+    pub name: Option<String>,
+    /// Other names for the keys ca.crt, tls.crt, tls.key, endpoints, hosts, username and password, such as
+    /// {tls.crt: etcd-client.crt}. In local mode and on hosts, these are the names of the files.
+    #[serde(
+        default,
+        deserialize_with = "scalars::null_is_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    #[schemars(extend("nullable" = true, "maxProperties" = user_rules::FILES.len()), transform = user_rules::bound_key_names)]
+    #[x_kube(validation = user_rules::known_keys(), validation = user_rules::distinct_keys())]
+    pub keys: BTreeMap<String, String>,
 }
 
 /// A permission on a key prefix or a key range. Set either prefix, or both from and to.

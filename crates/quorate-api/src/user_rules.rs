@@ -6,7 +6,9 @@ use quorate_plan::{
     auth::{ADMIN, CLIENT, ROOT},
 };
 
-use super::rules::{list, rule};
+use serde_json::json;
+
+use super::rules::{NAME_LENGTH, list, rule};
 
 pub(super) const MODES: [&str; 2] = ["Enabled", "Disabled"];
 /// The maximum number of entries in `spec.access`.
@@ -14,6 +16,11 @@ pub(super) const ENTRIES: usize = 32;
 /// The maximum length of a key or prefix in `spec.access`, in characters.
 pub(super) const KEY_LENGTH: usize = 256;
 pub(super) const RESERVED: [&str; 4] = [ROOT, CLIENT, OPERATOR, ADMIN];
+/// The default keys of a user's Secret.
+pub(super) const FILES: [&str; 7] =
+    ["ca.crt", "tls.crt", "tls.key", "endpoints", "hosts", "username", "password"];
+/// The names that are valid both as a key of a Secret and as a file that is not hidden.
+pub(super) const KEY_PATTERN: &str = "^[-_a-zA-Z0-9][-._a-zA-Z0-9]*$";
 
 pub(super) const NAME_FORMAT: &str = "a user name must be 1 to 63 lowercase letters, digits, dots or dashes, \
     and begin with a letter or digit";
@@ -23,6 +30,10 @@ pub(super) const PREFIX_OR_RANGE: &str = "set either prefix, or both from and to
 pub(super) const EMPTY_RANGE: &str = "the key range is empty: \"to\" must sort after \"from\"";
 pub(super) const OVERLAP: &str =
     "one prefix begins with another, and etcd would combine their permissions; keep only one of them";
+pub(super) const KEY_NEEDS_SECRET: &str = "password.key requires password.secretName";
+pub(super) const UNKNOWN_KEY: &str =
+    "only ca.crt, tls.crt, tls.key, endpoints, hosts, username and password can be renamed";
+pub(super) const DUPLICATE_KEY: &str = "two keys of the Secret would have the same name";
 
 pub(super) fn name_format() -> Rule {
     rule("self.metadata.name.size() <= 63", NAME_FORMAT)
@@ -55,4 +66,31 @@ pub(super) fn no_overlap() -> Rule {
         "self.all(a, !has(a.prefix) || self.exists_one(b, has(b.prefix) && a.prefix.startsWith(b.prefix)))",
         OVERLAP,
     )
+}
+
+pub(super) fn key_needs_secret() -> Rule {
+    rule("!has(self.key) || has(self.secretName)", KEY_NEEDS_SECRET)
+}
+
+pub(super) fn no_password_file() -> Rule {
+    rule("!has(self.file)", "password.file is not supported on Kubernetes; use password.secretName")
+}
+
+pub(super) fn known_keys() -> Rule {
+    rule(format!("self.all(key, key in {})", list(&FILES)), UNKNOWN_KEY)
+}
+
+/// A new name may be the default name of another key only if that key is renamed too.
+pub(super) fn distinct_keys() -> Rule {
+    let unique = "self.exists_one(b, self[b] == self[a])";
+    rule(
+        format!("self.all(a, {unique} && (self[a] in self || !(self[a] in {})))", list(&FILES)),
+        DUPLICATE_KEY,
+    )
+}
+
+/// Constrains the values of `secret.keys`.
+pub(super) fn bound_key_names(schema: &mut schemars::Schema) {
+    let names = json!({ "type": "string", "maxLength": NAME_LENGTH, "pattern": KEY_PATTERN });
+    schema.insert("additionalProperties".into(), names);
 }

@@ -5,7 +5,8 @@
 pub(super) mod list;
 pub(super) mod local_restorer;
 pub(super) mod pod;
+pub(super) mod prefix;
 pub(super) mod recover;
 pub(super) mod restore;
-mod store;
+pub(super) mod store;
 pub(super) mod take;

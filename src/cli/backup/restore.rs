@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use jiff::Timestamp;
 
-use super::store::StoreArgs;
+use super::{prefix::PrefixArgs, store::StoreArgs};
 use crate::{
     api::{BackupPolicy, BackupSource, EtcdClusterSpec, validate},
     backup::{
@@ -62,6 +62,8 @@ pub struct RestoreArgs {
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
+    #[command(flatten)]
+    pub prefix: PrefixArgs,
     #[command(flatten)]
     store: StoreArgs,
 }

@@ -1,0 +1,41 @@
+//! Dispatches `quorate backup` and its subcommands.
+
+use crate::{
+    cli::{
+        CommandError,
+        backup::{
+            list::{self, ListArgs},
+            pod,
+            take::{self, BackupArgs, BackupCommand},
+        },
+        cluster_dir::existing,
+        kubernetes,
+        target::Place::{Hosts, Kubernetes, Local},
+    },
+    hosts::admin::Admin,
+    telemetry::logs::LogFormat,
+};
+
+pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), CommandError> {
+    match (&args.command, args.which.target.place()) {
+        (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
+        (Some(BackupCommand::Check(args)), _) => pod::check(args).await,
+        (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
+        (Some(BackupCommand::Record(args)), _) => pod::record(args, format).await,
+        (None, Local(folder)) => take::run(existing(&folder)?, args).await,
+        (None, Hosts(folder)) => take::run(&Admin::open(folder)?, args).await,
+        (None, Kubernetes) => kubernetes::backup(args).await,
+    }
+}
+
+/// Runs `quorate backup list`.
+async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
+    match (args.direct(), args.which.target.place()) {
+        (Some(url), _) => list::of_store(url, args.of.as_deref()).await,
+        (None, Local(folder)) => list::of_cluster(existing(&folder)?, args).await,
+        (None, Hosts(folder)) => list::of_cluster(&Admin::open(folder)?, args).await,
+        (None, Kubernetes) => {
+            kubernetes::list_backups(&args.which, |policy| args.store(policy), args.of.as_deref()).await
+        }
+    }
+}
