@@ -34,6 +34,7 @@ mod leader_election;
 mod maintenance;
 mod observability;
 mod old_kernel;
+mod passwords;
 mod public_paths;
 mod purity;
 mod registrator;

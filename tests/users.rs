@@ -19,7 +19,7 @@ use crate::common::{
     load::{Load, connect_with, endpoints},
     ports::free_port,
     up::Up,
-    users::{refused, user},
+    users::{app, refused, user},
 };
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -240,6 +240,8 @@ fn bad_users_are_refused_with_the_cause() {
         (good.replace("EtcdUser", "EtcdUsers"), "kind: EtcdUser"),
         (user("../a", ACCESS), "a user name must be"),
         (good.repeat(2), "twice"),
+        (app("a", "secret: {keys: {tls.crt: ../a}}"), "a key must be"),
+        (app("a", "password: {file: a}"), "an absolute path"),
     ];
     for (text, words) in refused().into_iter().chain(more) {
         let text = format!(

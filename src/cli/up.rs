@@ -21,10 +21,11 @@ use crate::{
     api::{manifest::Manifest, validate},
     files,
     hosts::changes,
+    pki::Password,
     plan::Record,
     process::{
-        ProcessPlatform, binaries::Binaries, folder::Folder, manifest::follow, restore::clear_abandoned,
-        setup, state::RecordFile,
+        ProcessPlatform, binaries::Binaries, folder::Folder, logins::Logins, manifest::follow,
+        restore::clear_abandoned, setup, state::RecordFile,
     },
     shutdown::StopSignals,
     telemetry::{
@@ -41,6 +42,7 @@ pub(super) async fn run(
     format: LogFormat,
 ) -> Result<(), CommandError> {
     let folder = Folder::new(&args.dir.dir);
+    check_logins(&wanted)?;
     let (lock, mut record) = open(&folder, &wanted, args.file.as_deref())?;
     clear_abandoned(&folder);
     let (_, manifest) = wanted;
@@ -83,14 +85,17 @@ pub(super) async fn run(
 }
 
 /// Prints what `quorate up` would change, without creating or locking the directory.
-pub(super) fn dry_run(args: &UpArgs, (text, wanted): &(String, Manifest)) -> Result<(), CommandError> {
-    let folder = Folder::new(&args.dir.dir);
+pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<(), CommandError> {
+    let logins = check_logins(manifest)?;
+    let ((text, wanted), folder) = (manifest, Folder::new(&args.dir.dir));
     let file = args.file.clone().unwrap_or_else(|| folder.manifest());
     match files::read_yaml::<RecordFile>(&folder.record())? {
         Some(record) => {
             let spec =
                 follow(&record, wanted).map_err(|problems| manifest::refused(text, &file, &problems))?;
-            super::manifest::show_changes(&record.name, &changes::of_spec(&record, &spec, &wanted.users))?;
+            let mut changes = changes::of_spec(&record, &spec, &wanted.users);
+            changes.extend(changes::of_logins(&Logins::read(&folder)?, &logins.sealed_for(&folder)?));
+            super::manifest::show_changes(&record.name, &changes)?;
         }
         None => {
             manifest::check_new(text, wanted, &file)?;
@@ -99,6 +104,10 @@ pub(super) fn dry_run(args: &UpArgs, (text, wanted): &(String, Manifest)) -> Res
         }
     }
     exit::print("dry run: nothing was changed\n")
+}
+
+fn check_logins((text, manifest): &(String, Manifest)) -> Result<Logins<Password>, CommandError> {
+    Logins::of_manifest(text, &manifest.name).map_err(|why| CommandError::refused(&[why]))
 }
 
 async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Result<RecordFile, CommandError> {

@@ -14,6 +14,7 @@ pub mod clock;
 pub mod cloud;
 pub mod definition;
 pub mod etcd;
+pub mod gateway;
 pub mod guard;
 pub mod hosts;
 pub mod in_process;

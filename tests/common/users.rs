@@ -7,13 +7,18 @@ pub fn user(name: &str, access: &str) -> String {
     )
 }
 
+/// Returns the manifest of a user with access to `/app/` and additional fields in its spec.
+pub fn app(name: &str, fields: &str) -> String {
+    user(name, "{prefix: /app/, may: ReadWrite}").replace("access:", &format!("{fields}, access:"))
+}
+
 /// Returns the manifests of `count` users, each with its own prefix.
 pub fn many(count: usize) -> String {
     (0..count).map(|n| user(&format!("user{n}"), &format!("{{prefix: /{n}/, may: ReadWrite}}"))).collect()
 }
 
 /// Returns users that both Quorate and the API server reject, each with a fragment of the error.
-pub fn refused() -> [(String, &'static str); 9] {
+pub fn refused() -> [(String, &'static str); 13] {
     let some = "{prefix: /a/, may: Read}";
     [
         (user("root", some), "are reserved"),
@@ -25,5 +30,9 @@ pub fn refused() -> [(String, &'static str); 9] {
         (user("a", "{may: Read}"), "either prefix, or both from and to"),
         (user("a", "{prefix: a, may: All}"), "ReadWrite"),
         (user("a", ""), "access"),
+        (app("a", "password: {key: a}"), "requires password.secretName"),
+        (app("a", "secret: {keys: {cert: a}}"), "can be renamed"),
+        (app("a", "secret: {keys: {tls.crt: a, tls.key: a}}"), "the same name"),
+        (app("a", "secret: {keys: {tls.crt: ca.crt}}"), "the same name"),
     ]
 }

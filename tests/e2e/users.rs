@@ -80,9 +80,5 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
     eventually("the deleted user's Secret is deleted", || secret(&other, "billing-etcd").is_none());
     let member =
         home.kubectl.run(&["exec", &home.leader(), "--container=etcd", "--", "etcdctl", "get", "a"], "");
-    assert!(
-        member.err.contains("permission denied"),
-        "a member must not keep the role that it needed for its snapshot: {}",
-        member.err
-    );
+    assert!(member.err.contains("permission denied"), "a member must not have a role: {}", member.err);
 }

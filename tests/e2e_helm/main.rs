@@ -116,6 +116,21 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     clusters.must(&["delete", "etcd/tuned", "--wait=false"], "");
     done("objects, members and keys are unchanged after the upgrade and an operator restart");
 
+    let auth = r#"{.status.conditions[?(@.type=="AuthReady")].reason}"#;
+    for (spec, path, value) in [
+        (r#"{"auth": {"mode": "Enabled"}}"#, auth, "Enabled"),
+        (r#"{"version": "3.7.3"}"#, "{.status.version}", "3.7.3"),
+        (r#"{"auth": {"mode": "Disabled"}}"#, auth, "Disabled"),
+    ] {
+        clusters
+            .must(&["patch", "etcd/demo", "--type=merge", "--patch", &format!(r#"{{"spec": {spec}}}"#)], "");
+        clusters
+            .must(&["wait", "etcd/demo", &format!("--for=jsonpath={path}={value}"), "--timeout=280s"], "");
+    }
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    let before = pods(&clusters);
+    done("Pods with the older guard changed their minor version while authentication was enabled");
+
     release.run(&["uninstall", "quorate"]);
     let gone = clusters.run(&deployment, "");
     assert!(!gone.ok && gone.err.contains("NotFound"), "{}{}", gone.out, gone.err);

@@ -14,6 +14,7 @@ use super::{
     template::Template,
     tls::Tls,
     user::Auth,
+    user_rules,
 };
 
 /// The desired state of the cluster.
@@ -93,6 +94,7 @@ use super::{
 #[x_kube(
     validation = rules::token_immutable(),
     validation = rules::asleep_needs_persistent_storage(),
+    validation = user_rules::server_only_needs_auth(),
     validation = option_rules::options_of_version(),
     validation = rules::storage_is_not_added_or_removed(),
     validation = rules::tls_mode_transition("peer"),

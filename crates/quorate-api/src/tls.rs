@@ -223,6 +223,11 @@ impl Tls {
         Some(Duration::from_secs(digits.parse::<u64>().ok().filter(|_| valid)? * seconds))
     }
 
+    /// Returns whether members accept TLS clients without a certificate.
+    pub fn server_only(spec: Option<&Self>) -> bool {
+        spec.and_then(|tls| tls.client.as_ref()).is_some_and(|client| client.server_only)
+    }
+
     /// Returns whether clients are served in plaintext in addition to TLS.
     pub fn client_plaintext(spec: Option<&Self>) -> bool {
         spec.and_then(|tls| tls.client.as_ref()).is_some_and(|client| client.plaintext)

@@ -30,9 +30,13 @@ pub(super) const PREFIX_OR_RANGE: &str = "set either prefix, or both from and to
 pub(super) const EMPTY_RANGE: &str = "the key range is empty: \"to\" must sort after \"from\"";
 pub(super) const OVERLAP: &str =
     "one prefix begins with another, and etcd would combine their permissions; keep only one of them";
+pub(super) const SERVER_ONLY: &str =
+    "serverOnly requires client TLS and spec.auth.mode: Enabled, because anyone could connect otherwise";
 pub(super) const KEY_NEEDS_SECRET: &str = "password.key requires password.secretName";
 pub(super) const UNKNOWN_KEY: &str =
     "only ca.crt, tls.crt, tls.key, endpoints, hosts, username and password can be renamed";
+pub(super) const KEY_FORMAT: &str =
+    "a key must be 1 to 253 letters, digits, dashes, underscores or dots, and not begin with a dot";
 pub(super) const DUPLICATE_KEY: &str = "two keys of the Secret would have the same name";
 
 pub(super) fn name_format() -> Rule {
@@ -66,6 +70,14 @@ pub(super) fn no_overlap() -> Rule {
         "self.all(a, !has(a.prefix) || self.exists_one(b, has(b.prefix) && a.prefix.startsWith(b.prefix)))",
         OVERLAP,
     )
+}
+
+pub(super) fn server_only_needs_auth() -> Rule {
+    let client = "self.tls.client";
+    let asked = format!("has(self.tls) && has({client}) && has({client}.serverOnly) && {client}.serverOnly");
+    let secured = format!("(!has({client}.mode) || {client}.mode != 'Disabled')");
+    let enabled = "has(self.auth) && has(self.auth.mode) && self.auth.mode == 'Enabled'";
+    rule(format!("!({asked}) || {secured} && {enabled}"), SERVER_ONLY).field_path(".tls.client.serverOnly")
 }
 
 pub(super) fn key_needs_secret() -> Rule {

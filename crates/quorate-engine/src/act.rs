@@ -6,7 +6,7 @@ use quorate_etcd::{Class, Failure, MemberClient};
 use quorate_plan::{MemberId, Membership, Step, World, maintenance::NOSPACE};
 
 use super::{
-    auth::AuthCache,
+    auth::{AuthCache, password_for},
     maintenance::Maintenance,
     observe::{Clients, preferred_client},
     platform::Platform,
@@ -117,8 +117,12 @@ pub(super) async fn run_step<P: Platform>(
             return accept_done(disarm(client_for(clients, world, None)?, |_, alarm| alarm == NOSPACE).await);
         }
         Step::Auth(change) => {
+            let admin = clients.password();
+            let password = password_for(platform, world, admin.as_ref(), change).map_err(|user| {
+                StepError::Platform(format!("the password of user {user} has just changed").into())
+            })?;
             return accept_done(
-                auth.change(client_for(clients, world, None)?, change, clients.password()).await,
+                auth.change(client_for(clients, world, None)?, change, admin, password).await,
             );
         }
         // Send the request to another member: the removed member could exit before it responds.

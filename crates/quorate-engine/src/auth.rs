@@ -8,12 +8,16 @@ use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     self as plan, ClusterId, Membership, World,
-    auth::{AuthChange, AuthStore, OWN},
+    auth::{ADMIN, AuthChange, AuthStore, OWN},
+    passwords,
 };
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::observe::{Clients, preferred_client};
+use super::{
+    observe::{Clients, preferred_client},
+    platform::Platform,
+};
 
 /// How long the store counts as unknown after a failed call, so that the rules after `users` can run.
 const BACKOFF: Duration = Duration::from_secs(3);
@@ -79,14 +83,21 @@ impl AuthCache {
         }
     }
 
-    /// Applies a change to etcd and to the cache. A failure clears the cache.
+    /// Applies a change to etcd and to the cache. A failure clears the cache. `password` is the password of a user that
+    /// the change adds, if the user has `spec.password`.
     pub async fn change(
         &mut self,
         client: &MemberClient,
         change: &AuthChange,
         admin: Option<Password>,
+        password: Option<Password>,
     ) -> Result<(), Failure> {
-        let result = Box::pin(client.change_auth(change.clone(), admin)).await;
+        let result = match (change, password) {
+            (AuthChange::UserAddWithPassword(user), Some(password)) => {
+                Box::pin(client.add_user(user.clone(), password)).await
+            }
+            _ => Box::pin(client.change_auth(change.clone(), admin)).await,
+        };
         match (&result, &mut self.read) {
             (Ok(()), Some(read)) => Arc::make_mut(&mut read.store).apply(change),
             (Ok(()), None) => {}
@@ -94,6 +105,40 @@ impl AuthCache {
         }
         result
     }
+}
+
+/// Defers `spec.tls.client.serverOnly` until authentication is enabled and the admin password is known to work.
+/// Otherwise the first updated member would admit everyone, or lock out the operator.
+pub(super) async fn defer_server_only(world: &mut World, clients: &Clients) {
+    if !world.desired.options.is_server_only() || passwords::has_server_only_member(world) {
+        return;
+    }
+    let is_ready = world.auth.as_deref().is_some_and(passwords::admin_is_ready);
+    if let Some(client) = preferred_client(clients, world, None).filter(|_| is_ready) {
+        if Box::pin(client.can_log_in()).await {
+            return;
+        }
+        let why = format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
+        world.desired.not_applied.push(why);
+    }
+    world.desired.options.set_server_only(false);
+}
+
+/// Returns the password for a user that `change` adds, if the user has `spec.password`.
+///
+/// # Errors
+/// Returns the user if the password differs from the one that the change was planned for.
+pub(super) fn password_for(
+    platform: &impl Platform,
+    world: &World,
+    admin: Option<&Password>,
+    change: &AuthChange,
+) -> Result<Option<Password>, String> {
+    let AuthChange::UserAddWithPassword(user) = change else { return Ok(None) };
+    let mut wanted = world.desired.users.iter().filter_map(|users| users.get(user)).flatten();
+    let Some(mark) = wanted.find(|permission| permission.is_password_mark()) else { return Ok(None) };
+    let is_planned = |password: &Password| admin.is_some_and(|admin| admin.mark(user, password) == *mark);
+    platform.user_password(user).filter(is_planned).map(Some).ok_or_else(|| user.clone())
 }
 
 async fn read(

@@ -288,6 +288,7 @@ impl<P: Platform> Engine<P> {
         let mut world = look(observed, &mut self.clients, policy, self.divergence.clone()).await;
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
+        auth::defer_server_only(&mut world, &self.clients).await;
         self.compare(&world);
         Ok(Observation { world, generation, first_starts })
     }

@@ -196,6 +196,7 @@ pub async fn look(
     // A login to a member that is not serving fails with any password, so it proves nothing about the role.
     let refuses = |report: &Report| report.term == 0 && (report.ready || clients.password().is_none());
     let missing_role = forbidden || reports().any(refuses);
+    let logs_in = incarnations.iter().any(|member| member.options.is_server_only());
     World {
         cluster: observed.cluster,
         uid: observed.uid,
@@ -204,7 +205,8 @@ pub async fn look(
         incarnations,
         old,
         silent,
-        missing_role: missing_role.then(|| MissingRole { user: clients.user() }),
+        missing_role: missing_role
+            .then(|| MissingRole { user: if logs_in { Some(ADMIN.into()) } else { clients.user() } }),
         membership,
         certificates: observed.certificates,
         snapshots: observed.snapshots,

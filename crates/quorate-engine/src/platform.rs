@@ -9,6 +9,7 @@ use std::{
 };
 
 use quorate_etcd::{Credentials, Endpoint};
+use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
     Snapshot, Step, Successor, Transport, World, auth::AuthStore, backups::Backups,
@@ -72,6 +73,10 @@ pub trait Platform {
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
     /// Returns `spec.tls.rotationWindow`, which overrides the `spread` of the reconciler's policy.
     fn rotation_window(&self) -> Option<Duration> {
+        None
+    }
+    /// Returns the password of a user that has `spec.password`.
+    fn user_password(&self, _user: &str) -> Option<Password> {
         None
     }
     /// Records the first start of members. From then on, an empty volume means that data was lost.

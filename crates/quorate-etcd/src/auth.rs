@@ -84,6 +84,22 @@ impl MemberClient {
         Ok((name, permissions.collect()))
     }
 
+    /// Returns whether etcd accepts the password in this client's credentials.
+    pub async fn can_log_in(&self) -> bool {
+        self.grpc(Call::ChangeAuth, async move |etcd| Ok(etcd.log_in().await)).await == Ok(true)
+    }
+
+    /// Creates a user with this password.
+    ///
+    /// # Errors
+    /// Fails if the call fails, or if the user exists.
+    pub async fn add_user(&self, user: String, password: Password) -> Result<()> {
+        self.grpc(Call::ChangeAuth, async move |mut etcd| {
+            etcd.auth.user_add(user, password.reveal(), None).await.map(drop)
+        })
+        .await
+    }
+
     /// Applies one change to the auth store. User passwords are derived from the `admin` password.
     ///
     /// # Errors

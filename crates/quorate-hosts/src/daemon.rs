@@ -3,6 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
+use quorate_api::Tls;
 use quorate_engine::{Driver, Engine, Pass, PassError, Turn};
 use quorate_plan::{
     self as plan, Decision, Policy, Scheme,
@@ -23,6 +24,7 @@ use crate::{
         ProcessError, ProcessPlatform,
         folder::Folder,
         lock::{Lock, LockError},
+        state::RecordFile,
     },
 };
 
@@ -163,7 +165,9 @@ pub fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
         let path = |file: &str| folder.tls().join(file).display().to_string();
         variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
     }
-    if variables.len() == 1 && status.get(ConditionType::AuthReady).is_some() {
+    let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
+    let server_only = record.is_some_and(|record| Tls::server_only(record.spec.tls.as_ref()));
+    if (variables.len() == 1 || server_only) && status.get(ConditionType::AuthReady).is_some() {
         variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", folder.login().join("password").display()));
     }
     format!("export {}", variables.join(" "))

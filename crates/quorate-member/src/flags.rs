@@ -133,8 +133,8 @@ fn own(launch: &Launch<'_>) -> Vec<String> {
         flag("advertise-client-urls", &addresses.advertise_client_url),
         flag("listen-metrics-urls", &addresses.listen_metrics_url),
     ];
-    flags.extend(certificates("", launch.certificates.client.as_ref()));
-    flags.extend(certificates("peer-", launch.certificates.peer.as_ref()));
+    flags.extend(certificates("", launch.certificates.client.as_ref(), !launch.options.is_server_only()));
+    flags.extend(certificates("peer-", launch.certificates.peer.as_ref(), true));
     flags.extend([
         flag("initial-cluster", peers.join(",")),
         flag("initial-cluster-state", state),
@@ -149,16 +149,18 @@ fn own(launch: &Launch<'_>) -> Vec<String> {
     flags
 }
 
-/// Returns the TLS flags, which require a client certificate from a trusted CA. No flag sets the minimum
-/// version, because Go servers default to TLS 1.2.
-fn certificates(prefix: &str, files: Option<&CertificateFiles>) -> Vec<String> {
+/// Returns the TLS flags. With `is_mutual`, they require a client certificate from a trusted CA. No flag sets the
+/// minimum version, because Go servers default to TLS 1.2.
+fn certificates(prefix: &str, files: Option<&CertificateFiles>, is_mutual: bool) -> Vec<String> {
     let Some(CertificateFiles { certificate, key, authorities }) = files else { return Vec::new() };
-    vec![
-        flag(&format!("{prefix}cert-file"), certificate),
-        flag(&format!("{prefix}key-file"), key),
-        flag(&format!("{prefix}trusted-ca-file"), authorities),
-        flag(&format!("{prefix}client-cert-auth"), true),
-    ]
+    let mut flags =
+        vec![flag(&format!("{prefix}cert-file"), certificate), flag(&format!("{prefix}key-file"), key)];
+    if is_mutual {
+        // Each of these flags alone makes etcd require a certificate.
+        flags.push(flag(&format!("{prefix}trusted-ca-file"), authorities));
+        flags.push(flag(&format!("{prefix}client-cert-auth"), true));
+    }
+    flags
 }
 
 #[cfg(test)]

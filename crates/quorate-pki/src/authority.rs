@@ -125,7 +125,11 @@ fn params(common_name: &str, now: Timestamp, life: Duration) -> CertificateParam
     params.not_before = epoch + now.saturating_sub(BACKDATED);
     params.not_after = epoch + now.saturating_add(life);
     params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, common_name);
+    match common_name {
+        // A subject must not be empty.
+        "" => params.distinguished_name.push(DnType::OrganizationName, "Quorate password login"),
+        name => params.distinguished_name.push(DnType::CommonName, name),
+    }
     params
 }
 

@@ -22,6 +22,7 @@ mod issuer;
 mod kept;
 mod password;
 mod read;
+mod seal;
 mod secret;
 mod signer;
 mod user;
@@ -32,8 +33,9 @@ pub use external::ExternalCertificate;
 pub use kept::{in_use, kept};
 pub use password::Password;
 pub use read::{Certificate, blocks, bundle};
+pub use seal::{seal, unseal};
 pub use secret::SecretKey;
-pub use user::USER_FILES;
+pub use user::{USER_FILES, UserCredentials};
 
 /// The reason why a certificate cannot be created or used. No message contains key material.
 #[derive(Debug, thiserror::Error)]

@@ -1,11 +1,11 @@
 //! Passwords, for clients that connect without certificates.
 //!
-//! A cluster stores only its admin password and derives all user passwords from it. A user's Secret and etcd
+//! A cluster stores only its admin password and derives all generated passwords from it. A user's Secret and etcd
 //! therefore always agree, regardless of which is written first or lost.
 
 use std::fmt;
 
-use quorate_plan::auth::ADMIN;
+use quorate_plan::auth::{ADMIN, Permission};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,12 @@ impl Password {
     /// password, because no user name begins with a colon.
     pub fn fingerprint(&self) -> String {
         self.derived(":fingerprint", 6)
+    }
+
+    /// Returns the mark for a user's password. It is keyed with this admin password, so it does not help to guess a
+    /// weak password.
+    pub fn mark(&self, user: &str, password: &Self) -> Permission {
+        Permission::password_mark(&self.derived(&format!(":mark:{user}:{}", password.0), 8))
     }
 
     fn derived(&self, name: &str, bytes: usize) -> String {

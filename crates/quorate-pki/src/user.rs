@@ -4,14 +4,37 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{Authorities, Password, PkiError, Request, SecretKey, kept};
+use super::{Authorities, Certificate, Password, PkiError, Request, SecretKey, kept};
 
 /// The names of a user's connection files.
 pub const USER_FILES: [&str; 6] = ["ca.crt", "tls.crt", "tls.key", "endpoints", "username", "password"];
 
+/// What a user's connection files are made from, apart from the CAs.
+#[derive(Debug, Clone)]
+pub struct UserCredentials<'u> {
+    /// The user's name in etcd.
+    pub name: &'u str,
+    /// The client URLs, separated by commas.
+    pub endpoints: &'u str,
+    /// The user's password, if it has one.
+    pub password: Option<Password>,
+    /// Whether the user logs in under TLS too. Its certificate then has no common name, which etcd's JSON gateway
+    /// requires.
+    pub logs_in: bool,
+    /// The names of the files that do not have their default name, by default name.
+    pub renamed: &'u BTreeMap<String, String>,
+}
+
+impl UserCredentials<'_> {
+    /// Returns the name of the file with this default name.
+    pub fn name_of<'n>(&'n self, file: &'n str) -> &'n str {
+        self.renamed.get(file).map_or(file, String::as_str)
+    }
+}
+
 impl Authorities {
-    /// Returns the connection files of `user`. Includes a password if the `admin` password is provided. The
-    /// certificate in the existing files, `held`, is reused until it is due for renewal.
+    /// Returns the connection files of `user` under their default names. Includes a password if the `admin` password
+    /// is provided. See [`Self::files_of`].
     ///
     /// # Errors
     /// Returns an error if issuing the certificate fails, or if no CA can sign and `admin` is `None`.
@@ -24,28 +47,58 @@ impl Authorities {
         now: Timestamp,
         life: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
-        let mut files = held.clone();
-        let mut put = |name: &str, text: &str| files.insert(name.to_owned(), text.to_owned());
-        put("endpoints", endpoints);
-        put("username", user);
-        if let Some(admin) = admin {
-            put("password", admin.of_user(user).reveal());
+        let (password, renamed) = (admin.map(|admin| admin.of_user(user)), &BTreeMap::new());
+        self.files_of(
+            &UserCredentials { name: user, endpoints, password, logs_in: false, renamed },
+            held,
+            now,
+            life,
+        )
+    }
+
+    /// Returns a user's connection files. The certificate in the existing files, `held`, is reused until it is due
+    /// for renewal. Files that a change of TLS made unnecessary are kept, because clients may still refer to them.
+    ///
+    /// # Errors
+    /// Returns an error if issuing the certificate fails, or if no CA can sign and the user has no password.
+    pub fn files_of(
+        &self,
+        user: &UserCredentials<'_>,
+        held: &BTreeMap<String, String>,
+        now: Timestamp,
+        life: Duration,
+    ) -> Result<BTreeMap<String, String>, PkiError> {
+        let held = |file: &str| held.get(user.name_of(file)).map(String::as_str);
+        let mut files: BTreeMap<_, _> =
+            USER_FILES.into_iter().filter_map(|file| Some((file, held(file)?.to_owned()))).collect();
+        let hosts = user.endpoints.split(',').map(|url| url.split_once("://").map_or(url, |(_, host)| host));
+        files.insert("hosts", Vec::from_iter(hosts).join(","));
+        files.insert("endpoints", user.endpoints.to_owned());
+        files.insert("username", user.name.to_owned());
+        let [certificate, key] = ["tls.crt", "tls.key"].map(|file| held(file).unwrap_or_default());
+        let held_name = Certificate::read(certificate).ok().map(|certificate| certificate.common_name);
+        match &user.password {
+            Some(password) => _ = files.insert("password", password.reveal().to_owned()),
+            // The user no longer has spec.password.
+            None if held_name.as_deref() == Some("") => _ = files.remove("password"),
+            None => {}
         }
-        let Some(issuer) = self.issuer() else {
-            return admin
-                .and(Some(files))
-                .ok_or_else(|| PkiError::Unmade("the key of the client CA is not available".into()));
-        };
-        put("ca.crt", &self.bundle());
-        let [certificate, key] = ["tls.crt", "tls.key"].map(|name| held.get(name).map_or("", String::as_str));
-        let kept = kept(Some((certificate, &SecretKey::new(key))), &self.certificates());
-        let request = Request { common_name: user.to_owned(), names: Vec::new() };
-        if issuer.renews(&kept, &request, now).is_some() {
-            let issued = issuer.issue(&request, now, life)?;
-            put("tls.crt", &issued.certificate);
-            put("tls.key", issued.key.reveal());
+        files
+            .extend(Some(self.bundle()).filter(|bundle| !bundle.is_empty()).map(|bundle| ("ca.crt", bundle)));
+        if let Some(issuer) = self.issuer() {
+            let kept = kept(Some((certificate, &SecretKey::new(key))), &self.certificates());
+            let request =
+                Request { common_name: if user.logs_in { "" } else { user.name }.into(), names: Vec::new() };
+            if issuer.renews(&kept, &request, now).is_some()
+                || held_name.as_ref() != Some(&request.common_name)
+            {
+                let issued = issuer.issue(&request, now, life)?;
+                files.extend([("tls.key", issued.key.reveal().to_owned()), ("tls.crt", issued.certificate)]);
+            }
+        } else if user.password.is_none() {
+            return Err(PkiError::Unmade("the key of the client CA is not available".into()));
         }
-        Ok(files)
+        Ok(files.into_iter().map(|(file, text)| (user.name_of(file).to_owned(), text)).collect())
     }
 
     /// Returns a fingerprint of the trusted CAs and the signing CA. When it changes, user files need an
@@ -53,5 +106,35 @@ impl Authorities {
     pub fn mark(&self) -> String {
         let trusted = self.certificates().into_iter().map(|ca| ca.id.0);
         trusted.chain(self.issuer().map(|ca| ca.id().0.clone())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::{YEAR, now};
+
+    #[test]
+    fn renewal_keeps_the_names_and_the_certificate_follows_the_login() {
+        let entries = Authorities::default().with_another("demo", now(), 10 * YEAR).unwrap();
+        let ca =
+            Authorities::of(&entries.into_iter().filter_map(|(name, text)| Some((name, text?))).collect());
+        let renamed = &BTreeMap::from([("tls.crt".into(), "client.crt".into())]);
+        let endpoints = "https://a:1,https://[::1]:2";
+        let password = Some(Password::new("own"));
+        let user = UserCredentials { name: "app", endpoints, password, logs_in: true, renamed };
+        let name =
+            |files: &BTreeMap<String, String>| Certificate::read(&files["client.crt"]).unwrap().common_name;
+
+        let first = ca.files_of(&user, &BTreeMap::new(), now(), YEAR).unwrap();
+        assert_eq!((&*first["hosts"], &*first["password"], &*name(&first)), ("a:1,[::1]:2", "own", ""));
+        assert_eq!(ca.files_of(&user, &first, now() + YEAR / 2, YEAR).unwrap(), first);
+        let renewed = ca.files_of(&user, &first, now() + YEAR, YEAR).unwrap();
+        assert!(renewed.keys().eq(first.keys()) && !renewed.contains_key("tls.crt"));
+        assert!(renewed["client.crt"] != first["client.crt"] && name(&renewed).is_empty());
+
+        let by_certificate = UserCredentials { password: None, logs_in: false, ..user };
+        let switched = ca.files_of(&by_certificate, &first, now(), YEAR).unwrap();
+        assert!(name(&switched) == "app" && !switched.contains_key("password"));
     }
 }

@@ -3,6 +3,9 @@
 //! Quorate manages the user `billing` if the role `quorate:billing` exists. That role is created first and
 //! deleted last, so anything that a crash leaves behind is found again. Users without such a role are
 //! unmanaged.
+//!
+//! etcd reveals nothing about passwords. The role of a user with `spec.password` therefore has one extra
+//! permission, the [password mark](Permission::password_mark), which records the password that the user was given.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +24,8 @@ pub const ADMIN: &str = "quorate-admin";
 pub const OWN: &str = "quorate:";
 /// The name prefix of the empty role that records when access was revoked.
 pub(super) const REVOKED: &str = "quorate::revoked:";
+/// The prefix of the key in a password mark.
+const PASSWORD_MARK: &[u8] = b"quorate::password:";
 
 /// The operations that are permitted on keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -45,6 +50,22 @@ pub struct Permission {
 }
 
 impl Permission {
+    /// Returns the mark for the password with this fingerprint: read access to a key that does not exist.
+    pub fn password_mark(fingerprint: &str) -> Self {
+        Self { from: [PASSWORD_MARK, fingerprint.as_bytes()].concat(), to: Vec::new(), may: May::Read }
+    }
+
+    /// Returns the mark of a user whose password cannot be read. Such a user keeps its current password, and is
+    /// not created if it does not exist.
+    pub fn unknown_password() -> Self {
+        Self::password_mark("")
+    }
+
+    /// Returns whether this is a password mark. A permission from an EtcdUser always has the end of a range.
+    pub fn is_password_mark(&self) -> bool {
+        self.to.is_empty() && self.from.starts_with(PASSWORD_MARK)
+    }
+
     /// Returns whether both permissions cover the same key range.
     pub fn has_range_of(&self, other: &Self) -> bool {
         (&self.from, &self.to) == (&other.from, &other.to)
@@ -133,6 +154,11 @@ pub enum UserState {
 /// Returns the name of the role that Quorate creates for a user.
 pub(super) fn role_of(user: &str) -> String {
     format!("{OWN}{user}")
+}
+
+/// Returns the password marks among a user's permissions.
+pub(super) fn password_marks(permissions: &[Permission]) -> Vec<&Permission> {
+    permissions.iter().filter(|permission| permission.is_password_mark()).collect()
 }
 
 impl AuthStore {

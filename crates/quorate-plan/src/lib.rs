@@ -32,6 +32,7 @@ pub mod maintenance;
 mod name;
 mod named;
 pub mod options;
+pub mod passwords;
 mod policy;
 mod presence;
 mod quorum;

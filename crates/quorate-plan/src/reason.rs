@@ -25,7 +25,7 @@ named_enum! {
         // BackedUp, Recording and Restored
         BackupFailed, NotRecorded, Recorded, Restored, Starting, Verified,
         // AuthReady
-        Changing, Enabled, EndingWatches, NameTaken, NotRead,
+        Changing, Enabled, EndingWatches, NameTaken, NoPassword, NotRead, UnsafeGateway,
         // AtRisk
         AuthorityEnds, DefragmentFailed, FillingUp, MembersShareNode, MembersShareZone, SlowDisk,
         // Joined

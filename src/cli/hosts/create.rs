@@ -28,14 +28,16 @@ use crate::{
         register::{Register, Replica},
     },
     join::Access,
+    pki::Password,
     plan::Side,
-    process::state::RecordFile,
+    process::{logins::Logins, state::RecordFile, tls::ensure_password},
 };
 
 /// The creation of a cluster on hosts that have none.
 pub(super) struct Creation<'a> {
     pub inspected: &'a Inspected,
     pub manifest: &'a Manifest,
+    pub logins: Logins<Password>,
     /// The etcd binaries from `--etcd`.
     pub etcd: &'a [PathBuf],
     pub dry_run: bool,
@@ -139,6 +141,7 @@ impl Creation<'_> {
     /// Completes the initial cluster state, and tests the ports between its hosts.
     async fn prepare(&self, Replica { register, .. }: &mut Replica) -> Result<(), CommandError> {
         register.apply_settings(&self.settings())?;
+        register.set_logins(self.logins.sealed(Some(&ensure_password(&self.admin().folder)?)));
         Ok(self.admin().check_ports(register, &register.hosts).await?)
     }
 

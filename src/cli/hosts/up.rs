@@ -11,7 +11,10 @@ use super::{
     update::update,
 };
 use crate::{
-    api::manifest::{Manifest, hosts::HostSpec},
+    api::{
+        Tls,
+        manifest::{Manifest, hosts::HostSpec},
+    },
     cli::{
         Dir, UpArgs, WaitArgs,
         backup::restore::RestoreArgs,
@@ -24,6 +27,7 @@ use crate::{
         auth::ADMIN,
         status::{ClusterStatus, ConditionType, Reason},
     },
+    process::logins::Logins,
 };
 
 /// Creates the cluster in the manifest, or applies the manifest to the existing cluster.
@@ -44,8 +48,9 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         Some((text, manifest)) if !installation.has_cluster() && admin.survey().await.is_err() => {
             manifest::check_new(text, manifest, file)?;
             let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
+            let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
             let creation =
-                Creation { inspected: &inspected, manifest, etcd: &args.etcd, dry_run: args.dry_run };
+                Creation { inspected: &inspected, manifest, logins, etcd: &args.etcd, dry_run: args.dry_run };
             Box::pin(creation.run(from)).await?;
         }
         wanted => Box::pin(update(&inspected, wanted.as_ref(), file, args)).await?,
@@ -75,7 +80,9 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         }
     }
     let mut variables = etcdctl(&status, &admin.folder);
-    let by_certificate = variables.contains("ETCDCTL_CERT=") && !register.has_optional_client_certificates();
+    let by_certificate = variables.contains("ETCDCTL_CERT=")
+        && !register.has_optional_client_certificates()
+        && !Tls::server_only(register.cluster.spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
     let logs_in = register.has_adopted_login() || register.cluster.spec.auth.is_some() && !by_certificate;
     if logs_in && !variables.contains("ETCDCTL_USER=") {
@@ -149,6 +156,8 @@ pub async fn restore_new(
         check_same_cluster(&inspected, file)?;
     }
     let from = args.source(&manifest.name, manifest.spec.backup.as_ref())?;
-    let creation = Creation { inspected: &inspected, manifest, etcd: &args.place.etcd, dry_run: false };
+    let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
+    let creation =
+        Creation { inspected: &inspected, manifest, logins, etcd: &args.place.etcd, dry_run: false };
     Box::pin(creation.run(Some(&from))).await
 }

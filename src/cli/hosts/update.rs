@@ -29,7 +29,7 @@ use crate::{
     },
     join::Access,
     plan::quorum,
-    process::{manifest::follow, state::RecordFile},
+    process::{logins::Logins, manifest::follow, state::RecordFile},
 };
 
 /// How long the agents may take to elect a leader after they have learned new addresses.
@@ -48,10 +48,17 @@ pub(super) async fn update(
         Some((text, manifest)) => accept(&register, text, manifest, settings.as_ref(), file)?,
         None => register.cluster.clone(),
     };
+    let logins = match wanted {
+        Some((text, _)) => {
+            installation.admin.seal(&Logins::of_manifest(text, &cluster.name).map_err(refused)?).await?
+        }
+        None => register.logins().clone(),
+    };
     let hosts = checked_hosts(inspected, &register, leads, file).await?;
     if wanted.is_some() {
         let mut changes = changes::of_spec(&register.cluster, &cluster.spec, &cluster.users);
         changes.extend(settings.iter().flat_map(|settings| changes::of_hosts(&register, &hosts, settings)));
+        changes.extend(changes::of_logins(register.logins(), &logins));
         manifest::show_changes(&cluster.name, &changes)?;
         let mut risks: Vec<_> = changes.iter().filter_map(|change| change.risk).collect();
         risks.dedup();
@@ -89,7 +96,9 @@ pub(super) async fn update(
     if let Some(settings) = settings {
         admin.apply_settings(&register, settings).await?;
     }
-    // Apply the users before the spec, which may enable authentication.
+    // Apply the logins before the users that they belong to, and the users before the spec, which may enable
+    // authentication.
+    admin.apply_logins(&register, logins).await?;
     if cluster.users != register.cluster.users && wanted.is_some() {
         admin.wish(Wish::Users(cluster.users)).await?;
     }

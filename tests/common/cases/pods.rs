@@ -135,6 +135,14 @@ pub fn pods(cases: &mut Vec<Case>) {
     create("asleep: true, storage: {emptyDir: {}}", Refused("all data would be lost"));
     create("auth: {mode: Enabled}, tls: {client: {mode: Disabled}}", Accepted);
     create("auth: {mode: Enabled}, tls: {client: {plaintext: true}}", Accepted);
+    create("auth: {mode: Enabled}, tls: {client: {serverOnly: true}}", Accepted);
+    for fields in [
+        "tls: {client: {serverOnly: true}}",
+        "auth: {mode: Disabled}, tls: {client: {serverOnly: true}}",
+        "auth: {mode: Enabled}, tls: {client: {mode: Disabled, serverOnly: true}}",
+    ] {
+        create(fields, Refused("serverOnly requires client TLS and spec.auth.mode: Enabled"));
+    }
     create("auth: {mode: enabled}", Refused("use Enabled or Disabled"));
     create("maintenance: {makeSpace: Daily}", Refused("use Automatic or Never"));
     create("tls: {client: {extraNames: ['*.example.org', 10.0.0.1, 'fd00::1']}}", Accepted);

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 pub use edit::with_size;
 pub use error::{ManifestError, UnknownField};
-pub use users::UserSpecs;
+pub use users::{UserSpecs, read_users};
 
 use quorate_util::yaml::{self, Node};
 
@@ -88,7 +88,7 @@ fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
     let metadata = whole.metadata.unwrap_or_default();
     let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
     let spec = whole.spec.ok_or(ManifestError::NoSpec)?;
-    let users = users::read(text, &name)?;
+    let users = read_users(text, &name)?.into_iter().map(|(name, spec)| (name, spec.access)).collect();
     kinds::check(text)?;
     Ok((Manifest { name, namespace: metadata.namespace, spec, users }, document))
 }

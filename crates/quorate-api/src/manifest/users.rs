@@ -1,13 +1,16 @@
 //! Reads and validates the EtcdUser documents of a manifest, on platforms without an API server.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use quorate_plan::MemberName;
 use quorate_util::yaml;
 use serde::{Deserialize, de::IgnoredAny};
 
 use super::{API_VERSION, ManifestError, Metadata, error, kind_of};
-use crate::{Access, EtcdUserSpec, user_rules as rules};
+use crate::{Access, EtcdUserSpec, rules::NAME_LENGTH, user_rules as rules};
 
 const KIND: &str = "EtcdUser";
 
@@ -26,8 +29,12 @@ struct Document {
     _status: Option<IgnoredAny>,
 }
 
-pub(super) fn read(text: &str, cluster: &str) -> Result<UserSpecs, ManifestError> {
-    let mut users = UserSpecs::new();
+/// Returns the complete specs of the EtcdUsers of `cluster` in a manifest, by name.
+///
+/// # Errors
+/// Returns an error if an EtcdUser is invalid.
+pub fn read_users(text: &str, cluster: &str) -> Result<BTreeMap<String, EtcdUserSpec>, ManifestError> {
+    let mut users = BTreeMap::new();
     for document in yaml::split(text) {
         let kind = kind_of(document);
         if !kind.trim_end_matches('s').eq_ignore_ascii_case(KIND) {
@@ -50,12 +57,12 @@ pub(super) fn read(text: &str, cluster: &str) -> Result<UserSpecs, ManifestError
                 read.spec.cluster
             )),
             None if users.contains_key(&name) => Some("the user is defined twice".into()),
-            None => problem(&name, &read.spec),
+            None => problem(&name, &read.spec).or_else(|| credentials_problem(&read.spec).map(str::to_owned)),
         };
         if let Some(message) = problem {
             return Err(ManifestError::Invalid { at: None, field: format!("{KIND} {name:?}"), message });
         }
-        users.insert(name, read.spec.access);
+        users.insert(name, read.spec);
     }
     Ok(users)
 }
@@ -89,4 +96,31 @@ fn problem(name: &str, EtcdUserSpec { cluster, access, .. }: &EtcdUserSpec) -> O
         ),
     ];
     checks.into_iter().find(|(holds, _)| !holds).map(|(_, message)| message.to_owned())
+}
+
+/// Returns the first problem with `spec.password` or `spec.secret`.
+fn credentials_problem(spec: &EtcdUserSpec) -> Option<&'static str> {
+    let password = spec.password.clone().unwrap_or_default();
+    let keys = spec.secret.clone().unwrap_or_default().keys;
+    let is_name = |name: &String| {
+        (1..=NAME_LENGTH).contains(&name.len())
+            && !name.starts_with('.')
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+    };
+    let names = BTreeSet::from(rules::FILES.map(|file| keys.get(file).map_or(file, String::as_str)));
+    let checks = [
+        (
+            password.secret_name.is_none() || password.file.is_none(),
+            "set either password.secretName or password.file",
+        ),
+        (password.key.is_none() || password.secret_name.is_some(), rules::KEY_NEEDS_SECRET),
+        (
+            password.file.is_none_or(|file| Path::new(&file).is_absolute()),
+            "password.file must be an absolute path",
+        ),
+        (keys.keys().all(|key| rules::FILES.contains(&key.as_str())), rules::UNKNOWN_KEY),
+        (keys.values().all(is_name), rules::KEY_FORMAT),
+        (names.len() == rules::FILES.len(), rules::DUPLICATE_KEY),
+    ];
+    checks.into_iter().find(|(holds, _)| !holds).map(|(_, message)| message)
 }

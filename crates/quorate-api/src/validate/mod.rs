@@ -11,7 +11,7 @@ use std::fmt;
 pub use self::backup::check_source;
 
 use quorate_plan::{
-    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Sides,
+    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Side, Sides,
     certificates::Source,
     version::{self, DEFAULT_VERSION},
 };
@@ -68,7 +68,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     check_name(name, &mut problems);
     let size = problems.take("spec.size", ClusterSize::new(spec.size));
     let version = check_version(spec.version.as_deref().unwrap_or(DEFAULT_VERSION), &mut problems);
-    let options = spec.etcd.as_ref().map(|etcd| etcd::check(etcd, &mut problems)).unwrap_or_default();
+    let mut options = spec.etcd.as_ref().map(|etcd| etcd::check(etcd, &mut problems)).unwrap_or_default();
     if let (Some(etcd), Some(version)) = (&spec.etcd, version) {
         etcd::check_version(etcd, version, &mut problems);
     }
@@ -91,6 +91,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     check_join(spec, &mut problems);
     check_maintenance(spec, &mut problems);
     let auth = check_auth(spec, &mut problems);
+    options.set_server_only(check_server_only(spec, auth, &mut problems));
     match (size, version) {
         (Some(size), Some(version)) if problems.0.is_empty() => Ok(Desired {
             size,
@@ -205,6 +206,15 @@ fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
     let mode = spec.auth.as_ref()?.mode.as_deref()?;
     problems.one_of("spec.auth.mode", Some(mode), &user_rules::MODES, "authentication mode");
     Some(mode == "Enabled")
+}
+
+fn check_server_only(spec: &EtcdClusterSpec, auth: Option<bool>, problems: &mut Problems) -> bool {
+    let server_only = Tls::server_only(spec.tls.as_ref());
+    let is_disabled = Tls::asked(spec.tls.as_ref(), Side::Client) == Some(Source::None);
+    if server_only && (auth != Some(true) || is_disabled) {
+        problems.add("spec.tls.client.serverOnly", user_rules::SERVER_ONLY);
+    }
+    server_only
 }
 
 fn check_name(name: &str, problems: &mut Problems) {

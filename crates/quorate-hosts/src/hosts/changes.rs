@@ -16,7 +16,7 @@ use quorate_plan::{EtcdVersion, Side, quorum};
 use serde_json::Value;
 
 use super::register::Register;
-use crate::process::state::RecordFile;
+use crate::process::{logins::Logins, state::RecordFile};
 
 /// The fields whose values are not printed, because they may hold secrets.
 const HIDDEN: [&str; 3] = ["spec.etcd.extraEnv", "spec.podTemplate", "spec.backup.podTemplate"];
@@ -63,6 +63,12 @@ pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -
         Change { text: format!("user {name}: {what}"), risk }
     }));
     changes
+}
+
+/// Returns the changes to the users' passwords and file names. No password is shown.
+pub fn of_logins(before: &Logins, logins: &Logins) -> Vec<Change> {
+    let change = |user| Change { text: format!("user {user}: password or file names changed"), risk: None };
+    logins.differences(before).into_iter().map(change).collect()
 }
 
 fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
@@ -177,7 +183,10 @@ pub fn check_manifest(
 /// # Errors
 /// Returns an error if the members could not identify these users.
 pub fn check_users(manifest: &Manifest, settings: &HostSettings) -> Result<(), String> {
-    if manifest.users.is_empty() || settings.require_client_certificates {
+    if manifest.users.is_empty()
+        || settings.require_client_certificates
+        || Tls::server_only(manifest.spec.tls.as_ref())
+    {
         return Ok(());
     }
     Err("EtcdUsers authenticate with certificates, but this cluster does not ask clients for one: manage users \

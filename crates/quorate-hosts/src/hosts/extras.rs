@@ -18,6 +18,7 @@ use super::{
     error::{HostsError, Result},
     register::{Register, Replica},
 };
+use crate::process::logins::Logins;
 
 /// A request to change these settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -28,6 +29,8 @@ pub(super) enum Amendment {
     Undrain(String),
     /// Applies the fields of the EtcdHosts document.
     Settings { require_client_certificates: bool, credential_groups: BTreeMap<String, String> },
+    /// Replaces the passwords and file names of the users.
+    Logins(Logins),
 }
 
 impl Amendment {
@@ -60,6 +63,10 @@ impl Amendment {
                     register.cluster.generation += 1;
                 }
                 extras.credential_groups = credential_groups;
+            }
+            Self::Logins(logins) => {
+                register.cluster.generation += i64::from(logins != register.extras.logins);
+                register.set_logins(logins);
             }
         }
         Ok(())
@@ -125,6 +132,16 @@ impl Register {
     /// Returns the Unix group that can read the credentials of an EtcdUser on the hosts, by user.
     pub fn credential_groups(&self) -> &BTreeMap<String, String> {
         &self.extras.credential_groups
+    }
+
+    /// Returns the passwords and file names of the users.
+    pub fn logins(&self) -> &Logins {
+        &self.extras.logins
+    }
+
+    /// Sets the passwords and file names of the users of a cluster that does not exist yet.
+    pub fn set_logins(&mut self, logins: Logins) {
+        self.extras.logins = logins;
     }
 
     /// Returns whether administrators log in with a password because the cluster was adopted that way.

@@ -45,7 +45,8 @@ pub(super) fn observed(
 ) -> Result<Observed> {
     let register = &replica.register;
     let BackupsFile { newest, failure, .. } = register.backups.clone();
-    let desired = desired(register, heard)?;
+    let mut desired = desired(register, heard)?;
+    register.logins().mark(&mut desired.users, replica.password.as_ref());
     let hosts =
         register.hosts.iter().zip(heard).map(|(entry, heard)| host(register, entry, heard, desired.version));
     let mut seen = Observed {
@@ -126,6 +127,7 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
         desired.tls =
             Sides::each(|side| if *register.secured.get(side) { Source::Given } else { Source::None });
         desired.client_plaintext = false;
+        desired.options.set_server_only(false);
     }
     for side in Side::ALL {
         // The user's own CA is replaced only on request.

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use quorate_api::Tls;
 use quorate_engine::{Observed, Platform};
 use quorate_etcd::OperatorCredentials;
+use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
     Admission, ClusterId, Incarnation, MemberName, Recipe, Side, Step, Transport, World,
@@ -406,9 +407,14 @@ impl Platform for &HostsPlatform {
         Ok(())
     }
 
+    fn user_password(&self, user: &str) -> Option<Password> {
+        let replica = self.replica();
+        replica.register.logins().password(user, replica.password.as_ref())
+    }
+
     /// The next pass stores the users in the cluster state, and the agents then write the files.
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
-        self.user_files.replace(Some(UserFiles::of(store, world)));
+        self.user_files.replace(Some(UserFiles::of(store, world, self.replica().register.logins().clone())));
     }
 
     /// Keeps the status in memory, where commands query it. Storing it in etcd would cost a write on every

@@ -20,6 +20,7 @@ use super::error::{HostsError, Result};
 use crate::process::{
     Names,
     backups::BackupsFile,
+    logins::Logins,
     network::{Network, Site},
     state::{Ports, RecordFile},
     tls::UserFiles,
@@ -80,7 +81,7 @@ impl Stamp {
     }
 }
 
-/// The cluster state. Any etcd client can read it, so it contains no secrets.
+/// The cluster state. Any etcd client can read it, so it contains no unencrypted secrets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Register {
@@ -130,6 +131,9 @@ pub(super) struct Extras {
     pub made_admin: bool,
     /// The Unix group that may read the credentials of each etcd user.
     pub credential_groups: BTreeMap<String, String>,
+    /// The passwords and file names of the users.
+    #[serde(skip_serializing_if = "Logins::is_empty")]
+    pub logins: Logins,
 }
 
 impl Extras {

@@ -103,6 +103,11 @@ impl Folder {
         self.root.join("login")
     }
 
+    /// Returns the path of the passwords and file names that were accepted with the users.
+    pub(crate) fn logins(&self) -> PathBuf {
+        self.root.join("logins.yaml")
+    }
+
     /// Returns the directory that has a subdirectory for each user.
     pub fn users(&self) -> PathBuf {
         self.root.join("users")

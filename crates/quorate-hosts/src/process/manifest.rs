@@ -8,12 +8,13 @@ use quorate_api::{
     validate::{self, Problem},
 };
 use quorate_member as member;
+use quorate_pki::Password;
 use quorate_plan::{Desired, Sides, Transport, certificates::Source};
 use quorate_util::files::{self, FileError};
 
 use super::{
-    applied::not_applied, binaries::Binaries, folder::Folder, observe::readable_members, requests,
-    state::RecordFile,
+    applied::not_applied, binaries::Binaries, folder::Folder, logins::Logins, observe::readable_members,
+    requests, state::RecordFile, tls,
 };
 
 /// The result of checking the manifest against the last accepted spec.
@@ -23,20 +24,20 @@ pub(super) struct Accepted {
     pub(super) problems: Vec<String>,
     /// The cluster record to write, if the manifest has a new spec or new users.
     pub(super) renewed: Option<RecordFile>,
+    /// The logins of the users, unless the manifest was rejected.
+    pub(super) logins: Option<Logins<Password>>,
 }
 
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
 pub(super) fn accept(folder: &Folder, record: &RecordFile) -> Result<Accepted, FileError> {
-    let (problems, renewed) = match files::read(&folder.manifest()) {
-        Ok(None) => {
-            (vec!["cluster.yaml is missing; the last accepted spec stays in effect".to_owned()], None)
-        }
+    let checked = match files::read(&folder.manifest()) {
+        Ok(None) => Err(vec!["cluster.yaml is missing; the last accepted spec stays in effect".to_owned()]),
         Ok(Some(text)) => check_manifest(&text, record),
-        Err(FileError::Content { source, .. }) => (vec![format!("cluster.yaml: {source}")], None),
+        Err(FileError::Content { source, .. }) => Err(vec![format!("cluster.yaml: {source}")]),
         Err(error) => return Err(error),
     };
-    Ok(Accepted { problems, renewed })
+    Ok(checked.unwrap_or_else(|problems| Accepted { problems, renewed: None, logins: None }))
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
@@ -50,6 +51,7 @@ pub(super) fn desired(
     let members: Vec<_> = readable_members(folder)?.into_iter().map(|(_, file)| file.transport).collect();
     let mut desired =
         effective_spec(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
+    Logins::read(folder)?.mark(&mut desired.users, tls::read_password(folder)?.as_ref());
     desired.not_applied = problems;
     desired.rotate = requests::rotation_requested(folder);
     desired.join_request = files::read_yaml(&folder.join_request()).ok().flatten();
@@ -83,24 +85,29 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     Ok(desired)
 }
 
-fn check_manifest(text: &str, record: &RecordFile) -> (Vec<String>, Option<RecordFile>) {
-    let manifest = match manifest::read(text) {
-        Ok(manifest) => manifest,
-        Err(error) => return (vec![format!("cluster.yaml: {error}")], None),
-    };
-    match follow(record, &manifest) {
-        Err(problems) => (problems.iter().map(ToString::to_string).collect(), None),
-        Ok(spec) if spec == record.spec && manifest.users == record.users => (Vec::new(), None),
-        Ok(spec) => (
-            Vec::new(),
-            Some(RecordFile {
-                spec,
-                users: manifest.users,
-                generation: record.generation + 1,
-                ..record.clone()
-            }),
-        ),
+fn check_manifest(text: &str, record: &RecordFile) -> Result<Accepted, Vec<String>> {
+    let manifest = manifest::read(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
+    let spec = follow(record, &manifest)
+        .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
+    let logins =
+        Logins::of_manifest(text, &manifest.name).map_err(|why| vec![format!("cluster.yaml: {why}")])?;
+    let renewed = (spec != record.spec || manifest.users != record.users).then(|| RecordFile {
+        spec,
+        users: manifest.users,
+        generation: record.generation + 1,
+        ..record.clone()
+    });
+    Ok(Accepted { problems: Vec::new(), renewed, logins: Some(logins) })
+}
+
+/// Stores the accepted logins, and returns whether they have changed.
+pub(super) fn store_logins(folder: &Folder, logins: &Logins<Password>) -> Result<bool, FileError> {
+    let admin = logins.has_passwords().then(|| tls::ensure_password(folder)).transpose()?;
+    let sealed = logins.sealed(admin.as_ref());
+    if Logins::read(folder).is_ok_and(|stored| stored == sealed) {
+        return Ok(false);
     }
+    files::write_yaml(&folder.logins(), &sealed).map(|()| true)
 }
 
 /// Validates a manifest as an update of the last accepted spec, and returns the spec to accept.

@@ -15,6 +15,7 @@ pub mod folder;
 mod launch;
 mod life;
 pub mod lock;
+pub mod logins;
 pub mod manifest;
 mod members;
 pub(crate) mod network;
@@ -34,13 +35,13 @@ use parking_lot::Mutex;
 
 pub(crate) use self::certificates::Names;
 use self::{
-    backups::BackupsFile, binaries::Binaries, folder::Folder, observe::Fingerprint, state::RecordFile,
-    tls::TlsError,
+    backups::BackupsFile, binaries::Binaries, folder::Folder, logins::Logins, observe::Fingerprint,
+    state::RecordFile, tls::TlsError,
 };
 pub use self::{error::ProcessError, members::Members};
 use quorate_api::Tls;
 use quorate_engine::{Observed, Platform};
-use quorate_pki::Authorities;
+use quorate_pki::{Authorities, Password};
 use quorate_plan::{
     Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport, World,
     auth::AuthStore,
@@ -165,7 +166,11 @@ impl Platform for ProcessPlatform {
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
-        let renewed = manifest::accept(&self.folder, &record)?.renewed;
+        let manifest::Accepted { mut renewed, logins, .. } = manifest::accept(&self.folder, &record)?;
+        let has_changed = logins.map(|logins| manifest::store_logins(&self.folder, &logins)).transpose()?;
+        if has_changed == Some(true) && record.record.cluster_id.is_some() {
+            renewed.get_or_insert_with(|| RecordFile { generation: record.generation + 1, ..record.clone() });
+        }
         let newest = renewed.as_ref().unwrap_or(&record);
         self.members.set_names(Names::of(&newest.spec));
         if (newest.spec.auth.is_some() || !newest.users.is_empty())
@@ -191,6 +196,10 @@ impl Platform for ProcessPlatform {
 
     fn rotation_window(&self) -> Option<Duration> {
         Tls::rotation_window(self.record_file().ok()?.spec.tls.as_ref())
+    }
+
+    fn user_password(&self, user: &str) -> Option<Password> {
+        Logins::read(&self.folder).ok()?.password(user, tls::read_password(&self.folder).ok()?.as_ref())
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.
@@ -297,7 +306,8 @@ impl Platform for ProcessPlatform {
     }
 
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
-        if let Some(work) = self.members.hand_out(&tls::UserFiles::of(store, world)) {
+        let files = Logins::read(&self.folder).ok().map(|logins| tls::UserFiles::of(store, world, logins));
+        if let Some(work) = files.and_then(|files| self.members.hand_out(&files)) {
             work();
         }
     }

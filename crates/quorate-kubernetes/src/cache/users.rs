@@ -7,7 +7,7 @@ use std::{
 
 use kube::ResourceExt;
 use parking_lot::Mutex;
-use quorate_api::{self as api, EtcdCluster, EtcdUser, EtcdUserStatus};
+use quorate_api::{self as api, EtcdCluster, EtcdUser, EtcdUserStatus, UserPassword, UserSecret};
 use quorate_plan::auth::{AuthStore, Permission, Users};
 use tokio::sync::Notify;
 
@@ -70,6 +70,38 @@ impl View for UserView {
 
     fn cluster_key(&self) -> Option<Key> {
         Some(self.cluster.clone())
+    }
+}
+
+/// The `spec.password` and `spec.secret` of an EtcdUser.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct UserForm {
+    pub password: Option<UserPassword>,
+    pub secret: UserSecret,
+}
+
+/// The forms of the users that have set one, by UID, each with the generation that it was read from.
+#[derive(Debug, Default)]
+pub(crate) struct UserForms(Mutex<BTreeMap<String, (Option<i64>, UserForm)>>);
+
+impl UserForms {
+    /// Records the form of an EtcdUser, and returns its view. A cached view is thus never newer than its form.
+    pub fn learn(&self, user: EtcdUser) -> UserView {
+        let (password, secret) = (user.spec.password.clone(), user.spec.secret.clone().unwrap_or_default());
+        let (form, view, mut all) = (UserForm { password, secret }, UserView::of(user), self.0.lock());
+        let known = all.get(&view.identity.uid);
+        if known.map_or(form != UserForm::default(), |(generation, _)| *generation < view.generation) {
+            all.insert(view.identity.uid.clone(), (view.generation, form));
+        }
+        view
+    }
+
+    pub fn of(&self, user: &UserView) -> UserForm {
+        self.0.lock().get(&user.identity.uid).map(|(_, form)| form.clone()).unwrap_or_default()
+    }
+
+    pub fn forget(&self, user: &UserView) {
+        self.0.lock().remove(&user.identity.uid);
     }
 }
 

@@ -184,7 +184,7 @@ pub(crate) async fn follow<K, V: View + Clone>(
     client: Client,
     namespace: Option<String>,
     label: Option<&'static str>,
-    view: fn(K) -> V,
+    view: impl Fn(K) -> V,
     store: &Store<V>,
     mut notify: impl FnMut(Change<V>),
 ) where

@@ -1,13 +1,56 @@
-//! The Secret that holds the cluster's admin credentials.
+//! The cluster's admin credentials: the Secret with the password, and the credentials that a guard borrows.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_pki::Password;
-use quorate_plan::auth::ADMIN;
+use quorate_etcd::OperatorIdentity;
+use quorate_member::guard::protocol::SnapshotCredentials;
+use quorate_pki::{Password, Request};
+use quorate_plan::{OPERATOR, Side, auth::ADMIN};
 
-use super::{ClusterCertificates, PASS_MAX_AGE};
+use super::{CLIENT_ENTRIES, ClusterCertificates, EntryNames, PASS_MAX_AGE};
 use crate::{error::KubernetesError, labels, render};
 
+/// The lifetime of a certificate that a guard borrows. It is checked only when the snapshot starts.
+const LOAN: Duration = Duration::from_secs(3600);
+
 impl ClusterCertificates<'_> {
+    /// Returns the operator's credentials, sealed for the guard of `member`.
+    pub(crate) async fn lend(
+        &self,
+        member: &str,
+        password: Option<Password>,
+    ) -> Result<String, KubernetesError> {
+        let read = async |name: String, entries: EntryNames| {
+            Ok::<_, KubernetesError>(
+                self.secret(&name, PASS_MAX_AGE).await?.and_then(|secret| entries.of(&secret.held)),
+            )
+        };
+        let own = read(labels::member_secret(member), EntryNames::of_member(Side::Client)).await?;
+        let kept = read(labels::client_secret(&self.cluster.name_any()), CLIENT_ENTRIES).await?;
+        let lent = match self.source(Side::Client, PASS_MAX_AGE).await.operator_identity(kept) {
+            OperatorIdentity::Signed(authorities) => authorities.issuer().and_then(|issuer| {
+                let request = Request { common_name: OPERATOR.into(), names: Vec::new() };
+                issuer
+                    .issue(&request, Timestamp::now(), LOAN)
+                    .ok()
+                    .map(|issued| (issued.certificate, issued.key))
+            }),
+            OperatorIdentity::Kept(kept) => Some((kept.certificate, kept.key)),
+            OperatorIdentity::Nothing => None,
+        };
+        let sealed = own.zip(lent).and_then(|(own, (certificate, key))| {
+            SnapshotCredentials { certificate, key: key.reveal().into(), password }.seal(&own.key)
+        });
+        sealed.ok_or_else(|| KubernetesError::Refused {
+            name: self.cluster.name_any(),
+            why: format!(
+                "the certificates for a snapshot on {member} are missing; see the CertificatesReady condition"
+            ),
+        })
+    }
+
     /// Reads the admin password. Returns `None` if the Secret is missing or holds no admin credentials.
     pub(crate) async fn password(&self) -> Result<Option<Password>, KubernetesError> {
         let found = self.secret(&labels::login_secret(&self.cluster.name_any()), PASS_MAX_AGE).await?;

@@ -16,7 +16,10 @@ use quorate_pki::Entries;
 use super::is_own;
 use crate::{
     api_server::writes::ApiWriter,
-    cache::store::{Identity, Key},
+    cache::{
+        store::{Identity, Key},
+        users::UserForms,
+    },
     error::CallError,
     labels,
     render::Held,
@@ -71,12 +74,14 @@ pub struct Secrets {
     pub(super) writer: ApiWriter,
     /// The result of each read or write, with its time. `None` records that the Secret does not exist.
     cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
+    /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
+    pub(crate) forms: UserForms,
 }
 
 impl Secrets {
     /// Creates an empty cache.
     pub fn new(writer: ApiWriter) -> Self {
-        Self { writer, cache: Mutex::default() }
+        Self { writer, cache: Mutex::default(), forms: UserForms::default() }
     }
 
     /// Returns the named Secret, from the cache if it was read less than `age` ago.

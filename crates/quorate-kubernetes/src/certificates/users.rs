@@ -1,18 +1,44 @@
 //! Manages the Secrets of EtcdUsers. There may be thousands, so they are not cached.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
+use quorate_api::{UserPassword, UserSecret};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
-use quorate_pki::{Authorities, Certificate, Password, SecretKey, in_use, kept};
+use quorate_pki::{Authorities, Certificate, Entries, Password, SecretKey, UserCredentials, in_use, kept};
 use quorate_plan::{Policy, Scheme, Side};
 
-use super::{CACHE_TTL, ClusterCertificates, SecretView};
+use super::{CACHE_TTL, ClusterCertificates, SecretView, Secrets};
 use crate::{
     cache::users::UserView,
     labels::{self, restore_of},
-    render,
+    render::{self, Held},
 };
+
+/// The maximum age of a cached Secret with a user's password.
+const PASSWORD_MAX_AGE: Duration = Duration::from_secs(15);
+
+impl Secrets {
+    /// Returns the password of a user that has `spec.password`, or the reason why it cannot be read.
+    pub(crate) async fn user_password(
+        &self,
+        user: &UserView,
+        source: &UserPassword,
+        admin: &Password,
+    ) -> Result<Password, String> {
+        let Some(name) = &source.secret_name else { return Ok(admin.of_user(&user.name())) };
+        let key = source.key.as_deref().unwrap_or("password");
+        let found = self.get(&user.identity.namespace, name, PASSWORD_MAX_AGE).await;
+        let found =
+            found.map_err(|error| error.to_string())?.ok_or_else(|| format!("Secret {name} not found"))?;
+        let password = found.held.get(key).map(|text| Password::new(text));
+        password
+            .filter(|password| !password.reveal().is_empty())
+            .ok_or_else(|| format!("Secret {name} has no text in the key {key}"))
+    }
+}
 
 /// The inputs that the Secrets of all users of a cluster share.
 pub(crate) struct UserSource {
@@ -34,19 +60,37 @@ impl UserSource {
 
     /// Returns whether Velero restored a Secret that the operator wrote for `user`. A user's Secret has no
     /// labels of its own, so the proof is that it holds this cluster's credentials for that user.
-    fn is_restored(&self, secret: &Secret, user: &str) -> bool {
+    fn is_restored(&self, secret: &Secret, user: &UserCredentials<'_>) -> bool {
         let held = SecretView::of(secret.clone()).held;
-        let entry = |name: &str| held.get(name).map_or("", String::as_str);
+        let entry = |file: &str| held.get(user.name_of(file)).map_or("", String::as_str);
         let authorities = self.authorities.certificates();
-        let leaf =
-            in_use(&kept(Some((entry("tls.crt"), &SecretKey::new(entry("tls.key")))), &authorities), user);
+        let leaf = in_use(
+            &kept(Some((entry("tls.crt"), &SecretKey::new(entry("tls.key")))), &authorities),
+            user.name,
+        );
         let issued = leaf.is_some_and(|leaf| authorities.iter().any(|ca| ca.id == leaf.issuer));
-        let derived =
-            self.password.as_ref().is_some_and(|admin| admin.of_user(user).reveal() == entry("password"));
+        let has_password =
+            user.password.as_ref().is_some_and(|password| password.reveal() == entry("password"));
         restore_of(secret.labels()).is_some()
             && secret.owner_references().is_empty()
-            && entry("username") == user
-            && (issued || derived)
+            && entry("username") == user.name
+            && (issued || has_password)
+    }
+
+    /// Returns the input for the Secret of a user. `password` is set if the user has `spec.password`.
+    fn credentials<'c>(
+        &'c self,
+        name: &'c str,
+        form: &'c UserSecret,
+        password: Option<Password>,
+    ) -> UserCredentials<'c> {
+        UserCredentials {
+            name,
+            endpoints: &self.endpoints,
+            logs_in: password.is_some(),
+            password: password.or_else(|| Some(self.password.as_ref()?.of_user(name))),
+            renamed: &form.keys,
+        }
     }
 }
 
@@ -77,56 +121,65 @@ impl ClusterCertificates<'_> {
     pub(crate) async fn ensure_user_secret(
         &self,
         user: &UserView,
+        form: &UserSecret,
+        password: Option<Password>,
         source: &UserSource,
     ) -> Result<Option<Timestamp>, String> {
         let (writer, owner) = (&self.secrets.writer, &user.identity);
-        let name = format!("{}-etcd", owner.name);
+        let (name, in_etcd) =
+            (form.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name)), user.name());
+        let user = source.credentials(&in_etcd, form, password);
         let mut found = writer.secret(&owner.namespace, &name).await.map_err(|error| error.to_string())?;
-        if let Some(restored) = found.as_ref().filter(|secret| source.is_restored(secret, &user.name())) {
+        if let Some(restored) = found.as_ref().filter(|secret| source.is_restored(secret, &user)) {
             let own =
                 render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), [].into());
             let adopted = writer.set_secret_owners(restored, own.owner_references()).await;
             found = Some(adopted.map_err(|error| error.to_string())?);
         }
+        let is_tls =
+            found.as_ref().is_some_and(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"));
         let found = found.map(SecretView::of);
         if found.as_ref().is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid)) {
             return Err(format!(
                 "Secret {name} already exists and is not owned by this EtcdUser, so it is left unchanged; \
-                 delete the Secret or rename the EtcdUser"
+                 delete the Secret or set spec.secret.name"
             ));
         }
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let desired = source.authorities.user_files(
-            &user.name(),
-            &source.endpoints,
-            source.password.as_ref(),
-            &held,
-            Timestamp::now(),
-            Policy::kubernetes().leaf_life,
-        );
-        let mut desired = desired.map_err(|error| error.to_string())?;
-        let certificate = desired.get("tls.crt").and_then(|pem| Certificate::read(pem).ok());
-        desired.retain(|name, text| held.get(name) != Some(text));
-        let written = match found {
+        let desired =
+            source.authorities.files_of(&user, &held, Timestamp::now(), Policy::kubernetes().leaf_life);
+        let desired = desired.map_err(|error| error.to_string())?;
+        let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
+        let written = match found.map(|secret| (secret, changes(&user, &held, desired.clone(), is_tls))) {
             None => writer
                 .make_secret(&render::user_secret(&owner.namespace, name, (&owner.name, &owner.uid), desired))
                 .await
                 .map(drop),
-            Some(_) if desired.is_empty() => Ok(()),
-            Some(secret) => {
-                let entries = desired.into_iter().map(|(name, text)| (name, Some(text))).collect();
-                writer.change_secret(&secret.identity, &entries).await.map(drop)
-            }
+            Some((_, entries)) if entries.is_empty() => Ok(()),
+            Some((secret, entries)) => writer.change_secret(&secret.identity, &entries).await.map(drop),
         };
         written.map_err(|error| error.to_string())?;
         Ok(certificate.map(|certificate| certificate.until))
     }
 }
 
+/// Returns the changes that update a user's Secret. Keys that someone else may have added are kept.
+fn changes(user: &UserCredentials<'_>, held: &Held, mut desired: Held, is_tls: bool) -> Entries {
+    // The type of a Secret is immutable, and this type requires both keys.
+    for file in ["tls.crt", "tls.key"].into_iter().filter(|_| is_tls) {
+        if let Some(text) = desired.get(user.name_of(file)).or(held.get(file)).cloned() {
+            desired.entry(file.to_owned()).or_insert(text);
+        }
+    }
+    let own = user.renamed.keys().map(String::as_str).chain([user.name_of("password")]);
+    let removed = own.filter(|name| held.contains_key(*name) && !desired.contains_key(*name));
+    let changed = desired.iter().filter(|(name, text)| held.get(*name) != Some(text));
+    let changed = changed.map(|(name, text)| (name.clone(), Some(text.clone())));
+    changed.chain(removed.map(|name| (name.to_owned(), None))).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const LIFE: Duration = Duration::from_secs(86_400);
@@ -142,7 +195,10 @@ mod tests {
     #[test]
     fn only_a_restored_secret_with_the_users_credentials_is_adopted() {
         for tls in [true, false] {
-            let own = source(tls);
+            let (own, form) = (source(tls), UserSecret::default());
+            let is_restored = |source: &UserSource, secret: &Secret, user| {
+                source.is_restored(secret, &source.credentials(user, &form, None))
+            };
             let UserSource { authorities, password, .. } = &own;
             let held =
                 authorities.user_files("app", "", password.as_ref(), &[].into(), Timestamp::now(), LIFE);
@@ -152,14 +208,14 @@ mod tests {
                 secret.metadata.owner_references = None;
                 secret
             };
-            assert!(!own.is_restored(&ownerless(&secret), "app"), "somebody made a copy");
+            assert!(!is_restored(&own, &ownerless(&secret), "app"), "somebody made a copy");
             let velero = ["velero.io/backup-name", "velero.io/restore-name"];
             secret.labels_mut().extend(velero.map(|name| (name.to_owned(), "nightly".to_owned())));
-            assert!(!own.is_restored(&secret, "app"), "it has an owner");
+            assert!(!is_restored(&own, &secret, "app"), "it has an owner");
             let restored = ownerless(&secret);
-            assert!(own.is_restored(&restored, "app"));
-            assert!(!own.is_restored(&restored, "billing"), "it is another user's");
-            assert!(!source(tls).is_restored(&restored, "app"), "it is for another cluster");
+            assert!(is_restored(&own, &restored, "app"));
+            assert!(!is_restored(&own, &restored, "billing"), "it is another user's");
+            assert!(!is_restored(&source(tls), &restored, "app"), "it is for another cluster");
         }
     }
 }

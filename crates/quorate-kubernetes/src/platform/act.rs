@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Tls};
 use quorate_engine::{Observed, Platform};
-use quorate_member::guard::protocol::{Phase, TakeSnapshot};
-use quorate_pki::{Authorities, Entries};
+use quorate_member::guard::protocol::Phase;
+use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, Recipe, Scheme, Side, Step, Transport, World, auth::AuthStore,
-    join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
+    Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, World, auth::AuthStore, join::Join,
+    restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
 use tracing::warn;
@@ -155,12 +155,11 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
-        let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
-        let uid = &member.identity.uid;
-        // Requests to the guard are unencrypted, so send the password only if etcd receives it that way too.
-        let in_plain_text = member.object.spec.transport.client.listen.has(Scheme::Http);
-        let password = self.password.lock().clone().flatten().filter(|_| in_plain_text);
-        Ok(self.shared.guards.snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password }).await?)
+        Box::pin(self.request_snapshot(name, to)).await
+    }
+
+    fn user_password(&self, user: &str) -> Option<Password> {
+        self.user_passwords.lock().get(user).cloned()
     }
 
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), KubernetesError> {

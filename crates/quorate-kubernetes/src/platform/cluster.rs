@@ -83,6 +83,10 @@ pub struct KubernetesPlatform {
     pub(super) credentials: OperatorCredentials,
     /// The admin password, if the cluster has one. The outer `None` means that it has not been read yet.
     pub(super) password: Mutex<Option<Option<Password>>>,
+    /// The passwords of the users that have `spec.password`, as of the last observation.
+    pub(super) user_passwords: Mutex<BTreeMap<String, Password>>,
+    /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
+    pub(super) old_guard: Mutex<Option<String>>,
     pub(super) in_place: InPlaceUpdates,
     pub(super) requests: CertificateRequests,
     /// The member whose restore was last observed to be refused, and the reason. The next pass withdraws the request.
@@ -104,6 +108,8 @@ impl KubernetesPlatform {
             seen: Mutex::default(),
             credentials: OperatorCredentials::default(),
             password: Mutex::default(),
+            user_passwords: Mutex::default(),
+            old_guard: Mutex::default(),
             in_place: InPlaceUpdates::default(),
             requests: CertificateRequests::default(),
             refused: Mutex::default(),

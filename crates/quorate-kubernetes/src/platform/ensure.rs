@@ -98,8 +98,10 @@ impl KubernetesPlatform {
     }
 
     async fn ensure_login_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let desired =
-            Desired { users: self.shared.users.of_cluster(cluster), ..desired(&self.objects, cluster)? };
+        let desired = Desired {
+            users: Box::pin(self.desired_users(cluster)).await,
+            ..desired(&self.objects, cluster)?
+        };
         let known = self.password.lock().clone().flatten();
         if known.is_some() || desired.needs_password() {
             let password = self.shared.certificates(cluster).ensure_password(known).await?;

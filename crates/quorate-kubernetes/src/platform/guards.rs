@@ -8,7 +8,9 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::http::Http;
-use quorate_member::guard::protocol::{GUARD_PORT, GuardState, METRICS_PORT, Start, TakeSnapshot};
+use quorate_member::guard::protocol::{
+    GUARD_PORT, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
+};
 use quorate_plan::{Admission, Scheme};
 
 use crate::{cache::cached::PodView, error::GuardError};
@@ -95,6 +97,17 @@ impl Guards {
     ) -> Result<(), GuardError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
         self.post(pod, name, uid, "snapshot", body).await
+    }
+
+    /// Like [`Self::snapshot`], with credentials that only this member can read.
+    pub(crate) async fn sealed_snapshot(
+        &self,
+        pod: Option<&PodView>,
+        name: &str,
+        uid: &str,
+        request: &TakeSealedSnapshot,
+    ) -> Result<(), GuardError> {
+        self.post(pod, name, uid, "sealed-snapshot", serde_json::to_vec(request).unwrap_or_default()).await
     }
 
     async fn post(

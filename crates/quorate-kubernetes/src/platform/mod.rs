@@ -11,6 +11,8 @@ mod join;
 mod nodes;
 mod observe;
 pub(crate) mod observe_member;
+mod snapshot;
 mod tolerations;
+mod users;
 pub(crate) mod velero;
 pub(crate) mod volumes;

@@ -35,7 +35,6 @@ impl KubernetesPlatform {
         let members = self.objects.members();
         let mut desired = desired(&self.objects, &cluster)?;
         let record = record(&cluster);
-        desired.users = self.shared.users.of_cluster(&cluster).filter(|_| record.open_join().is_none());
         let domain = PeerDomain(render::peer_domain(
             &self.objects.name,
             &self.objects.namespace,
@@ -54,6 +53,7 @@ impl KubernetesPlatform {
         if unread && let Ok(found) = Box::pin(certificates.password()).await {
             *self.password.lock() = Some(found);
         }
+        desired.users = Box::pin(self.desired_users(&cluster)).await.filter(|_| record.open_join().is_none());
         let credentials = certificates
             .credentials(&self.credentials, &known.own)?
             .with_password(self.password.lock().clone().flatten());
@@ -112,6 +112,7 @@ impl KubernetesPlatform {
         // The backup controller learns of a new cluster ID only from the status.
         let backups = backups.map(|backups| backups.checked(record.cluster_id, None));
         self.record_data_loss(&mut incarnations);
+        self.renew_old_guard(&mut desired, &mut incarnations);
         if record.cluster_id.is_some() {
             hosts.extend(Box::pin(self.nodes.alternative(&self.objects.writer, &hosts, &incarnations)).await);
         }

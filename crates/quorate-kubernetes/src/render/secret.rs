@@ -56,7 +56,15 @@ pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), hel
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
     };
-    secret(metadata, if held.contains_key("tls.crt") { "kubernetes.io/tls" } else { "Opaque" }, held)
+    secret(
+        metadata,
+        if ["tls.crt", "tls.key"].iter().all(|key| held.contains_key(*key)) {
+            "kubernetes.io/tls"
+        } else {
+            "Opaque"
+        },
+        held,
+    )
 }
 
 fn secret(metadata: ObjectMeta, kind: &str, held: Held) -> Secret {

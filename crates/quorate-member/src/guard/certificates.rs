@@ -8,7 +8,10 @@ use quorate_pki::{Certificate, SecretKey, bundle};
 use quorate_plan::{Side, Sides, transport::AuthorityId};
 use rustls::pki_types::ServerName;
 
-use super::{command, protocol::Assignment};
+use super::{
+    command,
+    protocol::{Assignment, SnapshotCredentials},
+};
 use crate::CertificateFiles;
 
 /// Checks that etcd can start with the certificates in `dir`. The kubelet writes the files from the member's
@@ -40,6 +43,16 @@ pub(super) fn credentials(assignment: &Assignment, dir: &Path) -> Credentials {
         names: Sides { peer: ServerName::try_from(assignment.peers.clone()).ok(), client: None },
         login: None,
     }
+}
+
+/// Opens the credentials that the operator has sealed for this member.
+pub(super) fn lent(assignment: &Assignment, dir: &Path, sealed: &str) -> Result<Credentials, String> {
+    let own = read(&command::certificates(assignment, dir).client.ok_or("the member has no client TLS")?)?;
+    let SnapshotCredentials { certificate, key, password } = SnapshotCredentials::unseal(sealed, &own.key)
+        .ok_or("the kubelet has not updated the member's certificate yet")?;
+    let config = Identity { certificate, key: SecretKey::new(key), ..own }.config();
+    let client = Some(Arc::new(config.map_err(|error| error.to_string())?));
+    Ok(Credentials { client, ..Credentials::default() }.with_password(password))
 }
 
 fn read(files: &CertificateFiles) -> Result<Identity, String> {

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use quorate_backup::Source;
-use quorate_pki::Password;
+use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
     Admission, EtcdOptions, EtcdVersion, MemberName, Side, Snapshot, Transport, version::Minor,
 };
@@ -129,6 +129,41 @@ pub struct TakeSnapshot {
     pub password: Option<Password>,
     /// The minor version that the cluster is about to change to.
     pub to: Minor,
+}
+
+/// The body of `POST /sealed-snapshot`. Like [`TakeSnapshot`], for a member that serves clients only under TLS.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeSealedSnapshot {
+    /// The [`SnapshotCredentials`], sealed with the private key of the member's server certificate.
+    pub credentials: String,
+    /// The minor version that the cluster is about to change to.
+    pub to: Minor,
+}
+
+/// The credentials that the operator lends to a guard for a snapshot. The member's own certificate must never have
+/// the `root` role: see [`quorate_plan::passwords`].
+#[derive(Serialize, Deserialize)]
+pub struct SnapshotCredentials {
+    /// A client certificate of the operator's etcd user, in PEM.
+    pub certificate: String,
+    /// The private key of the certificate, in PEM.
+    pub key: String,
+    /// The admin password, if the cluster has one.
+    pub password: Option<Password>,
+}
+
+impl SnapshotCredentials {
+    const PURPOSE: &str = "snapshot";
+
+    /// Encrypts the credentials for the member that has `server_key`, because requests to a guard are unencrypted.
+    pub fn seal(&self, server_key: &SecretKey) -> Option<String> {
+        seal(server_key.reveal(), Self::PURPOSE, &serde_json::to_string(self).ok()?)
+    }
+
+    /// Reverses [`Self::seal`].
+    pub(super) fn unseal(sealed: &str, server_key: &SecretKey) -> Option<Self> {
+        serde_json::from_str(&unseal(server_key.reveal(), Self::PURPOSE, sealed)?).ok()
+    }
 }
 
 /// The response to `GET /state`.

@@ -1,4 +1,5 @@
-//! The guard's HTTP server: `GET /state`, `GET /ready`, `POST /start` and `POST /snapshot`.
+//! The guard's HTTP server: `GET /state`, `GET /ready`, `POST /start`, `POST /snapshot` and
+//! `POST /sealed-snapshot`.
 
 use std::sync::Arc;
 
@@ -10,12 +11,14 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use quorate_etcd::Credentials;
+use quorate_plan::version::Minor;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
 use super::{
     leadership,
-    protocol::{Start, TakeSnapshot},
+    protocol::{Start, TakeSealedSnapshot, TakeSnapshot},
     readiness::Readiness,
     state::{SharedState, StartError},
 };
@@ -37,6 +40,7 @@ pub(super) async fn serve(
         .route("/state", get(state))
         .route("/start", post(start))
         .route("/snapshot", post(snapshot))
+        .route("/sealed-snapshot", post(sealed_snapshot))
         .layer(DefaultBodyLimit::max(LIMIT))
         .with_state(shared)
         .route("/ready", get(async move || status_code(readiness.probe().await)));
@@ -78,7 +82,21 @@ async fn snapshot(
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
     let request: TakeSnapshot = read(&shared, &headers, &body, "snapshot")?;
-    let credentials = shared.credentials().with_password(request.password);
+    Ok(begin_snapshot(&shared, shared.credentials().with_password(request.password), request.to))
+}
+
+async fn sealed_snapshot(
+    State(shared): State<Arc<SharedState>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let request: TakeSealedSnapshot = read(&shared, &headers, &body, "snapshot")?;
+    let credentials =
+        shared.lent_credentials(&request.credentials).map_err(|why| (StatusCode::CONFLICT, why))?;
+    Ok(begin_snapshot(&shared, credentials, request.to))
+}
+
+fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> StatusCode {
     let urls = shared.assignment.client_url.split(',');
     let url = leadership::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
     let own = &shared.assignment;
@@ -86,8 +104,8 @@ async fn snapshot(
         .etcd
         .get()
         .and_then(|etcd| Precheck::of(own.version, &own.options, etcd, shared.markers.data()));
-    shared.snapshots.begin_after(precheck, url.to_owned(), credentials, request.to);
-    Ok(StatusCode::ACCEPTED)
+    shared.snapshots.begin_after(precheck, url.to_owned(), credentials, to);
+    StatusCode::ACCEPTED
 }
 
 /// Checks that the bearer token is the member's UID, and parses the body. `kind` names the request in errors.

@@ -127,6 +127,11 @@ impl SharedState {
         }
     }
 
+    /// Opens the credentials that the operator has sealed for this member.
+    pub(super) fn lent_credentials(&self, sealed: &str) -> Result<Credentials, String> {
+        certificates::lent(&self.assignment, &self.certificates, sealed)
+    }
+
     /// Returns the directory of the member's certificates.
     pub(super) fn certificates(&self) -> &Path {
         &self.certificates

@@ -4,14 +4,13 @@
 //! The pending restart is recorded in etcd as an empty role: [`REVOKING`] is created before the first such
 //! change, and [`REVOKED`], with a timestamp, after the last.
 
-use std::borrow::Cow;
-
 use jiff::Timestamp;
 
 use crate::{
     answers::OPERATOR,
     auth::{
-        ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, REVOKED, ROOT, UserState, Users, role_of,
+        ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, REVOKED, ROOT, UserState, Users,
+        password_marks, role_of,
     },
     certificates::Source,
     changes::{
@@ -19,6 +18,7 @@ use crate::{
         roll::lagging,
     },
     decision::{Decision, Operation, OperationKind},
+    passwords,
     step::Step,
     view::View,
     world::{Process, World},
@@ -47,7 +47,8 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 pub fn revoke(view: &View<'_>) -> Option<Decision> {
     let (store, users) = view.world.auth.as_deref().zip(view.world.desired.users.as_ref())?;
     let has_more = |(user, held): (&str, &Vec<Permission>)| {
-        held.iter().any(|permission| users.get(user).is_none_or(|wanted| !wanted.contains(permission)))
+        let mut access = held.iter().filter(|permission| !permission.is_password_mark());
+        access.any(|permission| users.get(user).is_none_or(|wanted| !wanted.contains(permission)))
     };
     (store.enabled && owned(store).any(has_more)).then(|| decide(view))?
 }
@@ -90,7 +91,7 @@ fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
 /// Returns all pending changes to the auth store, in an order that is safe to interrupt at any point.
 pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     let Some(store) = world.auth.as_deref() else { return Vec::new() };
-    if store.enabled && world.desired.auth == Some(false) {
+    if store.enabled && world.desired.auth == Some(false) && !passwords::has_server_only_member(world) {
         return vec![AuthChange::Switch(false)];
     }
     let missing = store.password_role.clone().filter(|role| !store.roles.contains_key(role));
@@ -98,16 +99,16 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     changes.extend(administrators(store, world));
     // Until the list of users has been loaded, no user is deleted and authentication is not enabled.
     let Some(users) = &world.desired.users else { return changes };
-    let guards = guards(world, store);
-    let mut users = Cow::Borrowed(users);
-    guards.iter().for_each(|member| _ = users.to_mut().insert(member.clone(), Vec::new()));
+    let users = passwords::feasible(world, store, users);
     changes.extend(marks(store, &users, now));
     for (user, _) in owned(store).filter(|(user, _)| !users.contains_key(*user)) {
         changes.extend(store.users.contains_key(user).then(|| AuthChange::UserDelete(user.into())));
         changes.push(AuthChange::RoleDelete(role_of(user)));
     }
-    let pending: Vec<_> =
-        users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending).collect();
+    let pending = users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending);
+    let (with_marks, pending): (Vec<_>, Vec<_>) = pending.partition(|(user, wanted)| {
+        !(password_marks(wanted).is_empty() && password_marks(held(store, &role_of(user))).is_empty())
+    });
     // Group the changes by kind, because after every change etcd reloads each user and each role that a user
     // has.
     changes.extend(pending.iter().flat_map(|(user, wanted)| role(store, &role_of(user), wanted)));
@@ -117,7 +118,7 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
         changes.extend(pending.iter().filter_map(|(user, _)| add(store, user)));
         changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
     }
-    changes.extend(guards.iter().filter_map(|member| grant(store, member, ROOT.into())));
+    changes.extend(with_marks.iter().flat_map(|(user, wanted)| with_password_mark(store, user, wanted)));
     changes.extend((!store.enabled && world.desired.auth == Some(true)).then_some(AuthChange::Switch(true)));
     changes
 }
@@ -195,20 +196,27 @@ fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange>
     changes
 }
 
-/// Returns the members whose guards temporarily need an etcd user.
-///
-/// In a Pod, the guard takes the snapshot before a minor version change with the member's own certificate,
-/// which gets the `root` role until the first member is updated. This requires a managed CA: etcd's JSON
-/// gateway uses the member's certificate for clients whose certificates have no name, and only external CAs
-/// issue those.
-fn guards(world: &World, store: &AuthStore) -> Vec<String> {
-    let due = store.enabled
-        && world.domain.is_some()
-        && world.desired.tls.client == Source::Managed
-        && world.desired.knows_clients()
-        && world.incarnations.iter().all(|member| member.version.minor() != world.desired.version.minor());
-    let members = world.incarnations.iter().filter(|_| due).map(|member| member.name.0.clone());
-    members.filter(|member| store.state(member, &[]) != UserState::Taken).collect()
+/// Returns the changes for a user that has or needs a password mark. The mark changes only while the user does not
+/// exist, so it always describes the password of an existing user.
+fn with_password_mark(store: &AuthStore, user: &str, wanted: &[Permission]) -> Vec<AuthChange> {
+    let own = role_of(user);
+    let exists = store.users.contains_key(user);
+    let is_current = exists && password_marks(held(store, &own)) == password_marks(wanted);
+    let mut changes = Vec::from_iter((exists && !is_current).then(|| AuthChange::UserDelete(user.into())));
+    changes.extend(role(store, &own, wanted));
+    if !is_current {
+        let has_password = store.password_role.is_some() || !password_marks(wanted).is_empty();
+        let add = if has_password { AuthChange::UserAddWithPassword } else { AuthChange::UserAdd };
+        changes.push(add(user.into()));
+    }
+    let has = |role: &String| is_current && store.users.get(user).is_some_and(|roles| roles.contains(role));
+    let missing = store.password_role.iter().cloned().chain([own]).filter(|role| !has(role));
+    changes.extend(missing.map(|role| AuthChange::UserGrant(user.into(), role)));
+    changes
+}
+
+fn held<'s>(store: &'s AuthStore, role: &str) -> &'s [Permission] {
+    store.roles.get(role).map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Returns the users that Quorate manages, with their current permissions.
@@ -223,20 +231,22 @@ fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {
     owned(store).any(|(user, held)| {
         let stays =
             |permission| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(permission)));
-        held.iter().any(|permission| permission.may != May::Write && !stays(permission))
+        held.iter().any(|permission| {
+            permission.may != May::Write && !permission.is_password_mark() && !stays(permission)
+        })
     })
 }
 
 /// Returns the changes that give a role the desired permissions. Grants come before revocations, so a user
 /// whose access grows never loses it in between.
 fn role(store: &AuthStore, role: &str, wanted: &[Permission]) -> Vec<AuthChange> {
-    let made = store.roles.get(role);
-    let held = made.map(Vec::as_slice).unwrap_or_default();
+    let held = held(store, role);
     let missing: Vec<_> = wanted.iter().filter(|permission| !held.contains(permission)).collect();
     let surplus = held.iter().filter(|permission| {
         !wanted.contains(permission) && !missing.iter().any(|new| new.has_range_of(permission))
     });
-    let mut changes = Vec::from_iter(made.is_none().then(|| AuthChange::RoleAdd(role.into())));
+    let mut changes =
+        Vec::from_iter((!store.roles.contains_key(role)).then(|| AuthChange::RoleAdd(role.into())));
     changes.extend(missing.iter().map(|&permission| AuthChange::RoleGrant(role.into(), permission.clone())));
     changes.extend(surplus.map(|permission| AuthChange::RoleRevoke(role.into(), permission.clone())));
     changes

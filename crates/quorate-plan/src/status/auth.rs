@@ -4,7 +4,12 @@
 use jiff::Timestamp;
 
 use super::{ConditionType::AuthReady, Reason, fact::Fact};
-use crate::{World, auth::UserState, rules::auth};
+use crate::{
+    World,
+    auth::{Permission, UserState, password_marks},
+    passwords,
+    rules::auth,
+};
 
 pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let desired = &world.desired;
@@ -27,6 +32,10 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     };
     let taken = users().filter(|(user, wanted)| store.state(user, wanted) == UserState::Taken);
     let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
+    let with_password = || users().filter(|(_, wanted)| !password_marks(wanted).is_empty());
+    let hazard = with_password().next().and_then(|_| passwords::gateway_hazard(world, store));
+    let unknown = with_password().filter(|(_, wanted)| wanted.contains(&Permission::unknown_password()));
+    let unknown: Vec<_> = unknown.map(|(user, _)| user.as_str()).take(10).collect();
     if !auth::changes(world, now).is_empty() {
         fact(false, Reason::Changing, "updating etcd users and roles")
     } else if store.revocations().next().is_some() {
@@ -43,6 +52,20 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
                 "these users already exist in etcd and are not managed by Quorate: {}",
                 taken.join(", ")
             ),
+        )
+    } else if let Some(hazard) = hazard {
+        fact(false, Reason::UnsafeGateway, &hazard)
+    } else if !unknown.is_empty() {
+        fact(
+            false,
+            Reason::NoPassword,
+            &format!("cannot read the passwords of these users: {}", unknown.join(", ")),
+        )
+    } else if store.enabled && desired.auth == Some(false) {
+        fact(
+            false,
+            Reason::Changing,
+            "authentication stays enabled until all members require client certificates",
         )
     } else if store.enabled {
         fact(true, Reason::Enabled, "authentication is enabled, and all users exist")

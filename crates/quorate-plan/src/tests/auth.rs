@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::builder::*;
 use crate::{
-    Step, World,
-    auth::{AuthChange, AuthStore, May, Permission},
+    MemberName, Step, World,
+    auth::{AuthChange, AuthStore, May, Permission, UserState},
     auth_changes,
 };
 
@@ -99,4 +99,67 @@ fn an_unmanaged_user_named_client_does_not_become_root() {
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
     assert!(settle(&mut world).ends_with("AuthEnable"));
     assert!(world.auth.unwrap().users["client"].is_empty());
+}
+
+/// Returns the world with this mark added to the permissions of `billing`.
+fn with_mark(world: World, mark: Option<Permission>) -> World {
+    wanting(world, &[("billing", "m", May::Read)])
+        .with(|world| world.desired.users.as_mut().unwrap().get_mut("billing").unwrap().extend(mark.clone()))
+}
+
+#[test]
+fn a_password_mark_changes_only_while_its_user_does_not_exist() {
+    let mut world = enabled();
+    for (mark, calls) in [
+        (Some("one"), "UserDelete RoleGrantPermission UserAdd UserGrantRole"),
+        (Some("one"), ""),
+        (Some("two"), "UserDelete RoleGrantPermission RoleRevokePermission UserAdd UserGrantRole"),
+        (None, "UserDelete RoleRevokePermission UserAdd UserGrantRole"),
+    ] {
+        world = with_mark(world, mark.map(Permission::password_mark));
+        let planned = auth_changes(&world, ago(1));
+        let with_password = planned.contains(&AuthChange::UserAddWithPassword("billing".into()));
+        assert_eq!(with_password, mark.is_some() && !calls.is_empty());
+        assert_eq!(Vec::from_iter(planned.iter().map(AuthChange::name)).join(" "), calls);
+        assert_eq!((&*settle(&mut world), &*world.answer()), (calls, "settled"), "{mark:?}");
+    }
+}
+
+#[test]
+fn a_user_whose_password_cannot_be_read_keeps_the_one_it_has() {
+    let mut world = with_mark(enabled(), Some(Permission::password_mark("one")));
+    settle(&mut world);
+    let mut world = with_mark(world, Some(Permission::unknown_password()));
+    world.desired.users.as_mut().unwrap().insert("new".into(), vec![Permission::unknown_password()]);
+    assert_eq!((&*settle(&mut world), &*world.condition("AuthReady").reason), ("", "NoPassword"));
+}
+
+#[test]
+fn no_password_user_is_ready_while_the_name_of_a_member_has_a_role() {
+    let mark = Permission::password_mark("one");
+    for (is_managed, reason) in [(true, "Enabled"), (false, "UnsafeGateway")] {
+        let mut world = with_mark(enabled(), Some(mark.clone()));
+        let member = MemberName::nth(&world.cluster, &world.uid, 1);
+        world.incarnations.truncate(1);
+        world.incarnations[0].name = member.clone();
+        let store = Arc::make_mut(world.auth.as_mut().unwrap());
+        store.apply(&AuthChange::UserGrant(member.0.clone(), "root".into()));
+        if is_managed {
+            store.apply(&AuthChange::RoleAdd(format!("quorate:{member}")));
+        }
+        while let Some(change) = auth_changes(&world, ago(1)).first() {
+            let store = Arc::make_mut(world.auth.as_mut().unwrap());
+            store.apply(change);
+            let state = store.state("billing", &world.desired.users.as_ref().unwrap()["billing"]);
+            assert!(state != UserState::Ready || !store.users.contains_key(&member.0));
+        }
+        assert_eq!(world.condition("AuthReady").reason, reason);
+    }
+}
+
+#[test]
+fn authentication_stays_enabled_while_a_member_asks_for_no_certificate() {
+    let mut world = enabled().change(1, |member| member.options.set_server_only(true));
+    world.desired.auth = Some(false);
+    assert_eq!((&*settle(&mut world), &*world.condition("AuthReady").reason), ("", "Changing"));
 }

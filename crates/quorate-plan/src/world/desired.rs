@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    auth::Users,
+    auth::{Users, password_marks},
     certificates::Source,
     join::{Join, JoinRequest},
     maintenance::Maintenance,
@@ -68,6 +68,7 @@ impl Desired {
         self.tls = Sides::each(|side| if *join.tls.get(side) { Source::Managed } else { Source::None });
         (self.client_plaintext, self.asleep, self.maintenance.make_space) = (false, false, false);
         (self.auth, self.users) = (None, None);
+        self.options.set_server_only(false);
         if self.version.minor() != join.version.minor() {
             self.version = join.version;
         }
@@ -80,13 +81,16 @@ impl Desired {
 
     /// Returns whether every client must present a certificate.
     pub fn knows_clients(&self) -> bool {
-        self.tls.client.under_tls() && !self.client_plaintext
+        self.tls.client.under_tls() && !self.client_plaintext && !self.options.is_server_only()
     }
 
-    /// Returns whether the cluster needs admin credentials, because certificates cannot identify all its
-    /// clients.
+    /// Returns whether the cluster needs an admin password: certificates cannot identify all its clients, or a user
+    /// asks for a password.
     pub fn needs_password(&self) -> bool {
-        !self.knows_clients()
-            && (self.auth == Some(true) || self.users.as_ref().is_some_and(|users| !users.is_empty()))
+        let mut users = self.users.iter().flat_map(Users::values);
+        match self.knows_clients() {
+            true => users.any(|wanted| !password_marks(wanted).is_empty()),
+            false => self.auth == Some(true) || users.next().is_some(),
+        }
     }
 }

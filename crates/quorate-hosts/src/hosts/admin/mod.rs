@@ -4,6 +4,7 @@
 mod by_hand;
 mod check;
 mod configure;
+mod diagnostics;
 mod exposure;
 mod install;
 mod requests;
@@ -200,6 +201,7 @@ impl Admin {
         let users = replica.register.cluster.users.keys().map(|name| (name.clone(), state(name))).collect();
         let files = UserFiles {
             users,
+            logins: replica.register.logins().clone(),
             passwords: !observe::desired(&replica.register, &[])?.knows_clients(),
             endpoints: status.members.iter().map(|member| member.client_url.clone()).collect(),
         };

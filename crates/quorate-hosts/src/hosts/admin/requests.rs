@@ -4,16 +4,20 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_api::{EtcdClusterSpec, manifest::hosts::HostSettings};
+use quorate_pki::Password;
 use quorate_plan::Process;
 use tokio::time::{Instant, sleep};
 
 use super::{Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey};
-use crate::hosts::{
-    error::{HostsError, Result},
-    extras::Amendment,
-    protocol::{Order, Request},
-    register::{HostEntry, Register, Replica},
-    wish::Wish,
+use crate::{
+    hosts::{
+        error::{HostsError, Result},
+        extras::Amendment,
+        protocol::{Order, Request},
+        register::{HostEntry, Register, Replica},
+        wish::Wish,
+    },
+    process::logins::Logins,
 };
 
 /// How long to wait for a leading agent before a request goes to all agents. Longer than the leader's lease.
@@ -87,6 +91,30 @@ impl Admin {
             return Ok(());
         }
         self.submit(Request::Amend(Amendment::of(settings)), None).await.map(drop)
+    }
+
+    /// Encrypts the users' own passwords with the admin password of the existing cluster.
+    ///
+    /// # Errors
+    /// Returns an error if users have passwords and no agent responds.
+    pub async fn seal(&self, logins: &Logins<Password>) -> Result<Logins> {
+        let admin = match logins.has_passwords() {
+            true => self.survey_patiently().await?.replica.password,
+            false => None,
+        };
+        Ok(logins.sealed(admin.as_ref()))
+    }
+
+    /// Applies the passwords and file names of the users. Sends nothing if they are unchanged, because an older agent
+    /// does not know the request.
+    ///
+    /// # Errors
+    /// Returns an error if no agent leads before the timeout.
+    pub async fn apply_logins(&self, register: &Register, logins: Logins) -> Result<()> {
+        if logins == *register.logins() {
+            return Ok(());
+        }
+        self.submit(Request::Amend(Amendment::Logins(logins)), None).await.map(drop)
     }
 
     /// Like [`Self::survey_patiently`], but also waits up to `limit` for an agent to lead.

@@ -8,7 +8,7 @@
 use std::path::Path;
 
 use jiff::Timestamp;
-use quorate_backup::{OnProgress, Restored, timeline::Lineage};
+use quorate_backup::{ClusterCredentials, OnProgress, Restored, timeline::Lineage};
 use quorate_plan::{
     Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport, World, quorum,
     restore::{self, Losses, Refusal},
@@ -25,7 +25,7 @@ use crate::{
         protocol::{BODY_LIMIT, Request, SeedOrder},
         register::{HostEntry, MemberEntry, Replica, Stamp},
     },
-    process::state::Restore,
+    process::{restore::import_password, state::Restore},
 };
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
@@ -70,6 +70,29 @@ impl Admin {
                     .for_each(|host| host.agent = found.agent.clone());
             }
         }
+    }
+
+    /// Gives a cluster that has never formed the admin password from its backup, and the CAs unless it has its own.
+    /// Returns what was used.
+    ///
+    /// # Errors
+    /// Returns an error if the password cannot be stored.
+    pub fn import(
+        &self,
+        replica: &mut Replica,
+        mut credentials: ClusterCredentials,
+    ) -> Result<ClusterCredentials> {
+        for side in Side::ALL.into_iter().filter(|side| replica.register.trusts_own_ca(*side)) {
+            credentials.authorities.get_mut(side).clear();
+        }
+        for (side, entries) in credentials.sides() {
+            replica.change_authorities(
+                side,
+                entries.into_iter().map(|(name, text)| (name, Some(text))).collect(),
+            );
+        }
+        credentials.password.iter().try_for_each(|password| import_password(&self.folder, password))?;
+        Ok(credentials)
     }
 
     /// Uploads a snapshot to one of the hosts, and returns that host.
@@ -191,5 +214,8 @@ fn first_recipe(replica: &mut Replica) -> Result<Recipe> {
             if side == Side::Client && desired.client_plaintext { Listen::Both } else { Listen::Tls };
         *transport.get_mut(side) = Channel { listen, trust: replica.authorities(side).observed().trusted() };
     }
-    Ok(Recipe { version: desired.version, options: desired.options, transport })
+    let mut options = desired.options;
+    // Authentication may be disabled in the restored data.
+    options.set_server_only(false);
+    Ok(Recipe { version: desired.version, options, transport })
 }

@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use quorate_util::files::FileError;
+use quorate_util::files::{self, FileError};
 
 /// The symlink to the directory with the current contents.
 const CURRENT: &str = "..data";
@@ -24,8 +24,14 @@ pub(super) fn write_for_group(dir: &Path, files: &[(&str, &str)]) -> Result<(), 
     write_out(dir, files, true).map_err(|error| FileError::io("writing", dir, error))
 }
 
+/// Returns the names of the files that were last written to a directory.
+pub(super) fn names(dir: &Path) -> Vec<String> {
+    files::names(&dir.join(CURRENT)).unwrap_or_default()
+}
+
 fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<()> {
     create_private_dir(dir)?;
+    let previous = names(dir);
     let stale: Vec<_> = versions(dir)?;
     let fresh = format!("..{}", stale.iter().map(|(number, _)| number + 1).max().unwrap_or_default());
     create_private_dir(&dir.join(&fresh))?;
@@ -57,6 +63,10 @@ fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<
             let _ = fs::remove_file(&link);
             symlink(Path::new(CURRENT).join(name), link)?;
         }
+    }
+    for name in previous.iter().filter(|old| files.iter().all(|(name, _)| name != old)) {
+        // A link that cannot be deleted only dangles.
+        let _ = fs::remove_file(dir.join(name));
     }
     File::open(dir)?.sync_all()?;
     for (_, old) in stale {

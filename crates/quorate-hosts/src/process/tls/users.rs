@@ -7,39 +7,47 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_pki::{Authorities, USER_FILES};
+use quorate_pki::{Authorities, UserCredentials};
 use quorate_plan::{
     World,
-    auth::{AuthStore, UserState},
+    auth::{AuthStore, Permission, UserState},
 };
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 use super::{TlsError, read_password, set};
-use crate::process::folder::Folder;
+use crate::process::{folder::Folder, logins::Logins};
 
 /// The input for the users' directories, apart from the CAs and the admin password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UserFiles {
     pub users: BTreeMap<String, UserState>,
     pub endpoints: BTreeSet<String>,
-    /// Whether users have passwords.
+    /// Whether all users have passwords.
     pub passwords: bool,
+    #[serde(default, skip_serializing_if = "Logins::is_empty")]
+    pub logins: Logins,
 }
 
 impl UserFiles {
     /// Derives the input from an observation.
-    pub fn of(store: &AuthStore, world: &World) -> Self {
+    pub fn of(store: &AuthStore, world: &World, logins: Logins) -> Self {
         let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
             return Self::default();
         };
         let voters = world.incarnations.iter().filter(|member| {
             member.data.started && member.report.as_ref().is_none_or(|report| !report.learner)
         });
+        // The logins may have changed since the observation.
+        let state = |name, wanted: &[Permission]| match wanted.iter().any(Permission::is_password_mark) {
+            logs_in if logs_in == logins.logs_in(name) => store.state(name, wanted),
+            _ => UserState::Pending,
+        };
         Self {
-            users: users.iter().map(|(name, wanted)| (name.clone(), store.state(name, wanted))).collect(),
+            users: users.iter().map(|(name, wanted)| (name.clone(), state(name, wanted))).collect(),
             endpoints: voters.map(|member| member.client_url.clone()).collect(),
             passwords: store.password_role.is_some(),
+            logins,
         }
     }
 
@@ -47,13 +55,19 @@ impl UserFiles {
     pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
             (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
-        let password = read_password(folder)?.filter(|_| self.passwords);
+        let admin = read_password(folder)?;
         remove_users(folder, |name| !self.users.contains_key(name))?;
         for (user, _) in self.users.iter().filter(|(_, state)| **state == UserState::Ready) {
             let place = all.join(user);
             let held = read_user_files(&place);
-            let wanted =
-                known.user_files(user, &endpoints, password.as_ref(), &held, Timestamp::now(), life)?;
+            let (logs_in, renamed) = (self.logins.logs_in(user), &self.logins.renamed(user));
+            let password = match logs_in {
+                true => self.logins.password(user, admin.as_ref()),
+                false => admin.as_ref().filter(|_| self.passwords).map(|admin| admin.of_user(user)),
+            };
+            let credentials =
+                UserCredentials { name: user, endpoints: &endpoints, password, logs_in, renamed };
+            let wanted = known.files_of(&credentials, &held, Timestamp::now(), life)?;
             if wanted != held {
                 set::write(&place, &pairs(&wanted))?;
             }
@@ -64,8 +78,8 @@ impl UserFiles {
 
 /// Returns the readable files in a user's directory, by name.
 pub(crate) fn read_user_files(dir: &Path) -> BTreeMap<String, String> {
-    let read = |name: &str| Some((name.to_owned(), files::read(&dir.join(name)).ok()??));
-    USER_FILES.into_iter().filter_map(read).collect()
+    let read = |name: String| files::read(&dir.join(&name)).ok()?.map(|text| (name, text));
+    set::names(dir).into_iter().filter_map(read).collect()
 }
 
 /// Makes the directory `shared`, which a group can read, match a user's own directory.
@@ -74,7 +88,6 @@ pub(crate) fn share_user_files(own: &Path, shared: &Path) -> Result<(), FileErro
     if wanted == read_user_files(shared) {
         return Ok(());
     }
-    // For a deleted user, this leaves only dangling links.
     set::write_for_group(shared, &pairs(&wanted))
 }
 
@@ -89,7 +102,5 @@ pub(in crate::process) fn remove_users(
 ) -> Result<(), FileError> {
     let all = folder.users();
     let places = files::names(&all)?.into_iter().filter(|name| which(name)).map(|name| all.join(name));
-    places
-        .filter(|place| place.join("username").is_symlink())
-        .try_for_each(|place| files::remove_folder(&place))
+    places.filter(|place| !set::names(place).is_empty()).try_for_each(|place| files::remove_folder(&place))
 }

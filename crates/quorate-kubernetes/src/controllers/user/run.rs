@@ -36,7 +36,12 @@ pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client, eve
     let namespaces = unlisted.lock().clone();
     let watches = join_all(namespaces.into_iter().map(|namespace| {
         let (scope, clusters_due) = (namespace.clone(), &clusters_due);
-        follow(client.clone(), namespace, None, UserView::of, all, move |change: Change<UserView>| {
+        let forms = &shared.secrets.forms;
+        let view = move |user| forms.learn(user);
+        follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {
+            if let Change::Deleted(user) = &change {
+                forms.forget(user);
+            }
             match change {
                 Change::Listed(_) => {
                     unlisted.lock().remove(&scope);

@@ -11,8 +11,9 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdUser, EtcdUserStatus};
+use quorate_pki::Password;
 use quorate_plan::{
-    auth::{AuthStore, UserState},
+    auth::{AuthStore, Permission, UserState},
     status::{Condition, ConditionType, Reason},
 };
 
@@ -35,8 +36,8 @@ type Unready = Option<(&'static str, String)>;
 /// The result of the last check of a user's Secret.
 struct Checked {
     at: Instant,
-    /// The user's generation and [`UserSource::mark`].
-    of: (Option<i64>, String),
+    /// The user's generation, [`UserSource::mark`] and the user's password.
+    of: (Option<i64>, String, Option<Password>),
     expires: Result<Option<Timestamp>, String>,
 }
 
@@ -88,7 +89,7 @@ impl<'u> UserSecrets<'u> {
                         if let Some(event) = event(&user.status, &status) {
                             self.events.send(&regarding(&written), event);
                         }
-                        all.learn(UserView::of(written));
+                        all.learn(shared.secrets.forms.learn(written));
                     }
                     Err(error) => result = Err(error.into()),
                 }
@@ -110,13 +111,24 @@ impl Round {
         let found = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
         let found = found.ok_or_else(|| no_cluster(user))?;
         let cluster = found.object.as_ref().map_err(|_| None)?;
-        let store = in_etcd(shared, user, cluster)?;
-        let certificates = shared.certificates(cluster);
+        if !user.is_allowed(cluster) {
+            return Err(no_cluster(user));
+        }
+        let (certificates, form) = (shared.certificates(cluster), shared.secrets.forms.of(user));
+        let (mut wanted, mut password) = (user.permissions.clone(), None);
+        if let Some(source) = &form.password {
+            let admin = certificates.password().await.ok().flatten().ok_or(None)?;
+            let own = shared.secrets.user_password(user, source, &admin).await;
+            let own = own.map_err(|why| Some(("NoPassword", why)))?;
+            wanted.push(admin.mark(&user.name(), &own));
+            password = Some(own);
+        }
+        let store = in_etcd(shared, user, &wanted, cluster)?;
         if self.source.is_none() {
             self.source = certificates.of_users(store.password_role.is_some()).await;
         }
         let source = self.source.as_ref().ok_or(None)?;
-        let of = (user.generation, source.mark());
+        let of = (user.generation, source.mark(), password.clone());
         let holds = |last: &Checked| {
             last.of == of
                 && last.at.elapsed() < if last.expires.is_ok() { TRUSTED_FOR } else { RESYNC_INTERVAL }
@@ -126,7 +138,7 @@ impl Round {
             None => Checked {
                 at: Instant::now(),
                 of,
-                expires: certificates.ensure_user_secret(user, source).await,
+                expires: certificates.ensure_user_secret(user, &form.secret, password, source).await,
             },
         };
         let expires = checked.expires.clone();
@@ -147,17 +159,19 @@ fn no_cluster(user: &UserView) -> Unready {
 }
 
 /// Returns the cluster's auth store once the user in etcd matches the spec.
-fn in_etcd(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<Arc<AuthStore>, Unready> {
-    if !user.is_allowed(cluster) {
-        return Err(no_cluster(user));
-    }
+fn in_etcd(
+    shared: &Shared,
+    user: &UserView,
+    wanted: &[Permission],
+    cluster: &EtcdCluster,
+) -> Result<Arc<AuthStore>, Unready> {
     let condition = cluster.status.as_ref().and_then(|status| status.get(ConditionType::AuthReady));
     if let Some(condition) = condition.filter(|one| one.reason() == Some(Reason::RoleMissing)) {
         return Err(Some(("ClusterNotReady", condition.message.clone())));
     }
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
     let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
-    match store.state(&user.name(), &user.permissions) {
+    match store.state(&user.name(), wanted) {
         UserState::Ready => Ok(store),
         // The condition's stale observedGeneration already shows this, and an extra status update for each of
         // a thousand users would slow them down.

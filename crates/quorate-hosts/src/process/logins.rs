@@ -1,0 +1,141 @@
+//! The `spec.password` and `spec.secret.keys` of the users in local mode and on hosts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use quorate_api::manifest::read_users;
+use quorate_pki::{Password, seal, unseal};
+use quorate_plan::auth::{Permission, Users};
+use quorate_util::files::{self, FileError};
+use serde::{Deserialize, Serialize};
+
+use super::folder::Folder;
+
+/// The users that have a password or renamed files, by name. Own passwords are of type `P`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Logins<P = Sealed>(BTreeMap<String, Login<P>>);
+
+/// A password that is encrypted with the admin password, because etcd clients can read the state of a cluster on hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed(String);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Login<P> {
+    logs_in: bool,
+    /// The user's own password. `None` stands for a generated password.
+    password: Option<P>,
+    renamed: BTreeMap<String, String>,
+}
+
+impl<P> Default for Logins<P> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<P> Logins<P> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether a user has `spec.password`.
+    pub(crate) fn logs_in(&self, user: &str) -> bool {
+        self.0.get(user).is_some_and(|login| login.logs_in)
+    }
+
+    /// Returns whether any user has `spec.password`.
+    pub(crate) fn has_passwords(&self) -> bool {
+        self.0.values().any(|login| login.logs_in)
+    }
+
+    /// Returns the `spec.secret.keys` of a user.
+    pub(crate) fn renamed(&self, user: &str) -> BTreeMap<String, String> {
+        self.0.get(user).map(|login| login.renamed.clone()).unwrap_or_default()
+    }
+}
+
+impl Logins<Password> {
+    /// Reads the logins in the manifest of `cluster`, and the password files that they name.
+    ///
+    /// # Errors
+    /// Returns a message if the manifest is invalid, or if a password cannot be read.
+    pub fn of_manifest(text: &str, cluster: &str) -> Result<Self, String> {
+        let mut all = BTreeMap::new();
+        for (user, spec) in read_users(text, cluster).map_err(|error| error.to_string())? {
+            let (logs_in, source) = (spec.password.is_some(), spec.password.unwrap_or_default());
+            let password = match (source.secret_name, source.file) {
+                (Some(_), _) => Err("Secrets exist only on Kubernetes; use password.file".into()),
+                (None, file) => file.map(|file| read_password(file.as_ref())).transpose(),
+            };
+            let password = password.map_err(|why| format!("EtcdUser {user:?}: {why}"))?;
+            let renamed = spec.secret.unwrap_or_default().keys;
+            if logs_in || !renamed.is_empty() {
+                all.insert(user, Login { logs_in, password, renamed });
+            }
+        }
+        Ok(Self(all))
+    }
+
+    /// Like [`Self::sealed`], with the admin password in a cluster directory.
+    ///
+    /// # Errors
+    /// Returns an error if that password is unreadable.
+    pub fn sealed_for(&self, folder: &Folder) -> Result<Logins, FileError> {
+        Ok(self.sealed(files::read(&folder.login().join("password"))?.as_deref().map(Password::new).as_ref()))
+    }
+
+    /// Encrypts the own passwords. Without the `admin` password, they become unreadable.
+    pub fn sealed(&self, admin: Option<&Password>) -> Logins {
+        let sealed = |(user, login): (&String, &Login<Password>)| {
+            let sealed = |own: &Password| {
+                Sealed(admin.and_then(|admin| seal(admin.reveal(), user, own.reveal())).unwrap_or_default())
+            };
+            let password = login.password.as_ref().map(sealed);
+            (user.clone(), Login { logs_in: login.logs_in, password, renamed: login.renamed.clone() })
+        };
+        Logins(self.0.iter().map(sealed).collect())
+    }
+}
+
+fn read_password(path: &Path) -> Result<Password, String> {
+    let password = files::read(path).map_err(|error| error.to_string())?.as_deref().map(Password::new);
+    password
+        .filter(|password| !password.reveal().is_empty())
+        .ok_or_else(|| format!("the password file {} is missing or empty", path.display()))
+}
+
+impl Logins {
+    /// Reads the logins that a cluster in local mode accepted last.
+    ///
+    /// # Errors
+    /// Returns an error if the file is unreadable.
+    pub fn read(folder: &Folder) -> Result<Self, FileError> {
+        Ok(files::read_yaml(&folder.logins())?.unwrap_or_default())
+    }
+
+    /// Returns the password of a user that has `spec.password`, unless it was sealed with another admin password.
+    pub(crate) fn password(&self, user: &str, admin: Option<&Password>) -> Option<Password> {
+        match &self.0.get(user).filter(|login| login.logs_in)?.password {
+            Some(Sealed(sealed)) => unseal(admin?.reveal(), user, sealed).as_deref().map(Password::new),
+            None => Some(admin?.of_user(user)),
+        }
+    }
+
+    /// Adds the password marks to the desired users.
+    pub(crate) fn mark(&self, users: &mut Option<Users>, admin: Option<&Password>) {
+        for (user, wanted) in users.iter_mut().flatten().filter(|(user, _)| self.logs_in(user)) {
+            let mark =
+                admin.zip(self.password(user, admin)).map(|(admin, password)| admin.mark(user, &password));
+            wanted.push(mark.unwrap_or_else(Permission::unknown_password));
+        }
+    }
+
+    /// Returns the users whose login differs from that in `other`.
+    pub(crate) fn differences<'l>(&'l self, other: &'l Self) -> BTreeSet<&'l String> {
+        self.0.keys().chain(other.0.keys()).filter(|user| self.0.get(*user) != other.0.get(*user)).collect()
+    }
+}

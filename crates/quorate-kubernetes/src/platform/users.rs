@@ -1,0 +1,34 @@
+//! The desired users of a cluster, with their passwords.
+
+use std::collections::BTreeMap;
+
+use quorate_api::EtcdCluster;
+use quorate_plan::auth::{Permission, Users};
+
+use super::cluster::KubernetesPlatform;
+
+impl KubernetesPlatform {
+    /// Returns the desired users with their password marks, or `None` until all EtcdUsers have been listed.
+    pub(super) async fn desired_users(&self, cluster: &EtcdCluster) -> Option<Users> {
+        let mut users = self.shared.users.of_cluster(cluster)?;
+        let (secrets, mut passwords) = (&self.shared.secrets, BTreeMap::new());
+        let admin = self.password.lock().clone().flatten();
+        for user in self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name) {
+            let name = user.name();
+            let (Some(source), Some(wanted)) = (secrets.forms.of(&user).password, users.get_mut(&name))
+            else {
+                continue;
+            };
+            let mut mark = Permission::unknown_password();
+            if let Some(admin) = &admin
+                && let Ok(password) = secrets.user_password(&user, &source, admin).await
+            {
+                mark = admin.mark(&name, &password);
+                passwords.insert(name, password);
+            }
+            wanted.push(mark);
+        }
+        *self.user_passwords.lock() = passwords;
+        Some(users)
+    }
+}

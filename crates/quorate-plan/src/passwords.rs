@@ -1,0 +1,66 @@
+//! The conditions under which password logins are safe, so that a client that has not logged in gains nothing.
+//!
+//! There are two ways to log in under TLS, and each has a hazard:
+//!
+//! * A user with `spec.password` has a certificate without a common name. If such a client calls etcd's JSON
+//!   gateway without a token, etcd attributes the request to the member's own certificate. A member's name must
+//!   therefore never have a role. Quorate grants none, and creates no such user while someone else has.
+//! * With `spec.tls.client.serverOnly`, members ask for no certificate. They must keep asking until authentication
+//!   is enabled, and authentication must stay enabled until they ask again.
+
+use std::borrow::Cow;
+
+use crate::{
+    auth::{ADMIN, AuthStore, OWN, Permission, ROOT, Users, password_marks, role_of},
+    name::MemberName,
+    world::World,
+};
+
+/// Returns whether a member accepts TLS clients without a certificate.
+pub fn has_server_only_member(world: &World) -> bool {
+    world.incarnations.iter().any(|member| member.data.present && member.options.is_server_only())
+}
+
+/// Returns whether the admin user can take over from the operator's certificate, provided that its password works.
+pub fn admin_is_ready(store: &AuthStore) -> bool {
+    store.enabled && store.users.get(ADMIN).is_some_and(|roles| roles.iter().any(|role| role == ROOT))
+}
+
+/// Returns why a certificate without a common name would give access to a client that has not logged in.
+pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String> {
+    let is_member = |name: &str| MemberName::is_of(&world.cluster, name);
+    if let Some(foreign) = world.incarnations.iter().find(|member| !is_member(&member.name.0)) {
+        return Some(format!(
+            "users with spec.password are created after {} has been replaced, because Quorate did not issue its \
+             certificate",
+            foreign.name
+        ));
+    }
+    // An earlier release created managed users for members, and those are deleted before any user is added.
+    let is_managed = |user: &str| store.roles.contains_key(&format!("{OWN}{user}"));
+    let (user, _) =
+        store.users.iter().find(|(user, roles)| is_member(user) && !roles.is_empty() && !is_managed(user))?;
+    Some(format!(
+        "the etcd user {user} is named after a member, so users with spec.password could use its roles without \
+         logging in; run `etcdctl user delete {user}`"
+    ))
+}
+
+/// Returns the users to reconcile. A user whose password is unknown, or cannot be set safely, keeps the password
+/// that it has, and is left out if it does not exist.
+pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -> Cow<'u, Users> {
+    let mut feasible = Cow::Borrowed(users);
+    let unknown = Permission::unknown_password();
+    let mut with_password = users.iter().filter(|(_, wanted)| !password_marks(wanted).is_empty()).peekable();
+    let is_hazardous = with_password.peek().is_some() && gateway_hazard(world, store).is_some();
+    for (user, wanted) in with_password.filter(|(_, wanted)| is_hazardous || wanted.contains(&unknown)) {
+        match store.roles.get(&role_of(user)).filter(|_| store.users.contains_key(user)) {
+            Some(held) => {
+                let access = wanted.iter().filter(|permission| !permission.is_password_mark());
+                feasible.to_mut().insert(user.clone(), access.chain(password_marks(held)).cloned().collect())
+            }
+            None => feasible.to_mut().remove(user),
+        };
+    }
+    feasible
+}

@@ -1,0 +1,47 @@
+//! Password logins on hosts.
+
+use std::fs;
+
+use super::SERVER_ONLY;
+use crate::common::{
+    hosts::{Hosts, succeeded},
+    users::app,
+};
+
+#[test]
+fn every_host_gets_the_password_and_etcd_never_stores_it() {
+    let hosts = Hosts::prepare(3);
+    let secret = hosts.dir().with_file_name("secret.txt");
+    let user =
+        app("app", &format!("password: {{file: {}}}, secret: {{keys: {{password: pw}}}}", secret.display()));
+    let apply = |spec: &str, password: &str| {
+        fs::write(&secret, password).unwrap();
+        succeeded(
+            hosts.apply(&hosts.edited_manifest(&format!("size: 3, {spec}"), 3, |text| text + &user), &[]),
+        )
+    };
+    let log_in = |password: &str, flags: &str| {
+        let script = format!(
+            r#"cd /var/lib/quorate/users/app && [ "$(cat pw)" = {password} ] && curl -sf --noproxy '*' --cacert ca.crt {flags} \
+               -d '{{"name": "app", "password": "{password}"}}' "https://$(cut -d, -f1 hosts)/v3/auth/authenticate""#
+        );
+        (1..=3).for_each(|host| hosts.wait_on(host, &script));
+    };
+    apply("auth: {mode: Enabled}", "first-password");
+    log_in("first-password", "--cert tls.crt --key tls.key");
+    hosts.sh(1, "! grep -rl first-password /var/lib/quorate /var/log/quorate.log --exclude-dir=users");
+
+    let said = apply(SERVER_ONLY, "second-password");
+    assert!(
+        said.contains("user app: password") && said.contains("ETCDCTL_USER=") && !said.contains("second"),
+        "{said}"
+    );
+    log_in("second-password", "");
+    assert!(!apply(SERVER_ONLY, "second-password").contains("user app"), "the same manifest changes nothing");
+    hosts.succeed(&[
+        "backup",
+        "--to",
+        &hosts.dir().join("store").display().to_string(),
+        "--skip-verification",
+    ]);
+}
