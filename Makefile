@@ -12,10 +12,10 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo test e2e test-all lint bench crds deploy docs site image package sbom tour setup
+.PHONY: help demo test e2e test-all robustness lint bench crds deploy docs site image package sbom tour setup
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-8s  %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-10s  %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 demo: setup ## run a three-member etcd cluster in local mode, in ./demo (Ctrl-C stops it and keeps the data)
 	@# etcd is downloaded or compiled while cargo compiles.
@@ -36,6 +36,9 @@ e2e: setup ## test the main path of every feature on the Kubernetes of $KUBECONF
 test-all: setup ## run every test, or one suite of tests/suites.txt with SUITE=NAME
 	@scripts/test $(or $(SUITE),all)
 
+robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
+	@scripts/robustness $(SCENARIO)
+
 lint: setup ## check formatting, clippy lints, dependencies, shell scripts, workflows and alert rules
 	@cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets -- -D warnings
@@ -44,6 +47,12 @@ lint: setup ## check formatting, clippy lints, dependencies, shell scripts, work
 	# This is a separate statement, because a failed substitution inside a command does not stop the recipe.
 	deny=$$(scripts/tool cargo-deny)
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
+	if command -v gofmt >/dev/null; then
+	  # scripts/robustness runs go vet, which needs the modules' dependencies.
+	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'
+	else
+	  echo 'go is not installed: the formatting of the Go code was not checked' >&2
+	fi
 	if command -v shellcheck >/dev/null; then
 	  shellcheck scripts/* packaging/hosts/install.sh .ci/run
 	else

@@ -1,0 +1,113 @@
+// Command robustness runs the traffic of etcd's robustness framework while Quorate changes a cluster, and gives the
+// recorded history to etcd's validator. scripts/robustness builds and runs it. See docs/development/robustness.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+)
+
+var (
+	quorateBinary = flag.String("quorate", "quorate", "the quorate binary")
+	etcdBinaries  = flag.String("etcd", "", "an etcd binary of each minor version, separated by colons")
+	workDir       = flag.String("dir", "", "an empty directory for the clusters; only those of failed scenarios are kept")
+
+	// The results. os.Stdout itself is redirected, because the validator prints long diffs there.
+	out = log.New(os.Stdout, "", 0)
+)
+
+func main() {
+	flag.Parse()
+	selected, err := selectScenarios(flag.Args())
+	if err == nil && (*etcdBinaries == "" || *workDir == "") {
+		err = errors.New("-etcd and -dir are required")
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "robustness:", err)
+		os.Exit(2)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	passed := 0
+	for _, s := range selected {
+		out.Printf("scenario %s", s.name)
+		start, dir := time.Now(), filepath.Join(*workDir, s.name)
+		if err := run(ctx, s, dir); err != nil {
+			out.Printf("  FAILED: %v\n  the logs and the history are in %s", err, dir)
+		} else {
+			out.Printf("  ok (%.0f s)", time.Since(start).Seconds())
+			passed++
+			os.RemoveAll(dir)
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	if passed < len(selected) {
+		out.Fatalf("test result: FAILED. %d passed; %d failed", passed, len(selected)-passed)
+	}
+	out.Printf("test result: ok. %d passed; 0 failed", passed)
+}
+
+func selectScenarios(names []string) ([]scenario, error) {
+	if len(names) == 0 {
+		return scenarios, nil
+	}
+	var known []string
+	for _, s := range scenarios {
+		known = append(known, s.name)
+	}
+	var selected []scenario
+	for _, name := range names {
+		i := slices.Index(known, name)
+		if i < 0 {
+			return nil, fmt.Errorf("unknown scenario %q; the scenarios are %v", name, known)
+		}
+		selected = append(selected, scenarios[i])
+	}
+	return selected, nil
+}
+
+// run records one scenario on a new cluster, and checks the history.
+func run(ctx context.Context, s scenario, dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	logFile, err := os.Create(filepath.Join(dir, "validator.log"))
+	if err != nil {
+		return err
+	}
+	defer logFile.Close()
+	os.Stdout = logFile
+	lg := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig()), logFile, zap.InfoLevel))
+
+	c := &cluster{dir: dir, spec: s.spec}
+	var h *history
+	if err = c.start(); err == nil {
+		h, err = record(ctx, lg, c, s)
+	}
+	// The members must have stopped before their logs are read.
+	if err = errors.Join(err, c.stop()); err != nil {
+		return err
+	}
+	if h.persisted, err = persistedRequests(lg, dir); err != nil {
+		return fmt.Errorf("cannot read the raft logs: %w", err)
+	}
+	if err := errors.Join(h.checkCoverage(), h.checkGuarantees(lg, dir)); err != nil {
+		return errors.Join(err, h.save(lg, dir))
+	}
+	return h.checkValidator()
+}
