@@ -4,7 +4,9 @@
 //! The backup store is a directory in memory, which stands in for another machine's disk.
 //! `QUORATE_BENCH_STORE` selects a different location. For S3, versitygw serves that directory, and the
 //! manual upload is a single PUT with curl. Restores use half of the data, except for the restore that
-//! measures a guard's memory.
+//! measures a guard's memory. `QUORATE_BENCH_BACKUPS=encrypted` measures only encrypted backups.
+
+mod encrypted;
 
 use std::{
     fs::{self, File},
@@ -47,6 +49,13 @@ const RECORDED: Duration = Duration::from_secs(30);
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
+    if std::env::var("QUORATE_BENCH_BACKUPS").as_deref() != Ok("encrypted") {
+        plain(report, binary);
+    }
+    encrypted::measure(report, binary);
+}
+
+fn plain(report: &mut Report, binary: &Binary) {
     let given = std::env::var("QUORATE_BENCH_MIB").ok();
     let size = given.map_or(MIB, |text| text.parse().expect("QUORATE_BENCH_MIB must be a number"));
     let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
@@ -80,12 +89,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         fs::copy(file, store.join("copy.db")).unwrap();
         File::open(store.join("copy.db")).unwrap().sync_all().unwrap();
     };
-    let upload = |file: &Path| {
-        let mut curl = Command::new("curl");
-        curl.args(["--fail", "--silent", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test:testtest"]);
-        curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file", &text(file)]);
-        assert!(curl.arg(format!("{}/backups/store/copy.db", cloud.url)).status().unwrap().success());
-    };
+    let upload = |file: &Path| upload(&cloud, file);
     runtime().block_on(fill(&endpoints(&up.dir())[0], 0..size / 2));
     let output = up.succeed(&["backup", "--skip-verification", "--to", &text(&half)]);
     let file = Path::new(output.split_whitespace().nth(1).unwrap()).join("snapshot.db");
@@ -213,6 +217,14 @@ pub fn settle(url: &str) {
     rustix::fs::sync();
 }
 
+/// Uploads a file to the store in one request.
+fn upload(cloud: &Cloud, file: &Path) {
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--silent", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test:testtest"]);
+    curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file", &text(file)]);
+    assert!(curl.arg(format!("{}/backups/store/copy.db", cloud.url)).status().unwrap().success());
+}
+
 /// Takes a manual backup: saves a snapshot to a local file, then copies it to the store.
 fn save(up: &Up, file: &Path, put: &dyn Fn(&Path)) -> Duration {
     let began = Instant::now();
@@ -226,10 +238,15 @@ fn save(up: &Up, file: &Path, put: &dyn Fn(&Path)) -> Duration {
 
 /// Runs `quorate backup`, and returns its duration and peak memory in KiB.
 fn back_up(up: &Up, store: &str, flags: &[&str]) -> (Duration, u64) {
+    timed(up, &[&["backup", "--to", store], flags].concat())
+}
+
+/// Runs a command, and returns its duration and peak memory in KiB.
+fn timed(up: &Up, arguments: &[&str]) -> (Duration, u64) {
     let began = Instant::now();
-    let mut command = up.prepared(&["backup", "--to", store]);
+    let mut command = up.prepared(arguments);
     command.envs(up.environment.iter().cloned());
-    let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut peak = 0;
     loop {
         peak = peak.max(try_peak_kib(child.id()).unwrap_or_default());

@@ -3,6 +3,7 @@
 mod bucket;
 mod continuous;
 mod crashes;
+pub mod encryption;
 mod held_up;
 mod history;
 mod member;
@@ -17,6 +18,7 @@ mod stores;
 mod strict_stores;
 mod timelines;
 mod verification;
+mod verify;
 
 use std::{fs, path::Path};
 

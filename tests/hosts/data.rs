@@ -1,7 +1,10 @@
 //! Backup, restore and recovery from quorum loss on hosts.
 
 use super::RATE;
-use crate::common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded};
+use crate::{
+    backup::encryption::{Key, SECRET},
+    common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
+};
 
 #[test]
 fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
@@ -35,6 +38,52 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
     (1..=3).for_each(|host| hosts.wait_on(host, "pgrep -x quorate && sleep 1 && ! pgrep -x etcd"));
     hosts.up("size: 3", 3);
     assert_eq!(value(), "kept\n");
+}
+
+#[test]
+fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
+    let hosts = Hosts::prepare(3);
+    let (folder, own) = (hosts.folder.path(), "/var/lib/quorate/store");
+    let (key, store) =
+        (Key::generate(&folder.join("key.txt"), &[]), folder.join("store").display().to_string());
+    let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
+    let backup =
+        format!("backup: {{store: {{url: {own}}}, schedule: 0 0 29 2 *, continuous: true, {encryption}}}");
+    hosts.up(&format!("size: 3, auth: {{mode: Enabled}}, {backup}"), 3);
+    hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
+    let engine = hosts.engine();
+    hosts.etcdctl(&["put", "key", SECRET]);
+    assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
+    hosts.wait_on(engine, &format!("grep -r age-encryption.org {own}/_/demo/*/log"));
+    hosts.sh(engine, &format!("ls {own}/_/demo/*/*/snapshot.db.age && ! grep -r {SECRET} {own}"));
+    let verify = ["backup", "verify", "--from", &store, "--etcd", &etcds()];
+    assert_refused(&hosts.command(&verify), 3, "a private key is missing or wrong");
+    hosts.succeed(&[&verify[..], &["--identity", &key.file]].concat());
+    assert_refused(&hosts.command(&["restore", "--from", &store, "--yes"]), 3, "no private key was given");
+
+    let read = |file: &str| std::fs::read_to_string(hosts.dir().join(file)).unwrap();
+    let files = ["tls/ca.crt", "tls/client.crt", "tls/client.key", "login/password"];
+    let before = files.map(read);
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+    std::fs::remove_dir_all(hosts.dir()).unwrap();
+    let manifest = hosts.manifest("size: 3, auth: {mode: Enabled}", 3);
+    let said = hosts.succeed(&[
+        "restore",
+        "-f",
+        &manifest,
+        "--from",
+        &store,
+        "--etcd",
+        &etcds(),
+        "--identity",
+        &key.file,
+    ]);
+    assert!(said.contains("taken from the backup: peer CA, client CA, admin password"), "{said}");
+    hosts.wait_well();
+    assert_eq!((read(files[0]), read(files[3])), (before[0].clone(), before[3].clone()));
+    // Connect with the certificate of the lost cluster.
+    files.iter().zip(&before).for_each(|(file, text)| std::fs::write(hosts.dir().join(file), text).unwrap());
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate::{
-    api::{EtcdCluster, EtcdMember},
+    api::{BackupIdentity, EtcdCluster, EtcdMember},
     backup::{
         pod::{REFUSED, SELECTION},
         timeline::Selection,
@@ -34,7 +34,7 @@ fn pods(cluster: &EtcdCluster, member: &EtcdMember) -> [Result<Value, String>; 3
     let backup = render::scheduled_backup(cluster, policy, Timestamp::UNIX_EPOCH);
     let check = StoreTask::Check { cluster_id: ClusterId(0xcd), expected: Some("s3://a/b") };
     [
-        render::backup_pod_with_status(&backup, cluster.status.as_ref(), &members, &around),
+        render::backup_pod_with_status(&backup, cluster.status.as_ref(), Some(policy), &members, &around),
         render::recorder(cluster, policy, &members, &around),
         render::store_pod(check, &policy.store, policy.pod_template.as_ref(), &members, &around),
     ]
@@ -55,13 +55,7 @@ fn the_pods_name_their_cluster_and_its_lineage() {
     }
     let flags = ["check", "--of=tests/demo", "--to=s3://a", "--cluster-id=cd", "--expected=s3://a/b"];
     assert_eq!(container(&check)["command"].as_array().unwrap()[2..], flags);
-    let secrets: Vec<_> = check["spec"]["volumes"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter_map(|one| one["secret"]["secretName"].as_str())
-        .collect();
-    assert_eq!(secrets, ["keys"], "a check needs no access to the members");
+    assert_eq!(secrets(&check), ["keys"], "a check needs no access to the members");
 }
 
 #[test]
@@ -127,6 +121,43 @@ fn a_directory_is_a_store_only_on_a_persistent_volume() {
     }
 }
 
+fn secrets(pod: &Value) -> Vec<&str> {
+    let volumes = pod["spec"]["volumes"].as_array().unwrap().iter();
+    volumes.filter_map(|one| one["secret"]["secretName"].as_str()).collect()
+}
+
+#[test]
+fn every_pod_that_writes_encrypts_and_has_the_cas_only_on_request() {
+    for included in [false, true] {
+        let encryption = format!("encryption: {{recipients: [a, b], includeCredentials: {included}}}");
+        let cluster = restored(&format!("store: {{url: s3://a}}, compression: zstd, {encryption}"), 0);
+        let [backup, recorder, check] = pods(&cluster, &member("{size: 3}")).map(Result::unwrap);
+        for pod in [backup, recorder] {
+            let command = container(&pod)["command"].to_string();
+            assert!(command.contains(r#""--compress","--recipients=a,b""#), "{command}");
+            assert_eq!(command.contains("--include-credentials"), included);
+            assert_eq!(
+                ["demo-peer-ca", "demo-client-ca"].map(|name| secrets(&pod).contains(&name)),
+                [included; 2]
+            );
+        }
+        assert_eq!(secrets(&check), [] as [&str; 0]);
+    }
+}
+
+#[test]
+fn only_a_pod_that_reads_a_backup_has_the_private_key() {
+    let identity = BackupIdentity { secret_name: Some("key".into()), files: Vec::new() };
+    let first = restoring(json!({"identity": identity}));
+    let task = StoreTask::Run { verb: "verify", arguments: &[], identity: Some(&identity), status: None };
+    let store = &first.spec.restores.as_ref().unwrap().store;
+    let verifying = render::store_pod(task, store, None, &[&first], &surroundings()).unwrap().unwrap();
+    assert_eq!(secrets(&json!(verifying)), ["key"]);
+    let has_key =
+        |started| secrets(&json!(render::pod(&first, started, &surroundings()).unwrap())).contains(&"key");
+    assert_eq!((has_key(false), has_key(true)), (true, false));
+}
+
 fn restoring(mut from: Value) -> EtcdMember {
     from.as_object_mut().unwrap().entry("store").or_insert(json!({"url": "s3://a"}));
     let mut member = member("{size: 3}");
@@ -155,7 +186,12 @@ fn only_a_member_that_has_not_started_gets_the_selection() {
 #[test]
 fn an_invalid_restore_request_is_refused_instead_of_restoring_the_latest_data() {
     let lost_with_the_pod = json!({"store": {"url": "file:///mnt/backups"}, "optional": true});
-    for from in [json!({"at": "2026-13-45T00:00:00Z"}), json!({"timeline": "newest"}), lost_with_the_pod] {
+    for from in [
+        json!({"at": "2026-13-45T00:00:00Z"}),
+        json!({"timeline": "newest"}),
+        lost_with_the_pod,
+        json!({"identity": {"files": ["key.txt"]}}),
+    ] {
         let member = restoring(from);
         let error = render::pod(&member, false, &surroundings()).unwrap_err().to_string();
         assert!(error.contains(REFUSED), "{error}");

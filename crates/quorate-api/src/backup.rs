@@ -6,7 +6,7 @@ use quorate_plan::status::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{rules, scalars, template::Template};
+use super::{backup_rules, rules, scalars, template::Template};
 
 /// Specifies the cluster to back up and the backup store. The cluster and store fields are immutable.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +85,15 @@ pub struct BackupPolicy {
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::retention())]
     pub keep: Option<String>,
+    /// Compression of new backups and of the change log: zstd or none. Defaults to none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::WORD_LENGTH))]
+    #[x_kube(validation = backup_rules::compression())]
+    pub compression: Option<String>,
+    /// Encrypts new backups and the change log with age before they are uploaded. Applies to every backup of the
+    /// cluster, including those on request and those to other stores. Existing backups are not changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<BackupEncryption>,
     /// Customizes the Pods of the backups and of the change log recorder. The metadata and spec are applied
     /// to the generated Pods as a strategic merge patch, as in an EtcdBackup. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -98,6 +107,59 @@ impl BackupPolicy {
         let Self { store, keep, pod_template, .. } = self.clone();
         EtcdBackupSpec { cluster, store, skip_verification: false, keep, pod_template }
     }
+
+    /// Returns whether new backups are compressed.
+    pub fn compresses(&self) -> bool {
+        self.compression.as_deref() == Some(backup_rules::ZSTD)
+    }
+
+    /// Returns the public keys, or `None` if new backups are not encrypted.
+    pub fn recipients(&self) -> Option<&[String]> {
+        self.encryption.as_ref().map(|encryption| encryption.recipients.as_slice())
+    }
+
+    /// Returns whether new backups carry the cluster's CAs and admin password.
+    pub fn includes_credentials(&self) -> bool {
+        self.encryption.as_ref().is_some_and(|encryption| encryption.include_credentials)
+    }
+}
+
+/// Client-side encryption of backups.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(
+    validation = backup_rules::some_recipients(),
+    validation = backup_rules::recipient_format(),
+    validation = backup_rules::one_kind()
+)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupEncryption {
+    /// One to 16 age public keys, as `age-keygen -y` prints them. The private key of any one of them can restore a
+    /// backup. Post-quantum keys (age1pq1) cannot be combined with other keys.
+    #[schemars(length(max = backup_rules::RECIPIENTS), transform = backup_rules::bound_recipients)]
+    pub recipients: Vec<String>,
+    /// Adds the CAs that Quorate manages, with their private keys, and the admin password to each backup, so that
+    /// clients keep their certificates and passwords after the loss of the whole cluster. Defaults to false.
+    #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("nullable" = true))]
+    pub include_credentials: bool,
+}
+
+/// The location of the private keys for encrypted backups. Exactly one of secretName and files must be set.
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = backup_rules::one_identity())]
+#[serde(rename_all = "camelCase")]
+pub struct BackupIdentity {
+    /// Name of a Secret in the same namespace. Each of its entries is an identity file from `age-keygen`. You can
+    /// delete the Secret after the restore. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::NAME_LENGTH))]
+    #[x_kube(validation = rules::object_name())]
+    pub secret_name: Option<String>,
+    /// Paths of identity files from `age-keygen`, on the machine that runs `quorate up`. They are read only when the
+    /// cluster is created. Not supported on Kubernetes.
+    #[serde(default, deserialize_with = "scalars::null_is_default", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("nullable" = true))]
+    pub files: Vec<String>,
 }
 
 /// The location of backups. Exactly one of url and claimName must be set.
@@ -182,6 +244,9 @@ pub struct BackupSource {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub optional: bool,
+    /// Private keys for an encrypted backup or change log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<BackupIdentity>,
 }
 
 /// A request to replace the data of an existing cluster.

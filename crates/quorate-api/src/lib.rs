@@ -15,6 +15,7 @@
 //! ```
 
 mod backup;
+mod backup_rules;
 pub mod cluster;
 pub mod crds;
 mod join;
@@ -34,7 +35,8 @@ mod user_rules;
 pub mod validate;
 
 pub use backup::{
-    BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus,
+    BackupEncryption, BackupIdentity, BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup,
+    EtcdBackupSpec, EtcdBackupStatus,
 };
 pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
 pub use join::{JoinSecret, JoinSpec, is_client_url};

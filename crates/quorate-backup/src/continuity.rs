@@ -107,7 +107,7 @@ async fn compare<E: From<Failure> + From<StoreError>>(
         for _ in 0..SOURCES {
             let digests = match sources.pop() {
                 Some((_, Source::Backup(recent))) => recent.clone(),
-                Some((_, Source::Segment(name))) => match store.stored_segment(name).await {
+                Some((_, Source::Segment(name))) => match store.segment_outline(name).await {
                     Ok(stored) => stored.digests,
                     Err(StoreError::Damaged { .. }) => {
                         // Only a new backup gets past a damaged segment.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     layout::{ChoiceError, Manifest, Owner, Place, Until, choose},
-    log::{Chain, Digests},
+    log::Chain,
     store::{Store, StoreError},
     timeline::{Branch, Refusal, Selection, Timeline, TimelineId, candidates, route, select},
 };
@@ -54,8 +54,6 @@ pub struct Found {
     pub missing: Vec<String>,
     /// The timeline and the revision that the restore reproduces.
     pub branch: Branch,
-    /// The digests of the last revisions before the backup.
-    pub recent: Digests,
     /// The places of the backups that were found to be damaged while they were fetched.
     damaged: Vec<Place>,
     /// The request, for choosing again.
@@ -120,7 +118,8 @@ async fn load_and_select(
         let mut timeline = store.timeline(directory, usize::MAX).await?;
         timeline.backups.retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
         for backup in timeline.backups.iter_mut().filter(|backup| damaged.contains(&backup.place)) {
-            backup.manifest = Err(format!("{} is damaged", store.named(&backup.place.snapshot())));
+            backup.manifest =
+                Err(format!("{} is damaged", store.named(&backup.place.encoded_snapshot(&backup.encoding))));
         }
         timelines.push(timeline);
     }
@@ -142,7 +141,7 @@ async fn load_and_select(
     }
     let mut choice = select(&timelines, at, selection)?;
     if let Some(name) = choice.within.and(choice.segments.last()) {
-        choice.narrow(&store.stored_segment(name).await?.segment.revisions, selection.nearest)?;
+        choice.narrow(&store.segment_outline(name).await?.segment.revisions, selection.nearest)?;
     }
     let (revision, mut missing) = (choice.end.revision, choice.notes);
     if let Some(seen) = source.seen.filter(|seen| at.is_none() && *seen > revision) {
@@ -156,7 +155,6 @@ async fn load_and_select(
         chain: Chain { segments: choice.segments, gap: None },
         missing,
         branch: Branch { timeline: choice.timeline.id, revision },
-        recent: choice.backup.recent.clone(),
         damaged,
         request: (source.clone(), *selection),
     })

@@ -14,13 +14,13 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_etcd::{Credentials, CredentialsError, Endpoint, MemberClient, http::Http, tls_config};
 use quorate_pki::{Password, SecretKey};
-use quorate_plan::{ClusterId, backups::Recording};
+use quorate_plan::{ClusterId, Side, Sides, backups::Recording};
 use quorate_util::files::{self, FileError};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::{
-    BackupError, Flusher, Job, OnProgress, Outcome, Programs, ToolError,
+    BackupError, ClusterCredentials, Flusher, Job, OnProgress, Outcome, Programs, Protection, ToolError,
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
@@ -50,6 +50,10 @@ pub struct PodWork {
     pub cluster_id: Option<ClusterId>,
     /// Where the cluster's data came from.
     pub lineage: Lineage,
+    /// How backups and the change log are written.
+    pub protection: Protection,
+    /// Whether backups include the mounted CAs and admin password.
+    pub include_credentials: bool,
 }
 
 /// The reason that the work of a Pod failed.
@@ -95,7 +99,10 @@ impl PodWork {
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
         let programs = verify.then(|| Programs::beside(&self.etcd)).transpose()?;
-        let (store, owner) = (&Store::open(&self.store, &pod::settings()?)?, Owner::named(&self.cluster));
+        let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
+        let protection = Protection { credentials, ..self.protection.clone() };
+        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
+        let owner = Owner::named(&self.cluster);
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let member = loop {
             match self.member().await {
@@ -123,7 +130,7 @@ impl PodWork {
             async || self.back_up(true, None, on_progress).await?.proven().map_err(PodError::Recording);
         loop {
             let settings = pod::settings()?;
-            let store = Store::open(&self.store, &settings)?;
+            let store = Store::open(&self.store, &settings)?.protected(self.protection.clone());
             let recorder = Recorder::new(&store, Owner::named(&self.cluster)).flushed_by(&flusher);
             let interrupted = async {
                 tokio::select! {
@@ -151,9 +158,7 @@ impl PodWork {
     /// Returns the member to take a backup from. Certificates are reloaded on every call, since they get
     /// renewed.
     async fn member(&self) -> Result<MemberClient, PodError> {
-        let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
-        let password = Password::of_login(login("username")?.as_ref(), login("password")?.as_ref());
-        let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password));
+        let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password()?));
         let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
         let members: Vec<_> = self.members.iter().map(member).collect();
         let reports = join_all(members.iter().map(MemberClient::report)).await;
@@ -165,6 +170,21 @@ impl PodWork {
             why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
         })
     }
+}
+
+/// Reads the mounted admin password, if the cluster has one.
+fn password() -> Result<Option<Password>, FileError> {
+    let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
+    Ok(Password::of_login(login("username")?.as_ref(), login("password")?.as_ref()))
+}
+
+/// Reads the mounted CAs and admin password.
+fn cluster_credentials() -> Result<ClusterCredentials, FileError> {
+    let read = |side: Side| {
+        ClusterCredentials::read_authorities(&Path::new(pod::AUTHORITIES).join(side.to_string()))
+    };
+    let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
+    Ok(ClusterCredentials { authorities, password: password()? })
 }
 
 /// Loads TLS credentials from a mounted `kubernetes.io/tls` Secret. Returns empty credentials if a file is

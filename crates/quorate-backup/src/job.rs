@@ -83,6 +83,7 @@ impl Job<'_> {
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
         let Self { store, owner, programs, scratch, keep } = self;
+        let store = &if programs.is_some() { store.with_temporary_key() } else { store.clone() };
         let (place, manifest) =
             take(member, store, (owner, lineage), programs.is_some(), on_progress).await?;
         let taken = Outcome { place: store.address(&place), manifest, unproven: None, older: None };

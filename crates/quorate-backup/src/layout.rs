@@ -3,6 +3,7 @@
 //! ```text
 //! PREFIX/NAMESPACE/NAME/TIMELINE/timeline.json         the timeline's start, parent and branch revision
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/snapshot.db      in the format of `etcdctl snapshot save`
+//! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/secrets.json.age  what an encrypted backup keeps out of its manifest
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/manifest.json    written last; marks the backup as complete
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/verdict.json     the verified manifest, if the store replaces no objects
 //! PREFIX/NAMESPACE/NAME/TIMELINE/log/                  the change log, see `log`
@@ -11,7 +12,8 @@
 //! Format 1 has the same layout, with one timeline for each cluster ID and no `timeline.json`.
 //!
 //! Each manifest and each segment names the encoding of its own data, so that one timeline can mix encodings. What
-//! is needed to choose a backup and to continue a log is never encoded.
+//! is needed to choose a backup and to continue a log is never encoded. An encoded snapshot has the extension `.zst`,
+//! `.age` or `.zst.age`.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -20,7 +22,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use crate::timeline_id::TimelineId;
+use crate::{encoding::ZSTD, timeline_id::TimelineId};
 
 /// The format version of the manifest.
 pub const FORMAT: u32 = 2;
@@ -105,9 +107,26 @@ impl Place {
         Some(Self { folder: folder.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
     }
 
-    /// Returns the key of the snapshot.
+    /// Returns the key of the snapshot, if it is neither compressed nor encrypted.
     pub fn snapshot(&self) -> String {
         format!("{}/snapshot.db", self.folder)
+    }
+
+    /// Returns the key of a snapshot with this encoding.
+    pub(crate) fn encoded_snapshot(&self, encoding: &[String]) -> String {
+        let extensions = encoding.iter().map(|name| if name == ZSTD { "zst" } else { name });
+        extensions.fold(self.snapshot(), |key, extension| format!("{key}.{extension}"))
+    }
+
+    /// Returns the key of the secrets of an encrypted backup.
+    pub(crate) fn secrets(&self) -> String {
+        format!("{}/secrets.json.age", self.folder)
+    }
+
+    /// Returns every key that an object of the backup can have, except that of the manifest.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = String> + use<> {
+        let snapshots = ["", ".zst", ".age", ".zst.age"].map(|extension| self.snapshot() + extension);
+        snapshots.into_iter().chain([self.secrets(), self.verdict()])
     }
 
     /// Returns the key of the manifest.
@@ -210,9 +229,9 @@ pub struct Manifest {
     /// The time just after the member began to send the snapshot, in milliseconds. The backup contains no
     /// later write.
     pub time: Timestamp,
-    /// The SHA-256 of `snapshot.db`, in hex.
+    /// The SHA-256 of the stored snapshot, after any compression and encryption, in hex.
     pub sha256: String,
-    /// The size of `snapshot.db` in bytes.
+    /// The size of the stored snapshot in bytes.
     pub size: u64,
     /// The backup contains every write up to this revision. After verification, this is the exact revision of
     /// the snapshot.
@@ -220,7 +239,8 @@ pub struct Manifest {
     /// The backup contains no write after this revision. It is a bound, because etcd does not report the
     /// revision of a snapshot.
     pub highest_revision: i64,
-    /// The hash of the cluster's data, for verification. Absent if it was not requested or not returned.
+    /// The hash of the cluster's data, for verification. Absent if it was not requested or not returned, and in
+    /// an encrypted backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash_kv: Option<HashKv>,
     /// The etcd version of the member that sent the snapshot.

@@ -13,18 +13,23 @@
 //! ```
 
 mod alone;
+pub mod audit;
 mod check;
 mod cloud;
 mod continuity;
+mod encoding;
 mod find;
 mod flush;
 mod flusher;
 pub mod in_pod;
 mod job;
+mod keys;
 pub mod layout;
 pub mod log;
 mod origin;
+mod past_state;
 pub mod pod;
+mod protection;
 pub mod record;
 mod replay;
 mod restore;
@@ -43,10 +48,14 @@ mod verify;
 pub use self::{
     alone::{Alone, Programs, ToolError},
     check::{check_interval, check_store, inventory},
+    encoding::Encoding,
     find::{FindError, Source},
     flusher::Flusher,
     job::{Job, Outcome},
+    keys::{Identities, KeyError},
     origin::{Fetched, Origin, RestoreError, SelectError},
+    past_state::PastState,
+    protection::{ClusterCredentials, Protection},
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,

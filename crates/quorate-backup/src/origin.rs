@@ -3,6 +3,7 @@
 
 use std::{
     fmt,
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -13,8 +14,12 @@ use quorate_util::files::{self, FileError};
 use super::{
     OnProgress,
     alone::{Programs, ToolError},
+    encoding::is_encoded,
     find::{FindError, Found, Source, find},
+    keys::Identities,
     layout::{ChoiceError, Until},
+    log::Digests,
+    protection::ClusterCredentials,
     replay::{ReplayError, replay},
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, data_in, salvage},
@@ -75,7 +80,7 @@ pub enum SelectError {
 pub enum Origin {
     /// A snapshot file from `etcdctl snapshot save`.
     File(PathBuf),
-    /// A snapshot in an object store, and its size. The store's URL names the object itself.
+    /// A snapshot in an object store or an encoded snapshot file, and its size. The store's URL names the object itself.
     Object(Store, u64),
     /// The data directory of a stopped etcd.
     Folder(PathBuf),
@@ -129,10 +134,15 @@ impl Origin {
         let refused = |refusal| Err(SelectError::Refused(source.url.clone(), refusal));
         let path = Path::new(source.url.strip_prefix("file://").unwrap_or(&source.url));
         let origin = match &data_in(path)[..] {
-            [] if path.is_file() => {
-                check(path).await.map_err(RestoreError::from)?;
-                Self::File(path.to_owned())
-            }
+            [] if path.is_file() => match encoded_size(path) {
+                Some(size) => {
+                    Self::Object(Store::open(&source.url, settings).map_err(RestoreError::from)?, size)
+                }
+                None => {
+                    check(path).await.map_err(RestoreError::from)?;
+                    Self::File(path.to_owned())
+                }
+            },
             [] => {
                 let store = Store::open(&source.url, settings).map_err(RestoreError::from)?;
                 match find(&store, source, selection).await.map_err(RestoreError::from)? {
@@ -154,6 +164,53 @@ impl Origin {
             true => Err(RestoreError::OneMoment(origin.to_string()).into()),
             false => Ok(Some(origin)),
         }
+    }
+
+    /// Supplies the private keys for encrypted data, and tries them on the backup and on both ends of the change log,
+    /// so that a wrong key shows before any long work.
+    ///
+    /// # Errors
+    /// Returns an error for which [`StoreError::needs_key`] holds if a key is missing. Damage is left to the restore.
+    pub async fn unlock(self, identities: Identities) -> Result<Self, StoreError> {
+        let tolerate = |result| match result {
+            Err(StoreError::Damaged { .. }) => Ok(()),
+            result => result,
+        };
+        match self {
+            Self::Object(store, size) => {
+                let store = store.with_identities(identities);
+                store.check_object_key(size).await?;
+                Ok(Self::Object(store, size))
+            }
+            Self::Backup(store, found, at) => {
+                let (store, mut segments) = (store.with_identities(identities), found.chain.segments.iter());
+                tolerate(store.secrets(&found.place).await.map(drop))?;
+                for name in [segments.next(), segments.next_back()].into_iter().flatten() {
+                    tolerate(store.next_segment(name, &mut Digests::new()).await.map(drop))?;
+                }
+                Ok(Self::Backup(store, found, at))
+            }
+            Self::File(_) | Self::Folder(_) | Self::Survivor(..) => Ok(self),
+        }
+    }
+
+    /// Returns the CAs and the login in the backup, if it has any and is of a cluster called `name`. A copy with
+    /// another name must not accept the certificates of the original.
+    ///
+    /// # Errors
+    /// Returns an error if the backup cannot be read or decrypted.
+    pub async fn credentials(&self, name: &str) -> Result<Option<ClusterCredentials>, StoreError> {
+        let Self::Backup(store, found, _) = self else { return Ok(None) };
+        let mut found = Found::clone(found);
+        while found.place.owner.name == name {
+            match store.secrets(&found.place).await {
+                Ok(secrets) => {
+                    return Ok(secrets.credentials.filter(|found| *found != ClusterCredentials::default()));
+                }
+                Err(error) => found = substitute(store, &found, error).await?,
+            }
+        }
+        Ok(None)
     }
 
     /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable
@@ -214,22 +271,25 @@ async fn fetch_backup(
     on_progress: OnProgress<'_>,
 ) -> Result<Fetched, RestoreError> {
     let (file, mut found) = (work.join("snapshot.db"), found.clone());
-    loop {
-        check_room(work, found.manifest.size)?;
-        match store.fetch(&found.place, &found.manifest, &file, on_progress).await {
-            Ok(()) => break,
-            Err(StoreError::Damaged { place, why }) => {
-                files::remove(&file)?;
-                let no_substitute =
-                    |refusal| StoreError::Damaged { place, why: format!("{why}. Without it, {refusal}") };
-                found = found.without_backup(store).await?.map_err(no_substitute)?;
+    let recent = loop {
+        let fetched = match store.secrets(&found.place).await {
+            Ok(secrets) => {
+                check_room(work, secrets.plain_size)?;
+                store.fetch(&found.place, &found.manifest, &file, on_progress).await.map(|()| secrets.recent)
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => Err(error),
+        };
+        match fetched {
+            Ok(recent) => break recent,
+            Err(error) => {
+                files::remove(&file)?;
+                found = substitute(store, &found, error).await?;
+            }
         }
-    }
+    };
     let mut notes = vec![("restored".into(), describe(store, &found))];
     if !found.chain.segments.is_empty() {
-        let log = (store, &found.chain.segments[..], found.recent.clone());
+        let log = (store, &found.chain.segments[..], recent);
         let paths = (&*file, &*work.join("replay"));
         let replayed =
             replay(log, found.branch.revision, programs, paths, on_progress).await.map_err(|error| {
@@ -242,6 +302,21 @@ async fn fetch_backup(
     }
     notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
     Ok(Fetched { file, notes, newest: found.newest })
+}
+
+/// Chooses another backup if `error` shows that `found` is damaged. No other error, such as a wrong key, leads to
+/// older data.
+async fn substitute(store: &Store, found: &Found, error: StoreError) -> Result<Found, StoreError> {
+    let StoreError::Damaged { place, why } = error else { return Err(error) };
+    let no_substitute = |refusal| StoreError::Damaged { place, why: format!("{why}. Without it, {refusal}") };
+    found.without_backup(store).await?.map_err(no_substitute)
+}
+
+/// Returns the size of a file if it is compressed or encrypted.
+fn encoded_size(path: &Path) -> Option<u64> {
+    let (mut file, mut start) = (std::fs::File::open(path).ok()?, [0; 20]);
+    file.read_exact(&mut start).ok().filter(|()| is_encoded(&start))?;
+    Some(file.metadata().ok()?.len())
 }
 
 fn describe(store: &Store, Found { place, manifest, chain, missing, branch, .. }: &Found) -> String {

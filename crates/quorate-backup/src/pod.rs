@@ -4,7 +4,10 @@ use std::{path::Path, time::Duration};
 
 use quorate_util::files::{self, FileError};
 
-use super::store::environment;
+use super::{
+    keys::{Identities, KeyError},
+    store::environment,
+};
 
 /// The directory with the backup store settings, one file for each setting.
 pub const SETTINGS: &str = "/etc/quorate-store";
@@ -14,6 +17,18 @@ pub const VOLUME: &str = "/backups";
 pub const CERTIFICATES: &str = "/etc/quorate";
 /// The directory with the cluster's admin credentials, if it has any.
 pub const LOGIN: &str = "/etc/quorate-login";
+/// The directory with the private keys for encrypted backups, in a Pod that restores or reads them.
+pub const IDENTITY: &str = "/etc/quorate-identity";
+/// The parent of the directories `peer` and `client` with the cluster's CAs, if its backups include them.
+pub const AUTHORITIES: &str = "/etc/quorate-ca";
+/// The annotation on a Pod that may run for [`TASK_DEADLINE`], because it restores backups for a command.
+pub const TASK: &str = "quorate.dev/task";
+/// The time after which such a Pod is ended, even if its creator is gone.
+pub const TASK_DEADLINE: Duration = Duration::from_secs(12 * 3600);
+/// The annotation on a recorder that encrypts: a hash of the recipients.
+pub const RECIPIENTS: &str = "quorate.dev/recipients";
+/// The cluster UID label of the CA Secrets that were taken from a backup, until a new cluster adopts them.
+pub const FROM_BACKUP: &str = "from-backup";
 /// The scratch directory for verification.
 pub const WORK: &str = "/work";
 /// The environment variable that passes a [`Selection`](crate::timeline::Selection) to a member's guard, as JSON.
@@ -38,4 +53,13 @@ pub fn settings() -> Result<Vec<(String, String)>, FileError> {
         }
     }
     Ok(settings)
+}
+
+/// Returns the private keys in the Secret at [`IDENTITY`], or none if no such Secret is mounted.
+///
+/// # Errors
+/// Returns an error if an entry cannot be read or is not an identity file.
+pub fn identities() -> Result<Identities, KeyError> {
+    let dir = Path::new(IDENTITY);
+    Identities::load(files::names(dir)?.into_iter().map(|name| dir.join(name)).filter(|path| path.is_file()))
 }

@@ -47,7 +47,7 @@ pub(super) async fn apply(
     log.retain(|segment| segment.last <= begin);
     // Delete the manifests first, so that a partially deleted backup never looks complete.
     store.delete(life, &expired.iter().map(Place::manifest).collect::<Vec<_>>()).await?;
-    let data = expired.iter().chain(&unfinished).flat_map(|place| [place.snapshot(), place.verdict()]);
+    let data = expired.iter().chain(&unfinished).flat_map(Place::contents);
     let is_old = |mark: &Mark| oldest.is_some_and(|oldest| mark.time < oldest.min(verified.time));
     let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(life));
     let data = data.chain(log.iter().map(SegmentName::key)).chain(marks);

@@ -2,10 +2,7 @@
 
 use futures::TryFutureExt;
 use jiff::Timestamp;
-use quorate_etcd::{
-    Failure, MemberClient,
-    snapshot::{Snapshot, SnapshotError},
-};
+use quorate_etcd::{Failure, MemberClient, snapshot::SnapshotError};
 use quorate_plan::Report;
 use tracing::warn;
 
@@ -79,11 +76,13 @@ pub(super) async fn take(
     if let Some(lineage) = lineage {
         store.begin_timeline(place.life(), &Header { started: time, lineage }).await?;
     }
+    let plain_size = snapshot.size();
+    let (size, sha256) = store.upload::<BackupError>(snapshot, &place, on_progress).await?;
     let manifest = Manifest {
         format: FORMAT,
         time,
-        size: snapshot.size(),
-        sha256: upload(snapshot, store, &place, on_progress).await?,
+        size,
+        sha256,
         revision: before,
         highest_revision: report.revision,
         hash_kv,
@@ -93,7 +92,7 @@ pub(super) async fn take(
         verified: None,
         bad: false,
     };
-    store.complete(&place, &manifest, &recent).await?;
+    let manifest = store.complete(&place, manifest, recent, plain_size).await?;
     Ok((place, manifest))
 }
 
@@ -137,32 +136,6 @@ async fn timeline(
             (cluster_id.into(), Some(Lineage { replaces, ..restored }))
         }
     })
-}
-
-/// Uploads a snapshot and returns its SHA-256.
-async fn upload(
-    mut snapshot: Snapshot,
-    store: &Store,
-    place: &Place,
-    on_progress: OnProgress<'_>,
-) -> Result<String, BackupError> {
-    let size = snapshot.size();
-    let mut upload = store.write(place, size).await?;
-    let sent = async {
-        let mut done = 0;
-        while let Some(part) = snapshot.part().await? {
-            upload.write(part.blob()).await?;
-            done += part.blob().len() as u64;
-            on_progress("uploading", done, size);
-        }
-        Ok::<_, BackupError>(())
-    };
-    if let Err(error) = sent.await {
-        upload.abort().await;
-        return Err(error);
-    }
-    upload.finish().await?;
-    Ok(snapshot.sha256())
 }
 
 #[cfg(test)]

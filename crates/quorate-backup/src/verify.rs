@@ -12,7 +12,7 @@ use quorate_util::files::{self, FileError};
 
 use super::{
     OnProgress, Programs, ToolError, flush,
-    layout::{Manifest, Place},
+    layout::{HashKv, Manifest, Place},
     restore::{DATABASE, start_copy},
     store::{Store, StoreError},
 };
@@ -79,10 +79,12 @@ pub(super) async fn verify(
     let file = dir.join("snapshot.db");
     files::make_empty(&dir)?;
     let compared = async {
-        check_room(&dir, manifest.size)?;
+        let secrets = store.secrets(place).await?;
+        let expected = secrets.hash_kv.ok_or(VerifyError::Unknown)?;
+        check_room(&dir, secrets.plain_size)?;
         store.fetch(place, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
-        compare(manifest, programs, &file, &dir).await
+        compare(manifest, Some(expected), programs, &file, &dir).await
     }
     .await;
     match &compared {
@@ -101,29 +103,34 @@ pub(super) async fn verify(
     compared
 }
 
-/// Starts a temporary etcd on a snapshot and compares the hashes. Returns the manifest marked as verified.
-async fn compare(
+/// Starts a temporary etcd on a snapshot and compares its hash with `expected`, if that is known. Returns the manifest
+/// marked as verified.
+pub(crate) async fn compare(
     manifest: &Manifest,
+    expected: Option<HashKv>,
     programs: &Programs,
     file: &Path,
     dir: &Path,
 ) -> Result<Manifest, VerifyError> {
-    let expected = manifest.hash_kv.ok_or(VerifyError::Unknown)?;
     let alone = start_copy(programs, file, dir, &[]).await?;
     // Do this immediately, because an expiring lease would add a revision that the snapshot does not have.
     let revision = alone.report().await?.revision;
-    let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
-    if compacted != expected.compacted {
-        return Err(VerifyError::Compacted(compacted));
-    }
-    if current != expected.revision {
-        (found, _) = alone.client().hash_kv(expected.revision).await?;
+    if let Some(expected) = expected {
+        let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
+        if compacted != expected.compacted {
+            alone.end().await?;
+            return Err(VerifyError::Compacted(compacted));
+        }
+        if current != expected.revision {
+            (found, _) = alone.client().hash_kv(expected.revision).await?;
+        }
+        if found != expected.hash {
+            alone.end().await?;
+            return Err(VerifyError::Differs { revision: expected.revision, found, expected: expected.hash });
+        }
     }
     let authentication = alone.has_authentication().await;
     alone.end().await?;
-    if found != expected.hash {
-        return Err(VerifyError::Differs { revision: expected.revision, found, expected: expected.hash });
-    }
     Ok(Manifest {
         revision,
         highest_revision: revision,

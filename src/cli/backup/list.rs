@@ -1,5 +1,7 @@
 //! `quorate backup list`: the backups in a store, and the timelines with their restorable ranges and gaps.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
 
@@ -59,13 +61,8 @@ pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result
 /// Lists the backups in a store.
 pub async fn of_store(url: &str, of: Option<&str>) -> Result<(), CommandError> {
     let store = Store::open(url, &pod::settings()?)?;
-    let clusters = inventory(&store, of.map(Owner::named).as_ref()).await?;
-    if clusters.is_empty() {
-        let of = of.map(|of| format!(" of cluster {of}")).unwrap_or_default();
-        let why = if store.is_missing() { ", because the path does not exist" } else { "" };
-        return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{why}")));
-    }
-    let (mut backups, mut ranges) = (Vec::new(), Vec::new());
+    let clusters = clusters_in(&store, url, of).await?;
+    let (mut backups, mut ranges) = (Vec::<Vec<String>>::new(), Vec::new());
     for (owner, timeline) in clusters.iter().flat_map(|(owner, all)| all.iter().map(move |one| (owner, one)))
     {
         timeline
@@ -77,10 +74,36 @@ pub async fn of_store(url: &str, of: Option<&str>) -> Result<(), CommandError> {
         let columns = [owner.to_string(), timeline.id.to_string(), timeline.origin()];
         ranges.extend(range_rows(timeline).into_iter().map(|row| [&columns[..], &row].concat()));
     }
-    let header = ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "TIMELINE", "LOCATION"];
+    let mut header = vec!["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "TIMELINE", "LOCATION"];
+    let all = || clusters.values().flatten().flat_map(|timeline| &timeline.backups);
+    if all().any(|backup| !backup.encoding.is_empty()) {
+        // The location stays the last column.
+        header.insert(header.len() - 1, "ENCODING");
+        for (row, Backup { encoding, .. }) in backups.iter_mut().zip(all()) {
+            row.insert(
+                row.len() - 1,
+                if encoding.is_empty() { "plain".to_owned() } else { encoding.join("+") },
+            );
+        }
+    }
     let backups = table::columns(&header, &backups);
     let header = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
     exit::print(&format!("{backups}\n{}", table::columns(&header, &ranges)))
+}
+
+/// Loads the timelines of one cluster or of all clusters. Fails if there are none.
+pub(super) async fn clusters_in(
+    store: &Store,
+    url: &str,
+    of: Option<&str>,
+) -> Result<BTreeMap<Owner, Vec<Timeline>>, CommandError> {
+    let clusters = inventory(store, of.map(Owner::named).as_ref()).await?;
+    if clusters.is_empty() {
+        let of = of.map(|of| format!(" of cluster {of}")).unwrap_or_default();
+        let why = if store.is_missing() { ", because the path does not exist" } else { "" };
+        return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{why}")));
+    }
+    Ok(clusters)
 }
 
 fn backup_row(store: &Store, timeline: &Timeline, Backup { place, manifest, .. }: &Backup) -> Vec<String> {

@@ -2,6 +2,8 @@
 //!
 //! The variants that send a request to the operator are in the `kubernetes` module.
 
+pub(super) mod credentials;
+pub(super) mod identity;
 pub(super) mod list;
 pub(super) mod local_restorer;
 pub(super) mod pod;
@@ -10,3 +12,4 @@ pub(super) mod recover;
 pub(super) mod restore;
 pub(super) mod store;
 pub(super) mod take;
+pub(super) mod verify;

@@ -10,7 +10,7 @@ use clap::Args;
 
 use crate::{
     backup::{
-        check_store,
+        Encoding, KeyError, Protection, check_store,
         in_pod::{PodWork, write_termination_message},
         layout::Owner,
         pod,
@@ -50,6 +50,18 @@ pub struct MemberArgs {
     /// The timeline that the cluster was on before it was restored.
     #[arg(long, value_name = "TIMELINE")]
     replaces: Option<TimelineId>,
+    /// The UID of the EtcdCluster.
+    #[arg(long, value_name = "UID")]
+    cluster_uid: Option<String>,
+    /// Compress with zstd.
+    #[arg(long)]
+    compress: bool,
+    /// Encrypt for these age public keys.
+    #[arg(long, value_name = "KEYS", value_delimiter = ',', requires = "cluster_uid")]
+    recipients: Option<Vec<String>>,
+    /// Include the cluster's CAs and admin password in backups.
+    #[arg(long, requires = "recipients")]
+    include_credentials: bool,
 }
 
 /// The arguments of `quorate backup check`.
@@ -88,7 +100,7 @@ pub struct PodArgs {
 
 /// Takes a backup and writes the outcome to the container's termination message.
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
-    let (work, progress) = (args.of.work(), Progress::new());
+    let (work, progress) = (args.of.work()?, Progress::new());
     let on_progress = |what, done, total| progress.show(what, done, total);
     let backup = work.back_up(!args.skip_verification, args.keep.as_deref(), &on_progress);
     let outcome = stoppable(async { Ok(backup.await?) }).await;
@@ -102,7 +114,7 @@ pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
 /// Records a cluster's changes until a stop signal arrives or recording keeps failing.
 pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, Above(None));
-    let (work, progress, mut signals) = (args.work(), Progress::new(), StopSignals::listen()?);
+    let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
     let on_progress = |what, done, total| progress.show(what, done, total);
     Ok(work.record(signals.received(), &on_progress).await?)
 }
@@ -117,14 +129,18 @@ pub async fn check(CheckArgs { of, to, cluster_id, expected }: &CheckArgs) -> Re
 }
 
 impl MemberArgs {
-    fn work(&self) -> PodWork {
-        PodWork {
+    fn work(&self) -> Result<PodWork, KeyError> {
+        let encoding = Encoding::new(self.compress, self.recipients.as_deref())?;
+        let secret = self.cluster_uid.clone().unwrap_or_default();
+        Ok(PodWork {
             cluster: self.of.clone(),
             members: self.members.clone(),
             store: self.to.clone(),
             etcd: self.etcd.clone(),
             cluster_id: self.cluster_id,
             lineage: Lineage { parent: self.parent, replaces: self.replaces },
-        }
+            protection: Protection { encoding, secret, credentials: None },
+            include_credentials: self.include_credentials,
+        })
     }
 }

@@ -8,14 +8,17 @@ use std::{
 use clap::Args;
 use jiff::Timestamp;
 
-use super::{prefix::PrefixArgs, store::StoreArgs};
+use super::{
+    identity::{self, IdentityArgs},
+    prefix::PrefixArgs,
+    store::StoreArgs,
+};
 use crate::{
-    api::{BackupPolicy, BackupSource, EtcdClusterSpec, validate},
+    api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate},
     backup::{
         Origin, Programs, RestoreError, SelectError, Source,
         layout::Until,
-        store::environment,
-        target,
+        pod, target,
         timeline::{Refusal, Selection, TimelineId},
     },
     cli::{
@@ -23,7 +26,7 @@ use crate::{
         client::restorer::Restorer,
         exit::{self, CommandError, ExitCode},
     },
-    plan::ClusterId,
+    plan::{ClusterId, EtcdVersion},
     process::{binaries::Binaries, state::RecordFile},
 };
 
@@ -65,21 +68,34 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub prefix: PrefixArgs,
     #[command(flatten)]
+    pub identity: IdentityArgs,
+    #[command(flatten)]
     store: StoreArgs,
 }
 
 impl RestoreArgs {
+    /// Returns the value of `--at`, or `None` for `latest`.
+    pub fn at(&self) -> Option<Until> {
+        self.at.0
+    }
+
+    /// Returns the store that the flags select, or else the store of `policy`.
+    pub fn store(&self, policy: Option<&BackupPolicy>) -> Result<BackupStore, CommandError> {
+        self.store.store(self.url.as_deref(), policy)
+    }
+
     /// Returns the backup source for the cluster `own`. Another cluster's backup is used only if `--of` is
     /// given.
     pub fn source(&self, own: &str, policy: Option<&BackupPolicy>) -> Result<BackupSource, CommandError> {
         let of = self.of.as_deref().unwrap_or(own);
         Ok(BackupSource {
-            store: self.store.store(self.url.as_deref(), policy)?,
+            store: self.store(policy)?,
             cluster: Some(if of.contains('/') { of.to_owned() } else { format!("_/{of}") }),
-            at: self.at.0.map(|until| until.to_string()),
+            at: self.at().map(|until| until.to_string()),
             timeline: self.timeline.map(String::from),
             nearest: self.nearest,
             optional: false,
+            identity: self.identity.spec(),
         })
     }
 }
@@ -145,16 +161,25 @@ pub struct Receiver<'r> {
     pub current: (Option<ClusterId>, Option<i64>),
 }
 
-/// Finds the data to restore, using the store settings in this process's environment. Returns `None` if the
-/// restore is optional and the store has nothing of the cluster.
+/// Finds the data to restore, using the store settings of this process or Pod, and checks the private keys. Returns
+/// `None` if the restore is optional and the store has nothing of the cluster.
 pub async fn find_optional(
     from: &BackupSource,
-    cluster: Receiver<'_>,
+    Receiver { name, spec, current }: Receiver<'_>,
+) -> Result<Option<Origin>, CommandError> {
+    select(from, name, validate::check(name, spec).ok().map(|desired| desired.version), current).await
+}
+
+/// Like [`find_optional`], for a cluster of which only the name and perhaps the etcd version are known.
+pub async fn select(
+    from: &BackupSource,
+    name: &str,
+    version: Option<EtcdVersion>,
+    (replaces, seen): (Option<ClusterId>, Option<i64>),
 ) -> Result<Option<Origin>, CommandError> {
     let at = from.at.as_deref().map(|at| target::parse(at, Timestamp::now())).transpose();
-    let (replaces, seen) = cluster.current;
     let source = Source {
-        own: cluster.name.to_owned(),
+        own: name.to_owned(),
         url: quorate_hosts::hosts::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
         at: at.map_err(CommandError::failed)?.flatten(),
@@ -165,9 +190,9 @@ pub async fn find_optional(
         replaces,
         nearest: from.nearest,
         optional: from.optional,
-        version: validate::check(cluster.name, cluster.spec).ok().map(|desired| desired.version),
+        version,
     };
-    let origin = Origin::select(&source, &selection, &environment()).await.map_err(|error| {
+    let origin = Origin::select(&source, &selection, &pod::settings()?).await.map_err(|error| {
         let code = match &error {
             SelectError::Refused(
                 _,
@@ -179,10 +204,11 @@ pub async fn find_optional(
         };
         CommandError::new(code, error.to_string())
     })?;
-    if origin.is_none() {
+    let Some(origin) = origin else {
         exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
-    }
-    Ok(origin)
+        return Ok(None);
+    };
+    origin.unlock(identity::load(from.identity.as_ref())?).await.map(Some).map_err(identity::store_error)
 }
 
 /// Finds the data of a restore that is not optional, and returns it with its description.

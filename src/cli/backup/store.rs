@@ -23,7 +23,7 @@ pub struct StoreArgs {
 
 impl StoreArgs {
     /// Returns the store that the flags select, or else the store of `policy`.
-    pub(super) fn store(
+    pub(in crate::cli) fn store(
         &self,
         url: Option<&str>,
         policy: Option<&BackupPolicy>,

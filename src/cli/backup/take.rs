@@ -2,12 +2,14 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use quorate_hosts::hosts::{access::ClusterAccess, backups::back_up};
+use quorate_hosts::hosts::backups::{BackupAccess, back_up};
 
 use super::{
+    credentials::{self, CredentialsArgs},
     list::ListArgs,
     pod::{CheckArgs, MemberArgs, PodArgs},
     store::StoreArgs,
+    verify::{self, VerifyArgs},
 };
 use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
@@ -43,11 +45,12 @@ pub struct BackupArgs {
 }
 
 impl BackupArgs {
-    /// Returns the flags that select the cluster, or `None` for a command that runs in a Pod.
+    /// Returns the flags that select the cluster, or `None` for a command that needs no cluster or runs in a Pod.
     pub(in crate::cli) fn cluster(&mut self) -> Option<&mut ClusterArgs> {
         match &mut self.command {
             None => Some(&mut self.which),
             Some(BackupCommand::List(args)) => Some(&mut args.which),
+            Some(BackupCommand::Verify(args)) => Some(&mut args.which),
             Some(_) => None,
         }
     }
@@ -82,6 +85,22 @@ pub enum BackupCommand {
     /// no cluster is needed.
     #[command(after_help = examples::BACKUP_LIST)]
     List(ListArgs),
+    /// Check stored backups and the change log by restoring them into a temporary etcd.
+    ///
+    /// Exits with 1 if a restore would fail, and with 3 if a private key is missing or wrong. Changes neither the
+    /// cluster nor the store. Needs about three times the size of the database in TMPDIR.
+    ///
+    /// On Kubernetes, a short-lived Pod does the work. With --from alone, the store is read directly, with the
+    /// settings in the environment, and no cluster is needed.
+    #[command(after_help = verify::EXAMPLES)]
+    Verify(VerifyArgs),
+    /// Print the CAs and the admin password in an encrypted backup as Kubernetes Secrets.
+    ///
+    /// Create these Secrets before an EtcdCluster with spec.bootstrap.from, so that clients keep their certificates
+    /// and passwords. The output contains private keys. In local mode and on hosts, a restore into a new cluster uses
+    /// the credentials without this command.
+    #[command(after_help = credentials::EXAMPLES)]
+    Credentials(CredentialsArgs),
     /// Check what a store can restore (entry point of a check Pod).
     #[command(hide = true)]
     Check(CheckArgs),
@@ -99,7 +118,7 @@ fn keep(text: &str) -> Result<String, &'static str> {
     known.ok_or("expected a number of hours, days or weeks, such as 36h, 14d or 2w")
 }
 
-pub async fn run(cluster: &impl ClusterAccess, args: &BackupArgs) -> Result<(), CommandError> {
+pub async fn run(cluster: &impl BackupAccess, args: &BackupArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();

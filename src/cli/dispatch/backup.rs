@@ -4,9 +4,11 @@ use crate::{
     cli::{
         CommandError,
         backup::{
+            credentials,
             list::{self, ListArgs},
             pod,
             take::{self, BackupArgs, BackupCommand},
+            verify,
         },
         cluster_dir::existing,
         kubernetes,
@@ -19,6 +21,13 @@ use crate::{
 pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), CommandError> {
     match (&args.command, args.which.target.place()) {
         (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
+        (Some(BackupCommand::Verify(check)), _) => match (check.direct(), check.which.target.place()) {
+            (Some(url), _) => Box::pin(verify::of_store(url, check.of.as_deref(), None, check)).await,
+            (None, Local(folder)) => Box::pin(verify::of_cluster(existing(&folder)?, check)).await,
+            (None, Hosts(folder)) => Box::pin(verify::of_cluster(&Admin::open(folder)?, check)).await,
+            (None, Kubernetes) => Box::pin(kubernetes::backup(args)).await,
+        },
+        (Some(BackupCommand::Credentials(args)), _) => Box::pin(credentials::run(args)).await,
         (Some(BackupCommand::Check(args)), _) => pod::check(args).await,
         (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
         (Some(BackupCommand::Record(args)), _) => pod::record(args, format).await,

@@ -71,8 +71,13 @@ impl<'a> HostsRestorer<'a> {
                 let etcd =
                     binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;
                 let work = Work::begin(admin.folder.scratch())?;
-                let Fetched { file, notes, newest } =
+                let Fetched { file, mut notes, newest } =
                     origin.fetch(&Programs::beside(etcd)?, work.folder(), &on_progress).await?;
+                if replica.register.cluster.record.cluster_id.is_none()
+                    && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
+                {
+                    notes.push(admin.import(&mut replica, credentials)?.note());
+                }
                 let host = admin.send(&replica, &file, &on_progress).await?;
                 (host, self.revision(&replica).await?.max(newest), notes)
             }

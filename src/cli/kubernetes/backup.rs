@@ -5,11 +5,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::server::{Server, backup_policy};
+use super::{
+    server::{Server, backup_policy},
+    store_pod::verify_backups,
+};
 use crate::{
     api::EtcdBackup,
     cli::{
-        backup::take::{BackupArgs, summary},
+        backup::take::{BackupArgs, BackupCommand, summary},
         exit::{self, CommandError},
         progress::Progress,
     },
@@ -18,7 +21,11 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Runs `quorate backup` or `quorate backup verify`.
 pub(in crate::cli) async fn backup(args: &BackupArgs) -> Result<(), CommandError> {
+    if let Some(BackupCommand::Verify(args)) = &args.command {
+        return verify_backups(args).await;
+    }
     let server = Server::of(&args.which.target).await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let spec = args.spec(cluster.name_any(), backup_policy(&cluster).as_ref())?;

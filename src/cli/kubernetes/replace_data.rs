@@ -16,6 +16,7 @@ use crate::{
     backup::pod::REFUSED,
     cli::{
         ClusterArgs,
+        backup::identity::check_for_pod,
         client::restorer::{Candidate, Restorer, Subject, Survivors, no_such_survivor},
         exit::{self, CommandError, ExitCode},
     },
@@ -151,6 +152,7 @@ impl Restorer for KubernetesRestorer {
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(BackupSource, String), CommandError> {
+        check_for_pod(from.identity.as_ref())?;
         let problems = validate::check_source(&from);
         if !problems.is_empty() {
             return Err(CommandError::refused(&problems));

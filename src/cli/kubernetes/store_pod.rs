@@ -12,6 +12,7 @@ use crate::{
     backup::timeline::TimelineId,
     cli::{
         ClusterArgs,
+        backup::{identity::check_for_pod, verify::VerifyArgs},
         exit::{self, CommandError, ExitCode},
         progress::{Progress, stoppable},
     },
@@ -43,27 +44,65 @@ pub(in crate::cli) async fn list_backups(
     let policy = backup_policy(&cluster);
     let store = store(policy.as_ref())?;
     let template = policy.and_then(|policy| policy.pod_template);
-    let mut pod = StorePod { server: &server, name: None };
-    let listed = stoppable(async {
-        let (name, code, message) =
-            pod.run(&cluster, StoreTask::List { of }, &store, template.as_ref()).await?;
-        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, code, message))
+    relay(&server, &cluster, StoreTask::List { of }, &store, template.as_ref()).await
+}
+
+/// Runs `quorate backup verify` in a Pod, and passes on its progress, its output and its exit code.
+pub(super) async fn verify_backups(args: &VerifyArgs) -> Result<(), CommandError> {
+    let identity = args.identity.spec();
+    check_for_pod(identity.as_ref())?;
+    let server = Server::of(&args.which.target).await?;
+    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
+    let policy = backup_policy(&cluster);
+    let store = args.store(policy.as_ref())?;
+    let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
+    let task = StoreTask::Run {
+        verb: "verify",
+        arguments,
+        identity: identity.as_ref(),
+        status: cluster.status.as_ref(),
+    };
+    relay(&server, &cluster, task, &store, policy.and_then(|policy| policy.pod_template).as_ref()).await
+}
+
+/// Runs a task in a Pod, and passes on its output and its exit code.
+async fn relay(
+    server: &Server,
+    cluster: &Cluster,
+    task: StoreTask<'_>,
+    store: &BackupStore,
+    template: Option<&Value>,
+) -> Result<(), CommandError> {
+    let mut pod = StorePod::new(server);
+    let ended = stoppable(async {
+        let name = pod.start(cluster, task, store, template).await?;
+        let ended = pod.ended().await?;
+        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, ended))
     });
-    let listed = listed.await;
+    let ended = ended.await;
     pod.delete().await;
-    let (log, code, message) = listed?;
-    let (output, notes) = split(&log);
+    let (log, (code, message)) = ended?;
+    let (output, mut notes) = split(&log);
     exit::print(&output)?;
+    if matches!(task, StoreTask::Run { .. }) {
+        // All notes but an error were progress, which has been shown.
+        notes = notes.pop().filter(|_| (1..=5).contains(&code)).into_iter().collect();
+    }
+    if code == 0 {
+        notes.into_iter().for_each(exit::note);
+        return Ok(());
+    }
+    Err(failure(code, if notes.is_empty() { message } else { notes.join("\n") }))
+}
+
+/// Returns the error of a command that has exited in a Pod with this code.
+pub(in crate::cli) fn failure(code: i32, message: String) -> CommandError {
     let code = match code {
-        0 => {
-            notes.into_iter().for_each(exit::note);
-            return Ok(());
-        }
         3 => ExitCode::Refused,
         4 => ExitCode::NotFound,
         _ => ExitCode::Failed,
     };
-    Err(CommandError::new(code, if notes.is_empty() { message } else { notes.join("\n") }))
+    CommandError::new(code, message)
 }
 
 /// Splits a log into the standard output and the lines of standard error.
@@ -83,12 +122,15 @@ pub(super) async fn newest_backup(server: &Server, cluster: &Cluster) -> Option<
     };
     let task = StoreTask::Check { cluster_id, expected: shown.as_ref().map(|backup| backup.place.as_str()) };
     // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
-    let mut pod = StorePod { server, name: None };
-    let ended =
-        timeout(CHECK_TIMEOUT, pod.run(cluster, task, &policy.store, policy.pod_template.as_ref())).await;
+    let mut pod = StorePod::new(server);
+    let ended = timeout(CHECK_TIMEOUT, async {
+        pod.start(cluster, task, &policy.store, policy.pod_template.as_ref()).await?;
+        pod.ended().await
+    });
+    let ended = ended.await;
     pod.delete().await;
     let check = match ended {
-        Ok(Ok((_, _, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
+        Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no result within {} s", CHECK_TIMEOUT.as_secs())),
     };
@@ -108,21 +150,31 @@ pub(super) async fn newest_backup(server: &Server, cluster: &Cluster) -> Option<
     }
 }
 
-/// A Pod that reads a store. Its name outlives a canceled [`Self::run`], so that the Pod can still be deleted.
-struct StorePod<'s> {
+/// A Pod that reads a store. Its name outlives a canceled call, so that the Pod can still be deleted.
+pub(in crate::cli) struct StorePod<'s> {
     server: &'s Server,
     name: Option<String>,
+    /// Whether the Pod's log shows its progress.
+    logs_progress: bool,
 }
 
-impl StorePod<'_> {
-    /// Creates the Pod and waits until it exits. Returns its name, exit code and termination message.
-    async fn run(
+impl<'s> StorePod<'s> {
+    pub fn new(server: &'s Server) -> Self {
+        Self { server, name: None, logs_progress: false }
+    }
+
+    /// Creates the Pod, and waits until its container runs or has exited. Returns the Pod's name.
+    pub async fn start(
         &mut self,
         cluster: &Cluster,
         task: StoreTask<'_>,
         store: &BackupStore,
         template: Option<&Value>,
-    ) -> Result<(String, i32, String), CommandError> {
+    ) -> Result<String, CommandError> {
+        if let StoreTask::Run { identity, .. } = task {
+            check_for_pod(identity)?;
+            self.logs_progress = true;
+        }
         let (namespace, writer) = (&self.server.namespace, self.server.writer());
         let members = self.server.members(cluster).await?;
         let unknown = || {
@@ -142,20 +194,49 @@ impl StorePod<'_> {
         let name = self.name.insert(writer.make_backup_pod(&pod).await?.name_any()).clone();
         let (shown, began) = (Progress::new(), Instant::now());
         shown.say(format!("reading the backup store in Pod {name}"));
-        loop {
-            let failed = |code, why: &str| {
-                CommandError::new(code, format!("Pod {name} cannot read the backup store: {why}"))
-            };
-            match writer.pod(namespace, &name).await?.as_ref().map(progress) {
-                Some(PodProgress::Exited { code, message }) => return Ok((name, code, message)),
-                Some(PodProgress::Starts(why)) if began.elapsed() > START_TIMEOUT => {
-                    return Err(failed(ExitCode::TimedOut, &why));
-                }
-                Some(PodProgress::Starts(_) | PodProgress::Runs) => sleep(POLL_INTERVAL).await,
-                Some(PodProgress::Lost(why)) => return Err(failed(ExitCode::Failed, &why)),
-                None => return Err(failed(ExitCode::Failed, "it was deleted")),
+        while let PodProgress::Starts(why) = self.progress().await? {
+            if began.elapsed() > START_TIMEOUT {
+                return Err(self.error(ExitCode::TimedOut, &why));
             }
+            sleep(POLL_INTERVAL).await;
         }
+        Ok(name)
+    }
+
+    /// Shows the Pod's progress until it exits. Returns its exit code and termination message.
+    pub async fn ended(&self) -> Result<(i32, String), CommandError> {
+        let shown = Progress::new();
+        loop {
+            if let PodProgress::Exited { code, message } = self.progress().await? {
+                return Ok((code, message));
+            }
+            if let Some(name) = self.name.as_ref().filter(|_| self.logs_progress)
+                && let Some(line) = self.server.last_line(name, labels::BACKUP_CONTAINER).await
+                && let Some(note) = line.strip_prefix(NOTE)
+            {
+                shown.say(note.to_owned());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the progress of the Pod. Fails if it was deleted or has ended without a result.
+    pub async fn progress(&self) -> Result<PodProgress, CommandError> {
+        let pod = self
+            .server
+            .writer()
+            .pod(&self.server.namespace, self.name.as_deref().unwrap_or_default())
+            .await?;
+        match pod.as_ref().map(progress) {
+            Some(PodProgress::Lost(why)) => Err(self.error(ExitCode::Failed, &why)),
+            Some(progress) => Ok(progress),
+            None => Err(self.error(ExitCode::Failed, "it was deleted")),
+        }
+    }
+
+    fn error(&self, code: ExitCode, why: &str) -> CommandError {
+        let name = self.name.as_deref().unwrap_or_default();
+        CommandError::new(code, format!("Pod {name} cannot read the backup store: {why}"))
     }
 
     /// Returns the image that has the binary: the one that the operator names, or else that of the newest member Pod.
@@ -177,7 +258,7 @@ impl StorePod<'_> {
     }
 
     /// Deletes the Pod. A failure is only reported, because the operator deletes the Pod later.
-    async fn delete(self) {
+    pub async fn delete(self) {
         let Some(name) = self.name else { return };
         let mut pod = k8s_openapi::api::core::v1::Pod::default();
         (pod.metadata.name, pod.metadata.namespace) = (Some(name), Some(self.server.namespace.clone()));

@@ -76,10 +76,32 @@ pub fn backups(cases: &mut Vec<Case>) {
     for timeline in ["", "latest", "CDF8", "0cdf8", "cdf8-", "cdf8-1", "cdf8-02", "+1", "cdf818194e3a8c321"] {
         from(&format!("timeline: \"{timeline}\""), Refused("as `quorate backup list` shows it"));
     }
+    from("identity: {secretName: key}", Accepted);
+    from("identity: {files: [key.txt, /old/key.txt]}", Accepted);
+    for identity in ["{}", "{files: []}", "{secretName: key, files: [key.txt]}"] {
+        from(&format!("identity: {identity}"), Refused("exactly one of secretName and files"));
+    }
     from("timeline: 1234", Malformed("write it in quotes"));
     let mut policy = |fields: &str, verdict| {
         create(&format!("backup: {{store: {{claimName: a}}, {fields}}}"), verdict);
     };
+    let key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+    let no_key = Refused("must be an age public key");
+    for (fields, verdict) in [
+        ("compression: zstd".to_owned(), Accepted),
+        ("compression: none".to_owned(), Accepted),
+        ("compression: gzip".to_owned(), Refused("must be zstd or none")),
+        (format!("encryption: {{recipients: [{key}], includeCredentials: true}}"), Accepted),
+        ("encryption: {}".to_owned(), Malformed("recipients: required field is missing")),
+        ("encryption: {recipients: []}".to_owned(), Refused("at least one age public key")),
+        (format!("encryption: {{recipients: [{key}, {key}q]}}"), no_key),
+        (format!("encryption: {{recipients: [{}]}}", key.replace('q', "b")), no_key),
+        ("encryption: {recipients: [AGE-SECRET-KEY-1]}".to_owned(), no_key),
+        ("encryption: {recipients: [ssh-ed25519 AAAA]}".to_owned(), no_key),
+        (format!("encryption: {{recipients: [{}]}}", [key; 17].join(", ")), Malformed("at most 16")),
+    ] {
+        policy(&format!("schedule: \"0 3 * * *\", {fields}"), verdict);
+    }
     policy("keep: 14d", Malformed("spec.backup.schedule: required field is missing"));
     for schedule in [
         "* * * * *",

@@ -3,7 +3,7 @@
 use quorate_util::time::RestorePoint;
 
 use super::{Problem, Problems};
-use crate::{BackupPolicy, BackupSource, BackupStore, rules};
+use crate::{BackupIdentity, BackupPolicy, BackupSource, BackupStore, backup_rules, rules};
 
 const ROOT: &str = "spec.bootstrap.from";
 
@@ -21,6 +21,66 @@ pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
             "spec.backup.keep",
             format!("{keep:?} is not a retention period: {}", rules::RETENTION_FORMAT),
         );
+    }
+    if policy.compression.as_deref().is_some_and(|name| !backup_rules::COMPRESSIONS.contains(&name)) {
+        problems.add("spec.backup.compression", backup_rules::COMPRESSION);
+    }
+    if let Some(recipients) = policy.recipients() {
+        problems.take("spec.backup.encryption.recipients", check_recipients(recipients));
+    }
+}
+
+/// No message repeats a recipient, because it may be a private key.
+fn check_recipients(recipients: &[String]) -> Result<(), String> {
+    let is_post_quantum = |key: &str| key.starts_with(backup_rules::POST_QUANTUM);
+    for (number, key) in (1..).zip(recipients) {
+        let (prefix, length) =
+            if is_post_quantum(key) { ("age1pq", backup_rules::RECIPIENT_LENGTH) } else { ("age", 62) };
+        match bech32_checksum(prefix, key).filter(|_| key.len() == length) {
+            Some(1) => {}
+            Some(_) => {
+                return Err(format!("recipient {number} has a wrong checksum; copy the public key again"));
+            }
+            None => return Err(format!("recipient {number} is invalid: {}", backup_rules::RECIPIENT_FORMAT)),
+        }
+    }
+    match (recipients.len(), recipients.iter().filter(|key| is_post_quantum(key)).count()) {
+        (0, _) => Err(backup_rules::NO_RECIPIENTS.to_owned()),
+        (all, _) if all > backup_rules::RECIPIENTS => {
+            Err(format!("list at most {} keys", backup_rules::RECIPIENTS))
+        }
+        (all, some) if some != 0 && some != all => Err(backup_rules::MIXED.to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the checksum of BIP 173, which is 1 for a valid text, or `None` if `text` is not Bech32 with this prefix.
+fn bech32_checksum(prefix: &str, text: &str) -> Option<usize> {
+    const GENERATOR: [usize; 5] = [0x3b6a_57b2, 0x2650_8e6d, 0x1ea1_19fa, 0x3d42_33dd, 0x2a14_62b3];
+    let digits = text.strip_prefix(prefix)?.strip_prefix('1')?.chars();
+    let digits: Option<Vec<_>> = digits.map(|digit| "qpzry9x8gf2tvdw0s3jn54khce6mua7l".find(digit)).collect();
+    let prefix = || prefix.bytes().map(usize::from);
+    let values =
+        prefix().map(|byte| byte >> 5).chain([0]).chain(prefix().map(|byte| byte & 31)).chain(digits?);
+    Some(values.fold(1, |sum: usize, value| {
+        let terms = (25_u32..).zip(GENERATOR).filter(|(bit, _)| (sum >> *bit) & 1 == 1);
+        terms.fold(((sum & 0x1ff_ffff) << 5) ^ value, |sum, (_, term)| sum ^ term)
+    }))
+}
+
+fn check_identity(BackupIdentity { secret_name, files }: &BackupIdentity) -> Result<(), String> {
+    if secret_name.is_some() != files.is_empty() {
+        Err(backup_rules::ONE_IDENTITY.to_owned())
+    } else if files
+        .iter()
+        .chain(secret_name)
+        .any(|name| name.to_ascii_uppercase().contains("AGE-SECRET-KEY-"))
+    {
+        Err("name the file or Secret that holds the private key, not the key itself".to_owned())
+    } else if secret_name.as_ref().is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH) {
+        Err(format!("a name must be 1 to {} characters", rules::NAME_LENGTH))
+    } else {
+        Ok(())
     }
 }
 
@@ -56,6 +116,9 @@ pub(super) fn check(source: &BackupSource, problems: &mut Problems) {
                  mode"
             ),
         );
+    }
+    if let Some(identity) = &source.identity {
+        problems.take(&format!("{ROOT}.identity"), check_identity(identity));
     }
     if let Some(at) = &source.at {
         problems.take(&format!("{ROOT}.at"), check_restore_point(at));

@@ -2,7 +2,8 @@
 //!
 //! The log holds one transaction for each revision, and is stored in segments. A stored segment is a
 //! protobuf message with the fields of [`Segment`] and, since format 2, those of an envelope, followed by its
-//! SHA-256.
+//! SHA-256. A compressed or encrypted segment is wrapped in a second one, which has only the numbers and times of
+//! the revisions.
 
 mod buffer;
 pub(crate) mod digests;
@@ -71,7 +72,8 @@ impl Segment {
     /// Decodes a stored segment.
     ///
     /// # Errors
-    /// Returns a description of the damage if the checksum or the encoding is invalid.
+    /// Returns a description of the damage if the checksum or the encoding is invalid, and an error if the
+    /// segment is compressed or encrypted.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         Stored::read(bytes).map(|stored| stored.segment)
     }
@@ -83,12 +85,22 @@ struct Envelope {
     /// The revision of the first digest, which is the revision before the segment.
     #[prost(int64, tag = "3")]
     first: i64,
-    /// The digests of consecutive revisions.
+    /// The digests of consecutive revisions. They are masked if the segment is encrypted.
     #[prost(fixed32, repeated, tag = "4")]
     digests: Vec<u32>,
-    /// The transformations of the changes. With any, field 6 holds the encoded [`Segment`].
+    /// The transformations of the changes. With any, `payload` holds the segment.
     #[prost(string, repeated, tag = "5")]
     encoding: Vec<String>,
+    /// The encoded form of a whole stored segment.
+    #[prost(bytes = "vec", tag = "6")]
+    payload: Vec<u8>,
+}
+
+/// The encoded part of a stored segment. It is empty if the segment is neither compressed nor encrypted.
+#[derive(Default)]
+pub(crate) struct Payload {
+    pub encoding: Vec<String>,
+    pub bytes: Vec<u8>,
 }
 
 /// A segment, with the digests that tie it to its history.
@@ -113,30 +125,45 @@ impl Stored {
         Some(SegmentName { life: life.to_owned(), first: first.revision, last: last.revision, time })
     }
 
+    /// Returns the segment without its changes and leases.
+    pub fn outline(&self) -> Self {
+        let outline = |one: &Revision| Revision { changes: Vec::new(), ..*one };
+        let revisions = self.segment.revisions.iter().map(outline).collect();
+        Self { segment: Segment { revisions, leases: Vec::new() }, digests: self.digests.clone() }
+    }
+
     pub fn write(&self) -> Vec<u8> {
+        self.write_with(Payload::default())
+    }
+
+    pub fn write_with(&self, Payload { encoding, bytes: payload }: Payload) -> Vec<u8> {
         let first = self.digests.keys().next().copied().unwrap_or_default();
         let envelope =
-            Envelope { first, digests: self.digests.values().copied().collect(), encoding: Vec::new() };
+            Envelope { first, digests: self.digests.values().copied().collect(), encoding, payload };
         let mut bytes = self.segment.encode_to_vec();
         bytes.extend(envelope.encode_to_vec());
         seal(bytes)
     }
 
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
+        let (stored, payload) = Self::read_with_payload(bytes)?;
+        payload.encoding.last().map_or(Ok(stored), |name| Err(format!("it is encoded with {name:?}")))
+    }
+
+    /// Decodes a stored segment. If it has a payload, the segment is only an outline.
+    pub fn read_with_payload(bytes: &[u8]) -> Result<(Self, Payload), String> {
         let mut sum = Sum::default();
         sum.add(bytes);
         let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.get(..end));
         let content = content.filter(|_| sum.fits()).ok_or("the trailing SHA-256 checksum does not match")?;
-        let Envelope { first, digests, encoding } =
+        let Envelope { first, digests, encoding, payload } =
             Envelope::decode(content).map_err(|error| error.to_string())?;
-        if let Some(encoding) = encoding.first() {
-            return Err(format!("the encoding {encoding:?} requires a newer release of Quorate"));
-        }
         let segment = Segment::decode(content).map_err(|error| error.to_string())?;
-        Ok(match digests.is_empty() {
+        let stored = match digests.is_empty() {
             true => Self::new(segment, None),
             false => Self { segment, digests: (first..).zip(digests).collect() },
-        })
+        };
+        Ok((stored, Payload { encoding, bytes: payload }))
     }
 }
 

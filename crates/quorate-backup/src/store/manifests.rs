@@ -5,22 +5,48 @@ use serde::{Deserialize, Serialize};
 
 use super::{READS, Store, StoreError};
 use crate::{
-    layout::{FORMAT, Manifest, Place},
+    encoding::worker::sha256,
+    layout::{FORMAT, HashKv, Manifest, Place},
     log::Digests,
+    protection::ClusterCredentials,
     timeline::Backup,
 };
 
 /// The contents of `manifest.json` and of `verdict.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Stored {
     #[serde(flatten)]
     manifest: Manifest,
-    /// The revisions and digests of [`Backup::recent`].
+    /// The revisions and digests of [`Backup::recent`]. The digests are masked if the backup is encrypted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recent: Vec<(i64, u32)>,
     /// The transformations of the snapshot, in the order in which they were applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     encoding: Vec<String>,
+    /// The size of the snapshot before it was encoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    plain_size: Option<u64>,
+    /// The SHA-256 of `secrets.json.age`, which every encrypted backup has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    secrets_sha256: Option<String>,
+}
+
+/// What a restore needs of a backup besides its manifest. An encrypted backup stores it in `secrets.json.age`,
+/// because a hash of the data would let anybody test guesses of that data.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Secrets {
+    /// The digests of the last revisions before the backup.
+    pub recent: Digests,
+    pub hash_kv: Option<HashKv>,
+    pub credentials: Option<ClusterCredentials>,
+    /// The key of the snapshot.
+    #[serde(skip)]
+    pub snapshot: String,
+    /// The size of the snapshot after decoding.
+    #[serde(skip)]
+    pub plain_size: u64,
 }
 
 impl Store {
@@ -29,8 +55,31 @@ impl Store {
     /// # Errors
     /// Returns an error if the manifest cannot be read, is damaged, or has a newer format.
     pub async fn manifest(&self, place: &Place) -> Result<Manifest, StoreError> {
-        let missing = || self.failed("reading", &place.manifest(), "it does not exist".to_owned());
-        Ok(self.stored(place).await?.ok_or_else(missing)?.manifest)
+        Ok(self.existing(place).await?.manifest)
+    }
+
+    /// Reads the secrets of a backup, which also shows that the private key fits.
+    pub(crate) async fn secrets(&self, place: &Place) -> Result<Secrets, StoreError> {
+        let Stored { manifest, recent, encoding, plain_size, secrets_sha256 } = self.existing(place).await?;
+        let secrets = match secrets_sha256 {
+            Some(expected) => {
+                let key = place.secrets();
+                let bytes = self.read(&key).await?.ok_or_else(|| self.damaged(&key, "it is missing"))?;
+                if sha256(&bytes) != expected {
+                    return Err(self.damaged(&key, "its SHA-256 does not match the manifest"));
+                }
+                // The parser's message is omitted, because it may quote a private key.
+                let parsed = serde_json::from_slice(&self.decode(&place.folder, bytes).await?);
+                parsed.map_err(|_| self.damaged(&key, "it is not valid JSON"))?
+            }
+            None => Secrets {
+                recent: recent.into_iter().collect(),
+                hash_kv: manifest.hash_kv,
+                ..Secrets::default()
+            },
+        };
+        let (snapshot, plain_size) = (place.encoded_snapshot(&encoding), plain_size.unwrap_or(manifest.size));
+        Ok(Secrets { snapshot, plain_size, ..secrets })
     }
 
     /// Reads the manifests of several backups concurrently, and returns them in the same order.
@@ -44,7 +93,7 @@ impl Store {
     /// Returns an error if the write fails.
     pub async fn publish(&self, place: &Place, manifest: &Manifest) -> Result<(), StoreError> {
         let Some(before) = self.parse(&place.manifest()).await? else {
-            return self.complete(place, manifest, &Digests::new()).await;
+            return self.put_json(&place.manifest(), manifest).await;
         };
         let stored = Stored { manifest: manifest.clone(), ..before };
         match self.put_json(&place.manifest(), &stored).await {
@@ -54,39 +103,65 @@ impl Store {
         }
     }
 
-    /// Writes the first manifest of a backup. The key is unique, so the write needs no condition, which some
-    /// stores do not support.
+    /// Completes a backup whose snapshot had `plain_size` bytes, and returns its manifest as stored. The keys are
+    /// unique, so the writes need no condition, which some stores do not support.
     pub(crate) async fn complete(
         &self,
         place: &Place,
-        manifest: &Manifest,
-        recent: &Digests,
-    ) -> Result<(), StoreError> {
-        let recent = recent.clone().into_iter().collect();
-        self.put_json(&place.manifest(), &Stored { manifest: manifest.clone(), recent, encoding: Vec::new() })
-            .await
+        mut manifest: Manifest,
+        mut recent: Digests,
+        plain_size: u64,
+    ) -> Result<Manifest, StoreError> {
+        let (protection, mut secrets_sha256) = (&self.protection, None);
+        if protection.encoding.encrypts() {
+            let (hash_kv, credentials) = (manifest.hash_kv.take(), protection.credentials.clone());
+            let secrets = Secrets { recent: recent.clone(), hash_kv, credentials, ..Secrets::default() };
+            let (key, mut bytes) = (place.secrets(), Vec::new());
+            let json = serde_json::to_vec_pretty(&secrets).map_err(std::io::Error::from);
+            json.and_then(|json| protection.encoding.uncompressed().encode(json.as_slice(), &mut bytes))
+                .map_err(|error| self.failed("writing", &key, error.to_string()))?;
+            secrets_sha256 = Some(sha256(&bytes));
+            self.put(&key, bytes).await?;
+            recent = protection.mask(&manifest.sha256, recent);
+        }
+        let (recent, encoding) = (recent.into_iter().collect(), protection.encoding.names());
+        let plain_size = (!encoding.is_empty()).then_some(plain_size);
+        let stored = Stored { manifest, recent, encoding, plain_size, secrets_sha256 };
+        self.put_json(&place.manifest(), &stored).await?;
+        Ok(stored.manifest)
     }
 
     /// Reads a backup's manifest and checks the size of its snapshot. Returns `None` for an unfinished upload.
     pub(super) async fn backup(&self, place: Place) -> Result<Option<Backup>, StoreError> {
-        let (manifest, recent) = match self.stored(&place).await {
+        let Stored { manifest, recent, encoding, secrets_sha256, .. } = match self.stored(&place).await {
             Ok(None) => return Ok(None),
-            Ok(Some(Stored { manifest, recent, .. })) => {
-                let snapshot = self.named(&place.snapshot());
-                let checked = match self.size(&place.snapshot()).await? {
-                    Some(size) if size != manifest.size && !manifest.bad => Err(format!(
-                        "{snapshot} is damaged: it has {size} bytes instead of {}",
-                        manifest.size
-                    )),
-                    None if !manifest.bad => Err(format!("{snapshot} is missing")),
-                    _ => Ok(manifest),
-                };
-                (checked, recent.into_iter().collect())
+            Ok(Some(stored)) => stored,
+            Err(error @ StoreError::Damaged { .. }) => {
+                let manifest = Err(error.to_string());
+                return Ok(Some(Backup { place, manifest, recent: Digests::new(), encoding: Vec::new() }));
             }
-            Err(error @ StoreError::Damaged { .. }) => (Err(error.to_string()), Digests::new()),
             Err(error) => return Err(error),
         };
-        Ok(Some(Backup { place, manifest, recent }))
+        let (key, mut recent) = (place.encoded_snapshot(&encoding), Digests::from_iter(recent));
+        let mut damage = match self.size(&key).await? {
+            Some(size) => (size != manifest.size).then(|| {
+                format!("{} is damaged: it has {size} bytes instead of {}", self.named(&key), manifest.size)
+            }),
+            None => Some(format!("{} is missing", self.named(&key))),
+        };
+        if secrets_sha256.is_some() {
+            recent = self.protection.mask(&manifest.sha256, recent);
+            if self.size(&place.secrets()).await?.is_none() {
+                damage.get_or_insert_with(|| format!("{} is missing", self.named(&place.secrets())));
+            }
+        }
+        let manifest = damage.filter(|_| !manifest.bad).map_or(Ok(manifest), Err);
+        Ok(Some(Backup { place, manifest, recent, encoding }))
+    }
+
+    async fn existing(&self, place: &Place) -> Result<Stored, StoreError> {
+        let missing = || self.failed("reading", &place.manifest(), "it does not exist".to_owned());
+        self.stored(place).await?.ok_or_else(missing)
     }
 
     async fn stored(&self, place: &Place) -> Result<Option<Stored>, StoreError> {
@@ -100,21 +175,14 @@ impl Store {
 
     async fn parse(&self, key: &str) -> Result<Option<Stored>, StoreError> {
         let Some(bytes) = self.read(key).await? else { return Ok(None) };
-        let damaged = |why| StoreError::Damaged { place: self.named(key), why };
-        let value: serde_json::Value =
-            serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
-        // A backup of a newer release is not damaged, and must not be passed over for older data.
-        let newer = |what| self.failed("reading", key, format!("{what} requires a newer release of Quorate"));
-        match value.get("format").and_then(serde_json::Value::as_u64) {
-            Some(format) if format > u64::from(FORMAT) => {
-                return Err(newer(format!("format version {format}")));
-            }
-            _ => {}
+        let damaged = |error: serde_json::Error| self.damaged(key, error.to_string());
+        let value: serde_json::Value = serde_json::from_slice(&bytes).map_err(damaged)?;
+        let format = value.get("format").and_then(serde_json::Value::as_u64);
+        if let Some(format) = format.filter(|format| *format > u64::from(FORMAT)) {
+            return Err(self.too_new(key, &format!("format version {format}")));
         }
-        let stored: Stored = serde_json::from_value(value).map_err(|error| damaged(error.to_string()))?;
-        match stored.encoding.first() {
-            Some(encoding) => Err(newer(format!("the encoding {encoding:?}"))),
-            None => Ok(Some(stored)),
-        }
+        let stored: Stored = serde_json::from_value(value).map_err(damaged)?;
+        self.is_encrypted(key, &stored.encoding)?;
+        Ok(Some(stored))
     }
 }

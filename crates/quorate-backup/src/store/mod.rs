@@ -4,44 +4,36 @@ mod catalog;
 mod manifests;
 mod open;
 mod owner;
+mod segments;
+mod snapshots;
 
 use std::{
-    collections::BTreeSet, fs, io, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration,
+    collections::BTreeSet, fs, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration,
 };
 
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart, path::Path};
-use quorate_etcd::snapshot::{self, Sum};
+use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 use quorate_util::files::{self, FileError};
 use serde::Serialize;
 
 pub use self::open::environment;
 use super::{
-    OnProgress,
     cloud::reason,
-    flush::{STEP, flush},
-    layout::{Manifest, Place},
-    log::{Digests, Mark, Segment, SegmentName, Stored, digests::first_difference},
+    encoding::{AGE, DecodeError, ZSTD, decode, worker},
+    keys::Identities,
+    layout::Place,
+    protection::Protection,
 };
 
-/// S3's minimum part size, and its maximum number of parts in an object.
-const PART: u64 = 5 * 1024 * 1024;
-const PARTS: u64 = 10_000;
-/// The number of parts that are uploaded concurrently while the next part is filled.
-const UPLOADS: usize = 2;
-/// The size of a download range. Each range has its own timeout and retries, so a large snapshot has no
-/// overall deadline.
-const RANGE: u64 = 8 * 1024 * 1024;
-/// The range size for a local directory. It is smaller because any free thread may do the read, and the
-/// allocator retains this much memory for each thread.
-const DISK_RANGE: u64 = 512 * 1024;
 /// The maximum number of concurrent manifest reads.
 const READS: usize = 16;
 /// The deadline of a single request, including its retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// The `base` of a store that is a local directory.
 const DISK: &str = "/";
+/// What a [`StoreError::Failed`] was doing if the private key is missing or wrong.
+const DECRYPTING: &str = "decrypting";
 
 /// An error accessing the backup store.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +55,7 @@ pub enum StoreError {
     /// A request was rejected or timed out.
     #[error("{doing} {place} failed: {why}")]
     Failed {
-        /// `writing`, `reading`, `listing`, `deleting` or `creating`.
+        /// `writing`, `reading`, `listing`, `deleting`, `creating` or `decrypting`.
         doing: &'static str,
         /// The URL or path of the object or directory.
         place: String,
@@ -84,6 +76,11 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Returns whether an object is encrypted and the private key is missing or wrong. The object is not damaged.
+    pub fn needs_key(&self) -> bool {
+        matches!(self, Self::Failed { doing: DECRYPTING, .. })
+    }
+
     /// Returns whether the credentials may not list the store. `object_store` reports this only as text.
     pub(crate) fn is_listing_denied(&self) -> bool {
         let denials = ["AccessDenied", "AuthorizationPermissionMismatch", "403 Forbidden"];
@@ -98,9 +95,30 @@ pub struct Store {
     prefix: Path,
     /// The scheme and bucket, or `/` for a directory. Prepending it to a key gives the key's URL or path.
     base: String,
+    protection: Arc<Protection>,
+    identities: Identities,
 }
 
 impl Store {
+    /// Makes the client write backups and segments as a cluster requires.
+    #[must_use]
+    pub fn protected(self, protection: Protection) -> Self {
+        Self { protection: Arc::new(protection), ..self }
+    }
+
+    /// Makes the client decrypt with these private keys.
+    #[must_use]
+    pub fn with_identities(self, identities: Identities) -> Self {
+        Self { identities, ..self }
+    }
+
+    /// Returns a client that can decrypt what it writes itself, so that it can verify a backup without the owner's key.
+    pub(crate) fn with_temporary_key(&self) -> Self {
+        let mut protection = Protection::clone(&self.protection);
+        let identities = protection.encoding.add_temporary_key();
+        self.clone().protected(protection).with_identities(identities)
+    }
+
     /// Returns the key prefix of new backups.
     pub fn prefix(&self) -> &str {
         self.prefix.as_ref()
@@ -134,6 +152,13 @@ impl Store {
             }
         };
         self.bounded("reading", key, found).await
+    }
+
+    /// Decodes a small object. Its checksum must have been checked, because damage can look like a wrong key.
+    async fn decode(&self, key: &str, bytes: Vec<u8>) -> Result<Vec<u8>, StoreError> {
+        let (identities, mut plain) = (self.identities.clone(), Vec::new());
+        let decoded = worker::run(move || decode(&identities, bytes.as_slice(), &mut plain).map(|()| plain));
+        decoded.await.map_err(|error| self.undecodable(key, error))
     }
 
     /// Writes a small object atomically.
@@ -177,7 +202,7 @@ impl Store {
         let names = files::names(self.named(life).as_ref())?;
         let places = names.iter().filter_map(|name| Place::of_folder(&format!("{life}/{name}")));
         for place in places.filter(|place| place.time < before) {
-            for key in [place.snapshot(), place.manifest()] {
+            for key in place.contents().chain([place.manifest()]) {
                 files::remove(self.staged(&key).as_ref())?;
             }
             // This fails, as intended, if the directory is not empty.
@@ -198,41 +223,6 @@ impl Store {
         found.ok().map(|object| object.size).filter(|size| *size > 0)
     }
 
-    pub(super) async fn put_segment(&self, name: &SegmentName, segment: &Stored) -> Result<(), StoreError> {
-        self.create_dir(&SegmentName::folder(&name.life))?;
-        self.put(&name.key(), segment.write()).await
-    }
-
-    pub(super) async fn put_mark(&self, life: &str, mark: Mark) -> Result<(), StoreError> {
-        self.create_dir(&SegmentName::folder(life))?;
-        self.put(&mark.key(life), Vec::new()).await
-    }
-
-    pub(super) async fn stored_segment(&self, name: &SegmentName) -> Result<Stored, StoreError> {
-        let key = name.key();
-        let damaged = |why| StoreError::Damaged { place: self.named(&key), why };
-        let bytes = self.read(&key).await?.ok_or_else(|| damaged("it does not exist any more".to_owned()))?;
-        Stored::read(&bytes).map_err(damaged)
-    }
-
-    /// Reads the next segment of a replay. `known` holds the digests of the backup or of the segment before.
-    pub(super) async fn next_segment(
-        &self,
-        name: &SegmentName,
-        known: &mut Digests,
-    ) -> Result<Segment, StoreError> {
-        let Stored { segment, digests } = self.stored_segment(name).await?;
-        if let Some(revision) = first_difference(known, &digests) {
-            let why = format!(
-                "it belongs to another history, which differs at revision {revision}, so two copies of the cluster \
-                 wrote to this timeline; choose an earlier point with --at"
-            );
-            return Err(StoreError::Damaged { place: self.named(&name.key()), why });
-        }
-        *known = digests;
-        Ok(segment)
-    }
-
     /// Creates a directory if the store is local. Object stores have no directories.
     fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
         if self.base != DISK {
@@ -244,78 +234,6 @@ impl Store {
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
         missing.into_iter().rev().for_each(owner::inherit);
         created.map_err(|error| self.failed("creating", dir, error.to_string()))
-    }
-
-    /// Starts the upload of a snapshot of `size` bytes.
-    ///
-    /// # Errors
-    /// Returns an error if the store rejects the upload.
-    pub(super) async fn write(&self, place: &Place, size: u64) -> Result<Upload<'_>, StoreError> {
-        let key = place.snapshot();
-        self.create_dir(&place.folder)?;
-        let path = path(&key);
-        let upload = self.bounded("writing", &key, self.inner.put_multipart(&path)).await?;
-        let part = PART.max(size.div_ceil(PARTS));
-        let parts = WriteMultipart::new_with_chunk_size(upload, usize::try_from(part).unwrap_or(usize::MAX));
-        Ok(Upload { store: self, key, parts, unflushed: 0 })
-    }
-
-    /// Downloads a backup's snapshot into a file that only its owner can read, and checks it against the
-    /// manifest.
-    ///
-    /// # Errors
-    /// Returns an error if the snapshot cannot be downloaded or written, or is damaged.
-    pub async fn fetch(
-        &self,
-        place: &Place,
-        manifest: &Manifest,
-        file: &File,
-        on_progress: OnProgress<'_>,
-    ) -> Result<(), StoreError> {
-        let key = place.snapshot();
-        if self.download(&key, manifest.size, file, on_progress).await? != manifest.sha256 {
-            let why = "its SHA-256 does not match the manifest".to_owned();
-            return Err(StoreError::Damaged { place: self.named(&key), why });
-        }
-        Ok(())
-    }
-
-    /// Downloads a snapshot, checks its size and trailing checksum, and returns the SHA-256 of the whole
-    /// file.
-    pub(super) async fn download(
-        &self,
-        key: &str,
-        size: u64,
-        file: &File,
-        on_progress: OnProgress<'_>,
-    ) -> Result<String, StoreError> {
-        let write_error = |error| FileError::io("writing", file, error);
-        let damaged = |why| Err(StoreError::Damaged { place: self.named(key), why });
-        let path = path(key);
-        let found = self.bounded("reading", key, self.inner.head(&path)).await?.size;
-        if found != size {
-            return damaged(format!("it has {found} bytes instead of {size}"));
-        }
-        let mut written = snapshot::private(file).map_err(write_error)?;
-        let mut sum = Sum::default();
-        let mut done = 0;
-        let length = if self.base == DISK { DISK_RANGE } else { RANGE };
-        while done < size {
-            on_progress("fetching", done, size);
-            let range = done..size.min(done + length);
-            let part = self.bounded("reading", key, self.inner.get_range(&path, range.clone())).await?;
-            io::Write::write_all(&mut written, &part).map_err(write_error)?;
-            if range.end.is_multiple_of(STEP) {
-                flush(file).await.map_err(write_error)?;
-            }
-            // Hash in small chunks, because `Sum` copies its input.
-            part.chunks(64 * 1024).for_each(|piece| sum.add(piece));
-            done = range.end;
-        }
-        if !sum.fits() {
-            return damaged("the trailing SHA-256 checksum does not match".to_owned());
-        }
-        Ok(sum.of_all())
     }
 
     async fn bounded<T>(
@@ -337,47 +255,35 @@ impl Store {
         StoreError::Failed { doing, place: self.named(key), why }
     }
 
+    fn damaged(&self, key: &str, why: impl Into<String>) -> StoreError {
+        StoreError::Damaged { place: self.named(key), why: why.into() }
+    }
+
+    fn undecodable(&self, key: &str, error: DecodeError) -> StoreError {
+        match error {
+            DecodeError::NoKey | DecodeError::WrongKey => self.failed(DECRYPTING, key, error.to_string()),
+            DecodeError::Damaged(_) => self.damaged(key, error.to_string()),
+            DecodeError::Output(error) => self.failed("reading", key, error.to_string()),
+        }
+    }
+
+    /// Returns the error for an object of a newer release. It is not damaged, and must not be passed over for older
+    /// data.
+    fn too_new(&self, key: &str, what: &str) -> StoreError {
+        self.failed("reading", key, format!("{what} requires a newer release of Quorate"))
+    }
+
+    /// Returns whether an object with this encoding is encrypted. Fails if the encoding is unknown.
+    fn is_encrypted(&self, key: &str, encoding: &[String]) -> Result<bool, StoreError> {
+        match encoding.iter().find(|name| ![ZSTD, AGE].contains(&name.as_str())) {
+            Some(name) => Err(self.too_new(key, &format!("the encoding {name:?}"))),
+            None => Ok(encoding.iter().any(|name| name == AGE)),
+        }
+    }
+
     /// Returns the URL or path of a key.
     pub(super) fn named(&self, key: &str) -> String {
         format!("{}{key}", self.base)
-    }
-}
-
-/// An upload in progress. The object becomes visible only after [`Upload::finish`].
-pub(super) struct Upload<'s> {
-    store: &'s Store,
-    key: String,
-    parts: WriteMultipart,
-    /// The number of bytes written since the last flush, for a local store.
-    unflushed: u64,
-}
-
-impl Upload<'_> {
-    /// Appends bytes. Waits while [`UPLOADS`] parts are in flight, which bounds the memory use.
-    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
-        let free = self.parts.wait_for_capacity(UPLOADS);
-        self.store.bounded("writing", &self.key, free).await?;
-        self.parts.write(bytes);
-        self.unflushed += bytes.len() as u64;
-        if self.store.base == DISK && self.unflushed >= STEP {
-            self.unflushed = 0;
-            // Ignore errors here, because `finish` reports a disk failure.
-            let _ = flush(self.store.staged(&self.key).as_ref()).await;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn finish(self) -> Result<(), StoreError> {
-        self.store.bounded("writing", &self.key, self.parts.finish()).await?;
-        self.store.inherit_owner(&self.key);
-        Ok(())
-    }
-
-    /// Aborts the upload and deletes its parts, on a best-effort basis.
-    pub(super) async fn abort(self) {
-        // Ignore a failure. The bucket's lifecycle rule, or retention for a local store, deletes the parts
-        // later.
-        let _ = self.store.bounded("writing", &self.key, self.parts.abort()).await;
     }
 }
 

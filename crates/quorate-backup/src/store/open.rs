@@ -2,10 +2,10 @@
 
 use std::{io, path::Path as File, sync::Arc};
 
-use object_store::{local::LocalFileSystem, path::Path};
+use object_store::{ObjectStore, local::LocalFileSystem, path::Path};
 
 use super::{DISK, Store, StoreError};
-use crate::cloud::Cloud;
+use crate::{cloud::Cloud, keys::Identities};
 
 /// Returns the environment variables as store settings. [`Store::open`] uses those that `object_store` knows,
 /// such as `AWS_ENDPOINT`, `AZURE_STORAGE_ACCOUNT_NAME` and `GOOGLE_APPLICATION_CREDENTIALS`.
@@ -49,7 +49,11 @@ impl Store {
         let cloud = Cloud::of(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
         let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
-        Ok(Self { inner, prefix, base: format!("{scheme}://{bucket}/") })
+        Ok(Self::new(inner, prefix, format!("{scheme}://{bucket}/")))
+    }
+
+    fn new(inner: Arc<dyn ObjectStore>, prefix: Path, base: String) -> Self {
+        Self { inner, prefix, base, protection: Arc::default(), identities: Identities::default() }
     }
 
     /// Opens a local directory as a store. Keys are absolute paths, so that a backup's key can be parsed even
@@ -63,7 +67,7 @@ impl Store {
         let absolute = absolute.ancestors().find_map(resolved).unwrap_or(absolute.clone());
         let prefix = Path::from_absolute_path(&absolute).map_err(io::Error::other)?;
         let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
-        Ok(Self { inner, prefix, base: DISK.to_owned() })
+        Ok(Self::new(inner, prefix, DISK.to_owned()))
     }
 }
 

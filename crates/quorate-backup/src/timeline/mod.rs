@@ -76,8 +76,11 @@ pub struct Backup {
     pub place: Place,
     /// The manifest, or a description of the damage to the manifest or the snapshot.
     pub manifest: Result<Manifest, String>,
-    /// The digests of the last revisions before the backup. Empty in format 1.
+    /// The digests of the last revisions before the backup. Empty in format 1. Those of an encrypted backup are
+    /// meaningful only to the cluster that took it.
     pub recent: Digests,
+    /// The transformations of the snapshot, such as `zstd` and `age`.
+    pub encoding: Vec<String>,
 }
 
 impl Backup {

@@ -129,7 +129,12 @@ impl Model {
         });
         let manifest: Manifest = serde_json::from_value(manifest).unwrap();
         self.snapshots.insert(place.folder.clone(), data);
-        self.timeline(id).backups.push(Backup { place, manifest: Ok(manifest), recent: [].into() });
+        self.timeline(id).backups.push(Backup {
+            place,
+            manifest: Ok(manifest),
+            recent: [].into(),
+            encoding: Vec::new(),
+        });
         cluster.timeline = Some(id);
     }
 

@@ -16,8 +16,11 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_backup::{OnProgress, Origin, Programs, RestoreError, Restored, Seed, timeline::Lineage};
+use quorate_backup::{
+    ClusterCredentials, OnProgress, Origin, Programs, RestoreError, Restored, Seed, timeline::Lineage,
+};
 use quorate_engine::{Engine, StepError};
+use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, transport::Listen,
 };
@@ -30,6 +33,7 @@ use super::{
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore},
+    tls,
     work::Work,
 };
 
@@ -81,6 +85,12 @@ pub async fn load(
     on_progress: OnProgress<'_>,
 ) -> Result<(Work, Restored), LoadError> {
     let (work, fresh) = prepare(folder, record)?;
+    let is_new = record.record.cluster_id.is_none();
+    let credentials =
+        if is_new { origin.credentials(&record.name).await.map_err(RestoreError::from)? } else { None };
+    if let Some(credentials) = &credentials {
+        import(folder, credentials).map_err(ProcessError::from)?;
+    }
     let platform = ProcessPlatform::new(fresh, binaries, first_port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
     let name = first_member(&mut engine).await?;
@@ -89,9 +99,25 @@ pub async fn load(
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &place };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
     let mut restored = origin.restore(&programs, &seed, seen, on_progress).await?;
+    restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
     engine.platform().record_restored(&name, &token, &restored, record)?;
     Ok((work, restored))
+}
+
+/// Gives a cluster that has never formed the CAs and the admin password from its backup.
+fn import(folder: &Folder, credentials: &ClusterCredentials) -> Result<(), FileError> {
+    credentials.sides().try_for_each(|(side, entries)| tls::mirror_authorities(folder, side, entries))?;
+    credentials.password.iter().try_for_each(|password| import_password(folder, password))
+}
+
+/// Stores the admin password from a backup. A different password is kept, because other backups may depend on it.
+pub(crate) fn import_password(folder: &Folder, password: &Password) -> Result<(), FileError> {
+    if let Some(former) = tls::read_password(folder)?.filter(|former| former != password) {
+        let file = folder.root().join(format!("replaced-password-{}", former.fingerprint()));
+        files::write_private(&file, former.reveal())?;
+    }
+    tls::store_password(folder, password)
 }
 
 /// Returns the `--port` that the cluster's members were created with, as far as their ports show it.

@@ -3,11 +3,13 @@
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use kube::ResourceExt;
-use quorate_api::{BackupPolicy, BackupStore, EtcdBackup, EtcdCluster, EtcdMember};
+use quorate_api::{
+    BackupIdentity, BackupPolicy, BackupSource, BackupStore, EtcdBackup, EtcdCluster, EtcdMember,
+};
 use quorate_backup::{pod, timeline::Lineage};
 use quorate_member::guard::protocol::{CLIENT_PORT, POD_FOLDER};
 use quorate_plan::{
-    ClusterId, Scheme,
+    ClusterId, Scheme, Side,
     status::{ClusterStatus, ConditionType},
     transport::Listen,
 };
@@ -18,7 +20,7 @@ use super::{
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
-    restore::{store_volumes, unmounted},
+    restore::{optional_secret, source_volumes, store_volumes, unmounted},
     secret::client_urls,
     template,
 };
@@ -45,8 +47,8 @@ const OVERHEAD_MIB: i64 = 256;
 /// The time after which Kubernetes ends a Pod that only reads the store, even if its creator is gone.
 const READ_DEADLINE_SECONDS: u32 = 600;
 
-/// Renders the Pod that takes a backup from one of `members`, whichever etcd cluster they belong to. Returns `None`
-/// if there are no members.
+/// Renders the Pod that takes a backup from one of `members`, whichever etcd cluster they belong to. The backup is
+/// neither compressed nor encrypted. Returns `None` if there are no members.
 ///
 /// # Errors
 /// See [`backup_pod_with_status`].
@@ -55,23 +57,24 @@ pub fn backup_pod(
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Result<Pod, RenderError>> {
-    backup_pod_with_status(backup, None, members, around)
+    backup_pod_with_status(backup, None, None, members, around)
 }
 
-/// Renders the Pod that takes a backup of the etcd cluster that `status` describes. Returns `None` if there are no
-/// members.
+/// Renders the Pod that takes a backup of the etcd cluster that `status` describes, with the compression and
+/// encryption of that cluster's `policy`. Returns `None` if there are no members.
 ///
 /// # Errors
 /// Fails if `podTemplate` is not a valid Pod template, or if the store is a directory without a volume.
 pub fn backup_pod_with_status(
     backup: &EtcdBackup,
     status: Option<&ClusterStatus>,
+    policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Result<Pod, RenderError>> {
     let (spec, template) = (&backup.spec, backup.spec.pod_template.as_ref());
     let peers = peer_domain(&spec.cluster, &around.namespace, &around.cluster_domain);
-    let mut arguments = vec!["pod".to_owned()];
+    let mut arguments = vec!["backup".to_owned(), "pod".to_owned()];
     arguments.extend(members.iter().filter_map(|member| {
         let urls = client_urls(&member.name_any(), &peers, member.spec.transport.client.listen);
         urls.first().map(|url| format!("--member={url}"))
@@ -86,7 +89,7 @@ pub fn backup_pod_with_status(
         },
         "spec": {"restartPolicy": "Never"},
     });
-    let mut pod = writing_pod(arguments, &spec.store, status, members, around)?;
+    let mut pod = writing_pod(arguments, &spec.store, status, policy, members, around)?;
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     request_scratch_space(&mut pod, status.filter(|_| !spec.skip_verification), template);
     Some(merged(pod, &spec.store, template, &own, format!("Pod {}", backup.name_any())))
@@ -109,12 +112,16 @@ pub fn recorder(
     let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
     let service =
         format!("{}.{}.svc.{}", labels::client_service(&name), around.namespace, around.cluster_domain);
-    let arguments = vec!["record".to_owned(), format!("--member={scheme}://{service}:{CLIENT_PORT}")];
-    let mut pod = writing_pod(arguments, &policy.store, status, members, around)?;
+    let arguments = vec![
+        "backup".to_owned(),
+        "record".to_owned(),
+        format!("--member={scheme}://{service}:{CLIENT_PORT}"),
+    ];
+    let mut pod = writing_pod(arguments, &policy.store, status, Some(policy), members, around)?;
     let made_from = meta::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that a growing database does not restart the recorder.
     request_scratch_space(&mut pod, status, template);
-    let own = json!({
+    let mut own = json!({
         "metadata": {
             // With a generated name, a replacement need not wait for a Pod on a lost node to disappear.
             // Running two recorders at once is harmless.
@@ -125,6 +132,10 @@ pub fn recorder(
         },
         "spec": {"restartPolicy": "Always"},
     });
+    if let Some(recipients) = policy.recipients() {
+        let annotations = json!({pod::RECIPIENTS: meta::fingerprint(&recipients)});
+        merge::merge(&mut own, &json!({"metadata": {"annotations": annotations}}));
+    }
     Some(merged(pod, &policy.store, template, &own, format!("the recorder of {name}")))
 }
 
@@ -143,6 +154,18 @@ pub enum StoreTask<'t> {
         /// The cluster to list, as `NAMESPACE/NAME`. Defaults to the cluster of the members.
         of: Option<&'t str>,
     },
+    /// Runs a command that restores backups into a temporary etcd. `QUORATE_ETCD` names the etcd binary, `TMPDIR` is
+    /// the scratch volume, and [`pod::settings`] and [`pod::identities`] return the store's settings and the keys.
+    Run {
+        /// A word for the Pod's name.
+        verb: &'t str,
+        /// The command line after `quorate`.
+        arguments: &'t [String],
+        /// The private keys. Only a Secret can be used.
+        identity: Option<&'t BackupIdentity>,
+        /// The cluster's status, which shows how much scratch space is needed.
+        status: Option<&'t ClusterStatus>,
+    },
 }
 
 /// Renders a Pod that reads a backup store. It takes its image and its placement from `members`, which need not
@@ -160,7 +183,10 @@ pub fn store_pod(
     let member = newest(members)?;
     let (cluster, address) = (&member.spec.cluster, store.address(pod::VOLUME));
     let own_name = format!("{}/{cluster}", around.namespace);
-    let (verb, flags) = match task {
+    let of_backup =
+        |verb: &str, flags: Vec<String>| [vec!["backup".to_owned(), verb.to_owned()], flags].concat();
+    let mut source = BackupSource { store: store.clone(), ..BackupSource::default() };
+    let (verb, arguments) = match task {
         StoreTask::Check { cluster_id, expected } => {
             let mut flags = vec![
                 format!("--of={own_name}"),
@@ -168,17 +194,21 @@ pub fn store_pod(
                 format!("--cluster-id={cluster_id}"),
             ];
             flags.extend(expected.map(|place| format!("--expected={place}")));
-            ("check", flags)
+            ("check", of_backup("check", flags))
         }
         StoreTask::List { of } => {
-            ("list", vec![format!("--from={address}"), format!("--of={}", of.unwrap_or(&own_name))])
+            let flags = vec![format!("--from={address}"), format!("--of={}", of.unwrap_or(&own_name))];
+            ("list", of_backup("list", flags))
+        }
+        StoreTask::Run { verb, arguments, identity, .. } => {
+            source.identity = identity.cloned();
+            (verb, arguments.to_vec())
         }
     };
-    let arguments = [verb.to_owned()].into_iter().chain(flags).collect();
-    let mut pod = base_pod(arguments, store_volumes(store, true), member, around);
+    let mut pod = base_pod(arguments, source_volumes(&source), member, around);
     prefer_recorder_node(&mut pod, store, cluster);
     let owner = meta::waits::<EtcdCluster>(cluster.clone(), member.spec.cluster_uid.clone());
-    let own = json!({
+    let mut own = json!({
         "metadata": {
             "generateName": format!("{cluster}-{verb}-"),
             "labels": {labels::BACKUP_OF: cluster},
@@ -186,6 +216,20 @@ pub fn store_pod(
         },
         "spec": {"restartPolicy": "Never", "activeDeadlineSeconds": READ_DEADLINE_SECONDS},
     });
+    if let StoreTask::Run { status, .. } = task {
+        let etcd = literal(program(member).unwrap_or(ETCD));
+        let env = json!([{"name": "QUORATE_ETCD", "value": etcd}, {"name": "TMPDIR", "value": pod::WORK}]);
+        merge::merge(
+            &mut pod,
+            &json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}}),
+        );
+        request_scratch_space(&mut pod, status, template);
+        let long = json!({
+            "metadata": {"annotations": {pod::TASK: verb}},
+            "spec": {"activeDeadlineSeconds": pod::TASK_DEADLINE.as_secs()},
+        });
+        merge::merge(&mut own, &long);
+    }
     Some(merged(pod, store, template, &own, format!("the {verb} Pod of {cluster}")))
 }
 
@@ -226,6 +270,7 @@ fn writing_pod(
     mut arguments: Vec<String>,
     store: &BackupStore,
     status: Option<&ClusterStatus>,
+    policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Value> {
@@ -235,7 +280,9 @@ fn writing_pod(
         format!("--of={}/{cluster}", around.namespace),
         format!("--to={}", store.address(pod::VOLUME)),
         format!("--etcd={}", program(member).unwrap_or(ETCD)),
+        format!("--cluster-uid={}", member.spec.cluster_uid),
     ]);
+    arguments.extend(policy.into_iter().flat_map(encoding_flags));
     if let Some(status) = status {
         arguments.extend(status.cluster_id.as_ref().map(|id| format!("--cluster-id={id}")));
         let restored = status.get(ConditionType::Restored);
@@ -243,12 +290,20 @@ fn writing_pod(
     }
     let under_tls = members.iter().any(|member| member.spec.transport.client.listen != Listen::Plain);
     let mut volumes: Vec<_> = under_tls.then(|| client_certificates(cluster)).into_iter().collect();
-    volumes.push(login(cluster));
+    // Few clusters have admin credentials, and only those whose certificates Quorate issues have CAs.
+    volumes.push(optional_secret("login", &labels::login_secret(cluster), pod::LOGIN));
+    if policy.is_some_and(BackupPolicy::includes_credentials) {
+        volumes.extend(Side::ALL.map(|side| {
+            let (secret, path) =
+                (labels::authority_secret(cluster, side), format!("{}/{side}", pod::AUTHORITIES));
+            optional_secret(&format!("{side}-ca"), &secret, &path)
+        }));
+    }
     volumes.extend(store_volumes(store, false));
     Some(base_pod(arguments, volumes, member, around))
 }
 
-/// Renders a Pod that runs `quorate backup` in the etcd image, which has the binaries that verify a backup. `more`
+/// Renders a Pod that runs `quorate` in the etcd image, which has the binaries that verify a backup. `more`
 /// holds further volumes with their mounts.
 fn base_pod(
     arguments: Vec<String>,
@@ -256,7 +311,7 @@ fn base_pod(
     member: &EtcdMember,
     around: &Surroundings,
 ) -> Value {
-    let command = [format!("{POD_FOLDER}/quorate"), "backup".to_owned()].into_iter().chain(arguments);
+    let command = [format!("{POD_FOLDER}/quorate")].into_iter().chain(arguments);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();
     let always = [
         (binary_volume(), json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER})),
@@ -351,13 +406,14 @@ fn client_certificates(cluster: &str) -> (Value, Value) {
     )
 }
 
-/// Returns the volume and the mount for the admin credentials. It is optional, as few clusters have them.
-fn login(cluster: &str) -> (Value, Value) {
-    let secret = json!({"secretName": labels::login_secret(cluster), "defaultMode": CERTIFICATES_MODE, "optional": true});
-    (
-        json!({"name": "login", "secret": secret}),
-        json!({"name": "login", "mountPath": pod::LOGIN, "readOnly": true}),
-    )
+/// Returns the flags with which a Pod compresses and encrypts as `spec.backup` requires.
+fn encoding_flags(policy: &BackupPolicy) -> impl Iterator<Item = String> {
+    let flags = [
+        policy.compresses().then(|| "--compress".to_owned()),
+        policy.recipients().map(|recipients| format!("--recipients={}", recipients.join(","))),
+        policy.includes_credentials().then(|| "--include-credentials".to_owned()),
+    ];
+    flags.into_iter().flatten()
 }
 
 /// Renders the EtcdBackup for a scheduled time. The object is deleted with its cluster, but the data in the

@@ -52,6 +52,20 @@ pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value,
     claim.into_iter().chain(settings).collect()
 }
 
+/// Returns the volumes and mounts through which a Pod reads and decrypts a backup. The Secret with the private keys
+/// is optional, so that it can be deleted after a restore, and so that its absence is reported as a missing key.
+pub(super) fn source_volumes(source: &BackupSource) -> Vec<(Value, Value)> {
+    let secret = source.identity.as_ref().and_then(|identity| identity.secret_name.as_deref());
+    let identity = secret.map(|secret| optional_secret("quorate-identity", secret, pod::IDENTITY));
+    store_volumes(&source.store, true).into_iter().chain(identity).collect()
+}
+
+/// Returns the volume and the mount for a Secret that need not exist.
+pub(super) fn optional_secret(volume: &str, secret: &str, path: &str) -> (Value, Value) {
+    let secret = json!({"secretName": secret, "defaultMode": CERTIFICATES_MODE, "optional": true});
+    (json!({"name": volume, "secret": secret}), json!({"name": volume, "mountPath": path, "readOnly": true}))
+}
+
 /// Returns why a store that names a directory cannot be used: `template` mounts no persistent volume there in
 /// `container`. Returns `None` for every other store.
 pub(super) fn unmounted(store: &BackupStore, template: Option<&Value>, container: &str) -> Option<String> {
@@ -109,6 +123,9 @@ pub(super) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String
         text.map(|text| text.parse::<TimelineId>()).transpose().map_err(|why| refused(field, why))
     };
     target(member, source).map_err(|why| refused("at", why))?;
+    if source.identity.as_ref().is_some_and(|identity| !identity.files.is_empty()) {
+        return Err(refused("identity", "files are not supported on Kubernetes; use secretName".to_owned()));
+    }
     let replaced = parse(labels::REPLACES, member.annotations().get(labels::REPLACES))?;
     // A restore in place must never replace the data with nothing.
     let optional = source.optional && replaced.is_none();

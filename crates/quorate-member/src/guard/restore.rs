@@ -6,7 +6,8 @@
 use std::{env, error::Error, fs, time::Duration};
 
 use quorate_backup::{
-    Origin, Programs, RestoreError, Restored, Seed, SelectError, Source, SourceError, pod, progress_text,
+    KeyError, Origin, Programs, RestoreError, Restored, Seed, SelectError, Source, SourceError, pod,
+    progress_text,
     store::StoreError,
     timeline::{Lineage, Refusal, Selection},
 };
@@ -59,6 +60,7 @@ impl Guard {
             self.mark(true)?;
             return Ok(None);
         };
+        let origin = origin.unlock(pod::identities()?).await.map_err(RestoreError::from)?;
         let dir = state.markers.restoring();
         files::make_empty(&dir)?;
         let programs = Programs::beside(&self.etcd)?;
@@ -92,15 +94,17 @@ fn is_refusal(error: &(dyn Error + 'static)) -> bool {
     let restore = match error.downcast_ref() {
         Some(SelectError::Refused(..)) => return true,
         Some(SelectError::Restore(error)) => Some(error),
+        None if error.is::<KeyError>() => return true,
         None => error.downcast_ref(),
     };
-    matches!(
-        restore,
-        Some(
-            RestoreError::Several(_)
-                | RestoreError::OneMoment(_)
-                | RestoreError::Source(SourceError::Damaged(_))
-                | RestoreError::Store(StoreError::Damaged { .. })
+    matches!(restore, Some(RestoreError::Store(error)) if error.needs_key())
+        || matches!(
+            restore,
+            Some(
+                RestoreError::Several(_)
+                    | RestoreError::OneMoment(_)
+                    | RestoreError::Source(SourceError::Damaged(_))
+                    | RestoreError::Store(StoreError::Damaged { .. })
+            )
         )
-    )
 }

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, path::PathBuf, rc::Rc, time::Duration};
 
+use quorate_backup::Protection;
 use quorate_engine::Observed;
 use quorate_plan::Incarnation;
 use tokio::time::{Instant, sleep};
@@ -13,7 +14,7 @@ use crate::{
         Wish,
         access::ClusterAccess,
         admin::Admin,
-        backups::policy::Backups,
+        backups::{BackupAccess, policy::Backups, secrets},
         error::{HostsError, Result},
         platform::HostsPlatform,
     },
@@ -48,6 +49,12 @@ impl Agent {
 struct Leading {
     platform: Rc<HostsPlatform>,
     admin: Admin,
+}
+
+impl BackupAccess for Leading {
+    async fn protection(&self) -> Result<Protection> {
+        secrets::of_replica(&self.platform.replica())
+    }
 }
 
 impl ClusterAccess for Leading {

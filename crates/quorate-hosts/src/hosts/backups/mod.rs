@@ -1,6 +1,7 @@
 //! Backups in local mode and on hosts, on request and as `spec.backup` defines them.
 
 pub(crate) mod policy;
+pub(in crate::hosts) mod secrets;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
 
+pub use self::secrets::BackupAccess;
 use crate::{
     hosts::{HostsError, access::ClusterAccess},
     process::work::Work,
@@ -22,17 +24,19 @@ use crate::{
 
 /// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
 ///
+/// The backup is compressed and encrypted as the cluster's `spec.backup` requires, whichever store it goes to.
+///
 /// # Errors
 /// Returns an error if no backup was stored or its verification failed.
 pub async fn back_up(
-    cluster: &impl ClusterAccess,
+    cluster: &impl BackupAccess,
     spec: &EtcdBackupSpec,
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
     let work = Work::begin_in_turn(cluster.scratch()).await?;
     let outcome = async {
-        let store = &open(&spec.store)?;
+        let store = &open(&spec.store)?.protected(cluster.protection().await?);
         let (member, client) = source(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
         let restored = cluster.read_record().await?.restored;

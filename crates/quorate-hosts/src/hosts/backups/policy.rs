@@ -26,11 +26,8 @@ use tokio::{
 };
 use tracing::{error, info, warn};
 
-use super::{back_up, check, open, source};
-use crate::{
-    hosts::{HostsError, access::ClusterAccess},
-    process::state::RecordFile,
-};
+use super::{BackupAccess, back_up, check, open, source};
+use crate::{hosts::HostsError, process::state::RecordFile};
 
 /// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
 /// suspended.
@@ -67,7 +64,7 @@ pub struct Backups<'b, C> {
     closed: watch::Sender<bool>,
 }
 
-impl<'b, C: ClusterAccess> Backups<'b, C> {
+impl<'b, C: BackupAccess> Backups<'b, C> {
     pub fn new(
         cluster: &'b C,
         recording: &'b Mutex<Option<Recording>>,
@@ -93,7 +90,12 @@ impl<'b, C: ClusterAccess> Backups<'b, C> {
             let next = async {
                 let next = self.next(wanted.as_ref(), &mut generation).await;
                 let flusher = self.flusher.lock().take();
-                if let Some(flusher) = flusher {
+                // With other keys, the next recorder reads the buffered changes again and encrypts them.
+                let keys =
+                    |wanted: &Option<Wanted>| wanted.as_ref()?.policy.recipients().map(<[String]>::to_vec);
+                let rekeyed =
+                    next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&wanted));
+                if let Some(flusher) = flusher.filter(|_| !rekeyed) {
                     flusher.flush().await;
                 }
                 next
@@ -230,16 +232,23 @@ impl<'b, C: ClusterAccess> Backups<'b, C> {
     }
 
     async fn record(&self, spec: &EtcdBackupSpec) {
-        match open(&spec.store) {
-            Ok(store) => {
-                let flusher = self.flusher.lock().insert(Flusher::default()).clone();
-                let recorder = Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher);
-                // The leader is the first to apply a write, and the last member to be stopped.
-                let member = async || source(self.cluster, true).await.map(|(_, member)| member);
-                supervise(recorder, member, async || self.back_up(spec).await, self.recording).await;
+        let store = loop {
+            match self
+                .cluster
+                .protection()
+                .await
+                .and_then(|protection| Ok(open(&spec.store)?.protected(protection)))
+            {
+                Ok(store) => break store,
+                Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
             }
-            Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
-        }
+            sleep(CLOCK_INTERVAL).await;
+        };
+        let flusher = self.flusher.lock().insert(Flusher::default()).clone();
+        let recorder = Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher);
+        // The leader is the first to apply a write, and the last member to be stopped.
+        let member = async || source(self.cluster, true).await.map(|(_, member)| member);
+        supervise(recorder, member, async || self.back_up(spec).await, self.recording).await;
     }
 
     async fn back_up(&self, spec: &EtcdBackupSpec) -> Result<Outcome, HostsError> {

@@ -3,6 +3,7 @@
 
 mod caches;
 mod check;
+mod credentials;
 mod pod;
 mod policy;
 mod progress;

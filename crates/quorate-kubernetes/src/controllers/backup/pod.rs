@@ -112,7 +112,8 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         let status = cluster.status.as_ref().filter(|status| status.holds(ConditionType::Available))?;
         let members = caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        render::backup_pod_with_status(backup, Some(status), &members, &shared.surroundings(&namespace))
+        let (policy, around) = (cluster.spec.backup.as_ref(), shared.surroundings(&namespace));
+        render::backup_pod_with_status(backup, Some(status), policy, &members, &around)
     });
     let pod = match rendered {
         Some(Ok(pod)) => pod,

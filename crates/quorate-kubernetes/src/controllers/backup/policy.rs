@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
+use quorate_backup::pod::{TASK, TASK_DEADLINE};
 use quorate_plan::{
     ClusterId,
     backups::{Backups, Recording},
@@ -17,6 +18,7 @@ use tracing::info;
 use super::{
     caches::{Caches, is_managed, is_owned_by, published_id},
     check::{Causes, Checks, Subject, same_location},
+    credentials,
     progress::progress,
     recorder,
     schedule::{expired, next, superseded},
@@ -57,7 +59,9 @@ impl<'p> Policies<'p> {
             let idle = shared.backups.lock().get(key).is_some_and(|known| *known == Backups::default());
             let no_pods =
                 [recorders, workers].iter().all(|pods| pods.of_cluster(&key.namespace, &key.name).is_empty());
-            self.cluster(key).is_some_and(|cluster| cluster.spec.backup.is_some() || !idle || !no_pods)
+            self.cluster(key).is_some_and(|cluster| {
+                cluster.spec.backup.is_some() || !idle || !no_pods || credentials::are_awaited(&cluster)
+            })
         });
         keys
     }
@@ -104,6 +108,9 @@ impl<'p> Policies<'p> {
             self.delete_unused_pods(&key, &cluster, finished.filter(|name| Some(name) != running.as_ref()))
                 .await?;
             self.publish_image(&cluster).await?;
+            if credentials::are_awaited(&cluster) {
+                credentials::adopt(self.caches.shared, &cluster).await?;
+            }
         }
         Ok(None)
     }
@@ -211,8 +218,8 @@ impl<'p> Policies<'p> {
             {
                 let (pod, name) = (&view.pod, &view.identity.name);
                 let ownerless = is_managed(pod) && pod.owner_references().is_empty();
-                let abandoned =
-                    short_lived && is_owned_by(pod, cluster) && view.is_older_than(ABANDONED_AFTER, now);
+                let age = if pod.annotations().contains_key(TASK) { TASK_DEADLINE } else { ABANDONED_AFTER };
+                let abandoned = short_lived && is_owned_by(pod, cluster) && view.is_older_than(age, now);
                 if ownerless || abandoned {
                     info!(
                         cluster = key.name,

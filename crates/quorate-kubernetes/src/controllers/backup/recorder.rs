@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
+use quorate_backup::pod::RECIPIENTS;
 use quorate_plan::{backups::Recording, status::ConditionType};
 use tracing::info;
 
@@ -19,8 +20,8 @@ use crate::{cache::store::Key, error::CallError, labels::FINGERPRINT, render};
 const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// Ensures that a cluster has exactly one recorder Pod that matches the spec, or none if the spec asks for none or
-/// the cluster is asleep, and returns the recorder's state. Changes nothing while the cluster is paused or
-/// unavailable.
+/// the cluster is asleep, and returns the recorder's state. Changes nothing while the cluster is paused, and
+/// creates nothing while it is unavailable.
 pub(super) async fn reconcile(
     caches: &Caches<'_>,
     key: &Key,
@@ -30,6 +31,15 @@ pub(super) async fn reconcile(
     let policy = cluster.spec.backup.as_ref().filter(|policy| policy.continuous);
     let mut pods = store.of_cluster(&key.namespace, &key.name);
     pods.retain(|view| is_owned_by(&view.pod, cluster) && !view.identity.deleting);
+    // Even if no replacement can start, nothing more may be written in plain text or for a removed key.
+    let recipients =
+        policy.and_then(|policy| policy.recipients()).map(|recipients| render::fingerprint(&recipients));
+    let leaks = |view: &WorkerView| {
+        recipients.is_some() && view.pod.annotations().get(RECIPIENTS) != recipients.as_ref()
+    };
+    for view in pods.extract_if(.., |view| !cluster.spec.paused && leaks(view)).collect::<Vec<_>>() {
+        caches.delete_pod(store, &view).await?;
+    }
     let state = |view: Option<&WorkerView>| {
         policy.map(|_| view.map_or(Recording::Starts, |view| of_recorder(&view.pod, now)))
     };

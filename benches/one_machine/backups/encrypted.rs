@@ -1,0 +1,118 @@
+//! Measures a compressed, encrypted backup to S3, compared with `etcdctl snapshot save`, `zstd | age` and the upload,
+//! and the memory that it takes to write and to read such a backup.
+
+use std::{fmt::Write, ops::Range, path::Path, process::Command, thread::sleep};
+
+use etcd_client::Client;
+
+use super::{QUOTA, back_up, save, settle, text, timed, upload, with_ratio};
+use crate::{
+    common::{
+        SECONDS,
+        cloud::{Cloud, LOOPBACK},
+        etcd::Binary,
+        in_process::runtime,
+        load::endpoints,
+        tree,
+        up::Up,
+    },
+    machine,
+    report::{Report, process::mib, s},
+    tally::PAUSE,
+};
+
+/// The data sizes, in MiB.
+const SIZES: [u64; 3] = [200, 1024, 2048];
+const STORE: &str = "s3://backups/store";
+
+pub fn measure(report: &mut Report, binary: &Binary) {
+    let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
+    report.paragraph("### Encrypted backups");
+    report.paragraph(&format!(
+        "etcd {}, one member with JSON values, S3 in {place}. Both sides use zstd level 1. Before: {}.",
+        binary.version,
+        machine::busy()
+    ));
+    let (folder, away) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in(place).unwrap());
+    let (cloud, age) = (Cloud::versitygw(LOOPBACK, away.path()), tree::tool("age"));
+    let [key, saved, sealed] =
+        ["key.txt", "by-hand.db", "by-hand.db.zst.age"].map(|name| folder.path().join(name));
+    let keygen =
+        |flag| tree::said(&tree::run(&age.with_file_name("age-keygen"), &[flag, &text(&key)])).unwrap();
+    keygen("-o");
+    let recipient = keygen("-y").trim().to_owned();
+    let mut up = Up::prepare(binary, 1);
+    let policy = format!(
+        "store: {{url: {STORE}}}, schedule: 0 0 29 2 *, compression: zstd, encryption: {{recipients: [{recipient}]}}"
+    );
+    up.write_manifest(&format!(
+        "{{size: 1, version: {}, etcd: {{quotaBackendBytes: {QUOTA}}}, backup: {{{policy}}}}}",
+        binary.version
+    ));
+    up.environment = cloud.settings();
+    up.run();
+    up.wait_ready(1);
+    let clear = || {
+        quorate::files::make_empty(&away.path().join("backups/store")).unwrap();
+        [&saved, &sealed].into_iter().for_each(|file| quorate::files::remove(file).unwrap());
+        rustix::fs::sync();
+        sleep(PAUSE);
+    };
+    let by_hand = |file: &Path| {
+        let script =
+            r#"set -o pipefail; zstd -1 --quiet --stdout "$1" | "$2" --recipient "$3" --output "$4""#;
+        let arguments = ["-c", script, "bash", &text(file), &text(&age), &recipient, &text(&sealed)];
+        assert!(Command::new("bash").args(arguments).status().unwrap().success());
+        upload(&cloud, &sealed);
+    };
+    let (mut rows, mut filled, url) = (Vec::new(), 0, endpoints(&up.dir()).remove(0));
+    for size in SIZES {
+        runtime().block_on(fill(&url, filled..size));
+        filled = size;
+        settle(&url);
+        clear();
+        let manual = save(&up, &saved, &by_hand);
+        let stored = std::fs::metadata(&sealed).unwrap().len() / 1024;
+        clear();
+        let (took, writing) = back_up(&up, STORE, &["--skip-verification"]);
+        clear();
+        let (verified, verifying) = back_up(&up, STORE, &[]);
+        let (checked, reading) = timed(&up, &["backup", "verify", "--identity", &text(&key)]);
+        rows.push(vec![
+            format!("{size} MiB"),
+            mib(stored),
+            s(manual),
+            with_ratio(took, manual),
+            with_ratio(verified, manual),
+            s(checked),
+            [writing, verifying, reading].map(mib).join(" / "),
+        ]);
+    }
+    let head = [
+        "data",
+        "stored",
+        "`etcdctl snapshot save`, zstd, age and upload",
+        "`quorate backup`",
+        "… with verification",
+        "`quorate backup verify`",
+        "VmHWM of these three commands",
+    ];
+    report.table(&head, &rows);
+}
+
+/// Writes values of 1 MiB. They are JSON with random fields, so that they compress about as well as real data.
+async fn fill(url: &str, numbers: Range<u64>) {
+    let mut client = Client::connect([url], None).await.unwrap();
+    for number in numbers {
+        let (mut value, mut random) = (String::new(), number + 1);
+        while value.len() < 1 << 20 {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            let (uid, port) = (random >> 8, random >> 50);
+            writeln!(value, r#"{{"kind":"Endpoint","uid":"{uid:x}","port":{port},"ready":true}}"#).unwrap();
+        }
+        let began = std::time::Instant::now();
+        while let Err(error) = client.put(format!("json-{number}"), value.clone(), None).await {
+            assert!(began.elapsed() < SECONDS(60), "{error}");
+        }
+    }
+}

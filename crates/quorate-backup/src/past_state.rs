@@ -1,0 +1,66 @@
+//! A private etcd that holds a cluster's data as it was at an earlier point.
+
+use std::path::{Path, PathBuf};
+
+use quorate_etcd::MemberClient;
+use quorate_util::files;
+
+use crate::{
+    OnProgress,
+    alone::{Alone, Programs, ToolError},
+    origin::{Origin, RestoreError},
+    restore::{check_version, start_copy},
+};
+
+/// A temporary etcd with the data of an [`Origin`], at its original revision numbers. No lease expires in it. Only
+/// its last revision is certain to be readable. Dropping this value kills the process.
+pub struct PastState {
+    alone: Alone,
+    revision: i64,
+    dir: PathBuf,
+}
+
+impl PastState {
+    /// Fetches the backup, replays the change log up to the selected point, and starts etcd on the result. Works in
+    /// the subdirectory `past` of `scratch`. Encrypted data needs [`Origin::unlock`] first.
+    ///
+    /// # Errors
+    /// Returns an error if the data cannot be fetched or decrypted, or if etcd rejects it.
+    pub async fn open(
+        origin: &Origin,
+        programs: &Programs,
+        scratch: &Path,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Self, RestoreError> {
+        let dir = scratch.join("past");
+        let fetched = dir.join("fetched");
+        files::make_empty(&dir)?;
+        files::make_empty(&fetched)?;
+        let file = origin.fetch(programs, &fetched, on_progress).await?.file;
+        on_progress("opening", 0, 0);
+        check_version(programs, &file).await?;
+        let alone = start_copy(programs, &file, &dir, &[]).await?;
+        files::remove_folder(&fetched)?;
+        let revision = alone.report().await.map_err(ToolError::from)?.revision;
+        Ok(Self { alone, revision, dir })
+    }
+
+    /// Returns a client that can read all keys, even if the data has authentication enabled.
+    pub fn client(&self) -> &MemberClient {
+        self.alone.client()
+    }
+
+    /// Returns the revision of the data.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Stops etcd and deletes its data.
+    ///
+    /// # Errors
+    /// Returns an error if the files cannot be deleted.
+    pub async fn end(self) -> Result<(), ToolError> {
+        self.alone.end().await?;
+        Ok(files::remove_folder(&self.dir)?)
+    }
+}

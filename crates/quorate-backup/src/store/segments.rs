@@ -1,0 +1,75 @@
+//! Reads and writes the objects of the change log.
+
+use std::{io, sync::Arc};
+
+use super::{Store, StoreError};
+use crate::{
+    encoding::worker,
+    log::{Digests, Mark, Payload, Segment, SegmentName, Stored, digests::first_difference},
+};
+
+impl Store {
+    pub(crate) async fn put_segment(&self, name: &SegmentName, segment: &Stored) -> Result<(), StoreError> {
+        let (key, mut bytes, encoding) = (name.key(), segment.write(), self.protection.encoding.names());
+        if !encoding.is_empty() {
+            let (protection, mut outline) = (Arc::clone(&self.protection), segment.outline());
+            let wrapped = worker::run(move || {
+                let mut payload = Payload { encoding, bytes: Vec::new() };
+                protection.encoding.encode(bytes.as_slice(), &mut payload.bytes)?;
+                if protection.encoding.encrypts() {
+                    outline.digests = protection.mask(&worker::sha256(&payload.bytes), outline.digests);
+                }
+                Ok(outline.write_with(payload))
+            });
+            bytes =
+                wrapped.await.map_err(|error: io::Error| self.failed("writing", &key, error.to_string()))?;
+        }
+        self.create_dir(&SegmentName::folder(&name.life))?;
+        self.put(&key, bytes).await
+    }
+
+    pub(crate) async fn put_mark(&self, life: &str, mark: Mark) -> Result<(), StoreError> {
+        self.create_dir(&SegmentName::folder(life))?;
+        self.put(&mark.key(life), Vec::new()).await
+    }
+
+    /// Reads the numbers, times and digests of a segment's revisions, which needs no private key.
+    pub(crate) async fn segment_outline(&self, name: &SegmentName) -> Result<Stored, StoreError> {
+        let (mut stored, payload, encrypted) = self.read_segment(&name.key()).await?;
+        if encrypted {
+            stored.digests = self.protection.mask(&worker::sha256(&payload.bytes), stored.digests);
+        }
+        Ok(stored)
+    }
+
+    /// Reads the next segment of a replay. `known` holds the digests of the backup or of the segment before.
+    pub(crate) async fn next_segment(
+        &self,
+        name: &SegmentName,
+        known: &mut Digests,
+    ) -> Result<Segment, StoreError> {
+        let key = name.key();
+        let (mut stored, payload, _) = self.read_segment(&key).await?;
+        if !payload.encoding.is_empty() {
+            stored = Stored::read(&self.decode(&key, payload.bytes).await?)
+                .map_err(|why| self.damaged(&key, why))?;
+        }
+        if let Some(revision) = first_difference(known, &stored.digests) {
+            let why = format!(
+                "it belongs to another history, which differs at revision {revision}, so two copies of the cluster \
+                 wrote to this timeline; choose an earlier point with --at"
+            );
+            return Err(self.damaged(&key, why));
+        }
+        *known = stored.digests;
+        Ok(stored.segment)
+    }
+
+    /// Reads a segment without decoding it. Also returns whether it is encrypted.
+    async fn read_segment(&self, key: &str) -> Result<(Stored, Payload, bool), StoreError> {
+        let bytes = self.read(key).await?.ok_or_else(|| self.damaged(key, "it does not exist any more"))?;
+        let (stored, payload) = Stored::read_with_payload(&bytes).map_err(|why| self.damaged(key, why))?;
+        let encrypted = self.is_encrypted(key, &payload.encoding)?;
+        Ok((stored, payload, encrypted))
+    }
+}

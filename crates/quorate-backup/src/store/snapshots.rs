@@ -1,0 +1,250 @@
+//! Streams snapshots into and out of the store, with only a few parts in memory.
+
+use std::{
+    fs,
+    io::{self, BufRead, Write},
+    path::Path as File,
+};
+
+use futures::TryFutureExt;
+use object_store::{ObjectStoreExt, WriteMultipart};
+use quorate_etcd::snapshot::{self, Snapshot, SnapshotError, Sum};
+use quorate_util::files::FileError;
+
+use super::{DISK, Store, StoreError, path};
+use crate::{
+    OnProgress,
+    encoding::{
+        DecodeError, decode, is_encoded,
+        worker::{self, Hashed, PIECE},
+    },
+    flush::{STEP, flush},
+    layout::{Manifest, Place},
+};
+
+/// S3's minimum part size, and its maximum number of parts in an object.
+const PART: u64 = 5 * 1024 * 1024;
+const PARTS: u64 = 10_000;
+/// The number of parts that are uploaded concurrently while the next part is filled.
+const UPLOADS: usize = 2;
+/// The size of a download range. Each range has its own timeout and retries, so a large snapshot has no
+/// overall deadline.
+const RANGE: u64 = 8 * 1024 * 1024;
+/// The range size for a local directory. It is smaller because any free thread may do the read, and the
+/// allocator retains this much memory for each thread.
+const DISK_RANGE: u64 = 512 * 1024;
+
+impl Store {
+    /// Uploads a snapshot in the store's encoding. Returns the size and the SHA-256 of the stored object.
+    pub(crate) async fn upload<E: From<StoreError> + From<SnapshotError>>(
+        &self,
+        mut snapshot: Snapshot,
+        place: &Place,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(u64, String), E> {
+        let (size, encoding) = (snapshot.size(), self.protection.encoding.clone());
+        let key = place.encoded_snapshot(&encoding.names());
+        self.create_dir(&place.folder)?;
+        let started = self.bounded("writing", &key, self.inner.put_multipart(&path(&key))).await?;
+        // Encryption makes data that cannot be compressed slightly larger.
+        let part = PART.max((size + size / 100).div_ceil(PARTS));
+        let parts = WriteMultipart::new_with_chunk_size(started, usize::try_from(part).unwrap_or(usize::MAX));
+        let mut upload = Upload { store: self, key: key.clone(), parts, unflushed: 0 };
+        let mut done = 0;
+        let mut advance = |part: &[u8]| {
+            done += part.len() as u64;
+            on_progress("uploading", done, size);
+        };
+        let sent = async {
+            if encoding.names().is_empty() {
+                while let Some(part) = snapshot.part().await? {
+                    upload.write(part.blob()).await?;
+                    advance(part.blob());
+                }
+                return Ok((size, snapshot.sha256()));
+            }
+            let ((sender, input), (output, mut receiver)) = (worker::input(), worker::output());
+            let received = async move {
+                // A send fails only if the worker has failed, which reports the cause.
+                while let Some(part) = snapshot.part().await?
+                    && sender.send(part.blob().to_vec()).await.is_ok()
+                {
+                    advance(part.blob());
+                }
+                Ok::<_, E>(())
+            };
+            let encoded = worker::run(move || {
+                let mut output = Hashed::new(output);
+                encoding.encode(input, &mut output).map(|()| output.finish())
+            });
+            let encoded = encoded.map_err(|error| E::from(self.failed("writing", &key, error.to_string())));
+            let written = async {
+                while let Some(bytes) = receiver.recv().await {
+                    upload.write(&bytes).await?;
+                }
+                Ok::<_, E>(())
+            };
+            futures::try_join!(received, encoded, written).map(|((), stored, ())| stored)
+        };
+        match sent.await {
+            Ok(stored) => Ok(upload.finish().await.map(|()| stored)?),
+            Err(error) => {
+                upload.abort().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Downloads a backup's snapshot into a file that only its owner can read, decodes it, and checks it against the
+    /// manifest.
+    ///
+    /// # Errors
+    /// Returns an error if the snapshot cannot be downloaded, decrypted or written, or is damaged.
+    pub async fn fetch(
+        &self,
+        place: &Place,
+        manifest: &Manifest,
+        file: &File,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), StoreError> {
+        let key = self.secrets(place).await?.snapshot;
+        match self.download(&key, manifest.size, file, on_progress).await {
+            Ok(sha256) if sha256 == manifest.sha256 => Ok(()),
+            Ok(_) => Err(self.damaged(&key, "its SHA-256 does not match the manifest")),
+            Err(error) if error.needs_key() => {
+                Err(self.damaged(&key, "its recipients differ from those of the rest of the backup"))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Downloads and decodes a snapshot, checks its size and trailing checksum, and returns the SHA-256 of the stored
+    /// object.
+    pub(crate) async fn download(
+        &self,
+        key: &str,
+        size: u64,
+        file: &File,
+        on_progress: OnProgress<'_>,
+    ) -> Result<String, StoreError> {
+        let write_error = |error| StoreError::from(FileError::io("writing", file, error));
+        let path = path(key);
+        let found = self.bounded("reading", key, self.inner.head(&path)).await?.size;
+        if found != size {
+            return Err(self.damaged(key, format!("it has {found} bytes instead of {size}")));
+        }
+        let mut output =
+            Local { file: snapshot::private(file).map_err(write_error)?, sum: Sum::default(), unflushed: 0 };
+        let ((sender, mut input), identities) = (worker::input(), self.identities.clone());
+        let received = async move {
+            let length = if self.base == DISK { DISK_RANGE } else { RANGE };
+            let mut done = 0;
+            while done < size && !sender.is_closed() {
+                on_progress("fetching", done, size);
+                let range = done..size.min(done + length);
+                done = range.end;
+                for piece in
+                    self.bounded("reading", key, self.inner.get_range(&path, range)).await?.chunks(PIECE)
+                {
+                    // A send fails only if the worker has failed, which reports the cause.
+                    let _ = sender.send(piece.to_vec()).await;
+                }
+            }
+            Ok::<_, StoreError>(())
+        };
+        let written = worker::run(move || {
+            if !is_encoded(input.fill_buf()?) {
+                decode(&identities, input, &mut output)?;
+                return Ok(output.sum.fits().then(|| output.sum.of_all()));
+            }
+            let mut input = Hashed::new(input);
+            decode(&identities, &mut input, &mut output)?;
+            Ok(output.sum.fits().then(|| input.finish().1))
+        });
+        let (received, written) = tokio::join!(received, written);
+        // To the worker, a failed download looks like a truncated object.
+        received?;
+        match written {
+            Ok(sha256) => {
+                sha256.ok_or_else(|| self.damaged(key, "the trailing SHA-256 checksum does not match"))
+            }
+            Err(DecodeError::Output(error)) => Err(write_error(error)),
+            Err(error) => Err(self.undecodable(key, error)),
+        }
+    }
+
+    /// Checks that the object which the store's URL names can be decrypted, by reading only its start.
+    pub(crate) async fn check_object_key(&self, size: u64) -> Result<(), StoreError> {
+        let (key, range) = (self.prefix(), 0..size.min(DISK_RANGE));
+        let (start, identities) = (
+            self.bounded("reading", key, self.inner.get_range(&self.prefix, range)).await?,
+            self.identities.clone(),
+        );
+        match worker::run(move || decode(&identities, &*start, io::sink())).await {
+            Err(error @ (DecodeError::NoKey | DecodeError::WrongKey)) => Err(self.undecodable(key, error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The local copy of a snapshot. It is flushed in steps, as [`crate::flush`] explains.
+struct Local {
+    file: fs::File,
+    sum: Sum,
+    unflushed: u64,
+}
+
+impl Write for Local {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_all(bytes)?;
+        self.sum.add(bytes);
+        self.unflushed += bytes.len() as u64;
+        if self.unflushed >= STEP {
+            self.flush()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unflushed = 0;
+        self.file.sync_data()
+    }
+}
+
+/// An upload in progress. The object becomes visible only after [`Upload::finish`].
+struct Upload<'s> {
+    store: &'s Store,
+    key: String,
+    parts: WriteMultipart,
+    /// The number of bytes written since the last flush, for a local store.
+    unflushed: u64,
+}
+
+impl Upload<'_> {
+    /// Appends bytes. Waits while [`UPLOADS`] parts are in flight, which bounds the memory use.
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+        let free = self.parts.wait_for_capacity(UPLOADS);
+        self.store.bounded("writing", &self.key, free).await?;
+        self.parts.write(bytes);
+        self.unflushed += bytes.len() as u64;
+        if self.store.base == DISK && self.unflushed >= STEP {
+            self.unflushed = 0;
+            // Ignore errors here, because `finish` reports a disk failure.
+            let _ = flush(self.store.staged(&self.key).as_ref()).await;
+        }
+        Ok(())
+    }
+
+    async fn finish(self) -> Result<(), StoreError> {
+        self.store.bounded("writing", &self.key, self.parts.finish()).await?;
+        self.store.inherit_owner(&self.key);
+        Ok(())
+    }
+
+    /// Aborts the upload and deletes its parts, on a best-effort basis.
+    async fn abort(self) {
+        // Ignore a failure. The bucket's lifecycle rule, or retention for a local store, deletes the parts
+        // later.
+        let _ = self.store.bounded("writing", &self.key, self.parts.abort()).await;
+    }
+}

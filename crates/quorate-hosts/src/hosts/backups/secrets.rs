@@ -1,0 +1,60 @@
+//! The secrets of a cluster that its encrypted backups use or carry.
+
+use quorate_backup::{ClusterCredentials, Encoding, Protection};
+use quorate_plan::{Side, Sides};
+
+use crate::{
+    hosts::{HostsError, access::ClusterAccess, admin::Admin, register::Replica},
+    process::{folder::Folder, state::RecordFile, tls::read_password},
+};
+
+/// Access to a cluster for writing its backups.
+pub trait BackupAccess: ClusterAccess {
+    /// Returns how the accepted spec requires backups and the change log to be written.
+    fn protection(&self) -> impl Future<Output = Result<Protection, HostsError>>;
+}
+
+impl BackupAccess for Folder {
+    async fn protection(&self) -> Result<Protection, HostsError> {
+        let record = self.read_record().await?;
+        protection(&record, record.uid.clone(), || {
+            let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
+            let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
+            Ok(ClusterCredentials { authorities, password: read_password(self)? })
+        })
+    }
+}
+
+impl BackupAccess for Admin {
+    async fn protection(&self) -> Result<Protection, HostsError> {
+        of_replica(&self.survey().await?.replica)
+    }
+}
+
+/// Returns the protection of a cluster on hosts.
+pub(in crate::hosts) fn of_replica(replica: &Replica) -> Result<Protection, HostsError> {
+    let (register, password) = (&replica.register, replica.password.as_ref());
+    // The UID alone would not do, because it is in etcd and so in every unencrypted backup.
+    let secret = [register.cluster.uid.as_str(), password.map_or("", |password| password.reveal())].concat();
+    protection(&register.cluster, secret, || {
+        // A restored cluster would take the user's own CA for one that issues certificates only to administrators.
+        let entries =
+            |side| if register.trusts_own_ca(side) { Default::default() } else { replica.entries(side) };
+        Ok(ClusterCredentials { authorities: Sides::each(entries), password: password.cloned() })
+    })
+}
+
+fn protection(
+    record: &RecordFile,
+    secret: String,
+    credentials: impl FnOnce() -> Result<ClusterCredentials, HostsError>,
+) -> Result<Protection, HostsError> {
+    let Some(policy) = &record.spec.backup else { return Ok(Protection { secret, ..Protection::default() }) };
+    let encoding = Encoding::new(policy.compresses(), policy.recipients());
+    let encoding = encoding.map_err(|error| HostsError::Refused(error.to_string()))?;
+    Ok(Protection {
+        encoding,
+        secret,
+        credentials: policy.includes_credentials().then(credentials).transpose()?,
+    })
+}

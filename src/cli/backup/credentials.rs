@@ -1,0 +1,78 @@
+//! `quorate backup credentials`: prints the CAs and the admin password in a backup as Kubernetes Secrets.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::{identity::store_error, restore::select};
+use crate::{
+    api::{BackupIdentity, BackupSource, BackupStore},
+    backup::{ClusterCredentials, layout::Owner, pod::FROM_BACKUP, timeline::TimelineId},
+    cli::exit::{self, CommandError, ExitCode},
+    kubernetes::labels,
+    plan::auth::ADMIN,
+    yaml,
+};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  # Create the Secrets of the lost cluster demo, before you apply its manifest
+  quorate backup credentials --from s3://my-bucket/etcd --of prod/demo --identity key.txt > secrets.yaml";
+
+/// The arguments of `quorate backup credentials`.
+#[derive(Debug, Args)]
+pub struct CredentialsArgs {
+    /// The backup store, or the location of one backup. It is read with the settings in the environment.
+    #[arg(long = "from", value_name = "URL")]
+    url: String,
+    /// The cluster that the backup was taken from. The Secrets are for a cluster with the same name.
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    of: String,
+    /// The timeline whose newest backup is read, as `quorate backup list` shows it.
+    #[arg(long, value_name = "ID")]
+    timeline: Option<TimelineId>,
+    /// A file from age-keygen with a private key for the backup. Can be repeated.
+    #[arg(long, value_name = "FILE", required = true)]
+    identity: Vec<String>,
+}
+
+pub async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
+    let name = &Owner::named(&args.of).name;
+    let from = BackupSource {
+        store: BackupStore { url: Some(args.url.clone()), ..BackupStore::default() },
+        cluster: Some(args.of.clone()),
+        timeline: args.timeline.map(String::from),
+        // A gap in the change log does not affect the credentials.
+        nearest: true,
+        identity: Some(BackupIdentity { secret_name: None, files: args.identity.clone() }),
+        ..BackupSource::default()
+    };
+    let origin = select(&from, name, None, (None, None))
+        .await?
+        .ok_or_else(|| CommandError::failed("no backups found"))?;
+    let credentials = origin.credentials(name).await.map_err(store_error)?.ok_or_else(|| {
+        let message = format!(
+            "no credentials found in {origin}; a backup has them only if \
+             spec.backup.encryption.includeCredentials was true when it was taken"
+        );
+        CommandError::new(ExitCode::NotFound, message)
+    })?;
+    let documents: Result<Vec<_>, _> = secrets(name, &credentials).iter().map(yaml::to_string).collect();
+    exit::print(&documents?.join("---\n"))
+}
+
+fn secrets(cluster: &str, credentials: &ClusterCredentials) -> Vec<Value> {
+    let secret = |metadata: Value, kind: &str, entries: Value| json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": kind, "stringData": entries});
+    let authorities = credentials.sides().map(|(side, entries)| {
+        let marks = json!({labels::CLUSTER: cluster, labels::CLUSTER_UID: FROM_BACKUP});
+        secret(
+            json!({"name": labels::authority_secret(cluster, side), "labels": marks}),
+            "Opaque",
+            json!(entries),
+        )
+    });
+    let login = credentials.password.as_ref().map(|password| {
+        let entries = json!({"username": ADMIN, "password": password.reveal()});
+        secret(json!({"name": labels::login_secret(cluster)}), "kubernetes.io/basic-auth", entries)
+    });
+    authorities.chain(login).collect()
+}

@@ -1,0 +1,203 @@
+//! `quorate backup verify`: restores what a store has into a temporary etcd, and reports what would fail.
+
+use std::{cmp::Reverse, fs::DirBuilder, os::unix::fs::DirBuilderExt, path::PathBuf};
+
+use clap::Args;
+use parking_lot::Mutex;
+use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
+
+use super::{identity::IdentityArgs, list::clusters_in, store::StoreArgs};
+use crate::{
+    api::{BackupPolicy, BackupStore},
+    backup::{
+        Programs,
+        audit::{Audit, Finding, Verdict},
+        layout::Place,
+        pod, progress_text,
+        store::Store,
+        timeline::TimelineId,
+    },
+    cli::{
+        ClusterArgs,
+        exit::{self, CommandError, ExitCode},
+        progress::{Progress, stoppable},
+        table,
+    },
+    process::{binaries::Binaries, work::Work},
+};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  # Check every backup and the change log of the cluster demo
+  quorate backup verify demo -n prod --identity-secret backup-key
+
+  # Check that a key can restore the latest data, without a cluster
+  quorate backup verify --from s3://my-bucket/etcd --of prod/demo --identity key.txt --latest";
+
+/// The arguments of `quorate backup verify`.
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    #[command(flatten)]
+    pub which: ClusterArgs,
+    /// The backup store. Defaults to the store in spec.backup.
+    #[arg(long = "from", value_name = "URL")]
+    url: Option<String>,
+    /// Check only the backups of this cluster. Use NAME alone for a cluster in local mode or on hosts. Defaults to
+    /// the selected cluster, or with --from to all clusters.
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    pub of: Option<String>,
+    /// Check only this timeline, as `quorate backup list` shows it.
+    #[arg(long, value_name = "ID")]
+    timeline: Option<TimelineId>,
+    /// Check only the newest backup of the newest timeline, and the change log after it.
+    #[arg(long)]
+    latest: bool,
+    /// An etcd binary that is at least as new as the backups, with etcdutl in the same directory. Defaults to the
+    /// cluster's binary, or to `etcd` in PATH.
+    #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
+    etcd: Vec<PathBuf>,
+    #[command(flatten)]
+    pub identity: IdentityArgs,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+impl VerifyArgs {
+    /// Returns the URL of a store that is read without a cluster, with the settings in the environment.
+    pub fn direct(&self) -> Option<&str> {
+        let needs_pod =
+            self.store.has_secret() || self.identity.spec().is_some_and(|keys| keys.secret_name.is_some());
+        self.url.as_deref().filter(|_| !needs_pod && self.which.cluster.is_none())
+    }
+
+    /// Returns the store that the flags select, or else the store of `policy`.
+    pub fn store(&self, policy: Option<&BackupPolicy>) -> Result<BackupStore, CommandError> {
+        self.store.store(self.url.as_deref(), policy)
+    }
+
+    /// Returns the command line with which a Pod of the cluster `own` makes this check.
+    pub fn in_pod(&self, store: &BackupStore, own: &str) -> Vec<String> {
+        let mut arguments = vec![
+            "backup".to_owned(),
+            "verify".to_owned(),
+            format!("--from={}", store.address(pod::VOLUME)),
+            format!("--of={}", self.of.as_deref().unwrap_or(own)),
+        ];
+        arguments.extend(self.timeline.map(|timeline| format!("--timeline={timeline}")));
+        arguments.extend(self.latest.then(|| "--latest".to_owned()));
+        arguments
+    }
+}
+
+/// Checks the store of a cluster in local mode or on hosts.
+pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Result<(), CommandError> {
+    let record = cluster.read_record().await?;
+    let url = store_url(&args.store(record.spec.backup.as_ref())?)?;
+    let mut members = cluster.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
+    members.sort_by_key(|member| Reverse(member.version));
+    let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());
+    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), etcd, args).await
+}
+
+/// Checks a store. `etcd` is the binary to use unless `--etcd` is given.
+pub async fn of_store(
+    url: &str,
+    of: Option<&str>,
+    etcd: Option<PathBuf>,
+    args: &VerifyArgs,
+) -> Result<(), CommandError> {
+    let store = &Store::open(url, &pod::settings()?)?.with_identities(args.identity.load()?);
+    let mut timelines = Vec::new();
+    for (owner, mut all) in clusters_in(store, url, of).await? {
+        all.retain(|timeline| args.timeline.is_none_or(|id| id == timeline.id));
+        let older = if args.latest { all.len().saturating_sub(1) } else { 0 };
+        timelines.extend(all.into_iter().skip(older).map(|timeline| (owner.to_string(), timeline)));
+    }
+    if let Some(id) = args.timeline.filter(|_| timelines.is_empty()) {
+        let message =
+            format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
+        return Err(CommandError::new(ExitCode::NotFound, message));
+    }
+    let (programs, work) = (&programs(&args.etcd, etcd).await?, private_work()?);
+    let audit = Audit { store, programs, scratch: &work.folder().join("backup"), latest: args.latest };
+    let (progress, current) = (Progress::new(), Mutex::new(String::new()));
+    let on_backup = |place: &Place| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
+    let on_progress =
+        |what, done, total| progress.say(format!("{}: {}", current.lock(), progress_text(what, done, total)));
+    let checked = stoppable(async {
+        let mut all = Vec::new();
+        for (owner, timeline) in &timelines {
+            let findings = audit.timeline(timeline, &on_backup, &on_progress).await;
+            all.extend(
+                findings.into_iter().map(|finding| ([owner.clone(), timeline.id.to_string()], finding)),
+            );
+        }
+        Ok(all)
+    });
+    let checked = checked.await?;
+    drop(progress);
+    report(&checked)
+}
+
+async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<Programs, CommandError> {
+    if let Some(etcd) = own.filter(|_| named.is_empty()) {
+        return Ok(Programs::beside(&etcd)?);
+    }
+    let binaries = Binaries::find(named).await?;
+    let newest = binaries.versions().max().and_then(|version| binaries.get(version));
+    Ok(Programs::beside(
+        newest.ok_or_else(|| CommandError::failed("no etcd binary found; specify one with --etcd"))?,
+    )?)
+}
+
+/// Creates a temporary directory that only its owner can read, because it will hold decrypted data.
+pub fn private_work() -> Result<Work, CommandError> {
+    let dir =
+        std::path::absolute(std::env::temp_dir())?.join(format!("quorate-{}", uuid::Uuid::new_v4().simple()));
+    DirBuilder::new().mode(0o700).create(&dir).map_err(|error| {
+        CommandError::failed(format!(
+            "cannot create {}: {error}; set TMPDIR to another directory",
+            dir.display()
+        ))
+    })?;
+    Ok(Work::begin(dir)?)
+}
+
+/// Prints the findings, each with its cluster and timeline, and fails if a restore would.
+fn report(checked: &[([String; 2], Finding)]) -> Result<(), CommandError> {
+    let (mut rows, mut problems, mut code) = (Vec::new(), String::new(), None);
+    for ([owner, timeline], Finding { backup, revisions, verdict }) in checked {
+        let part =
+            backup.as_ref().map_or("change log".to_owned(), |place| format!("backup {:.3}", place.time));
+        let span = revisions
+            .map(|(first, last)| if first == last { first.to_string() } else { format!("{first}-{last}") });
+        let (result, problem) = match verdict {
+            Verdict::Matches => ("ok", None),
+            Verdict::Restores if backup.is_none() => ("ok", None),
+            Verdict::Restores => ("ok (no hash to compare)", None),
+            Verdict::Rejected => ("skipped (failed verification)", None),
+            Verdict::NeedsKey(why) => ("NO KEY", Some((ExitCode::Refused, why))),
+            Verdict::Fails(why) => ("FAILED", Some((ExitCode::Failed, why))),
+        };
+        if let Some((cause, why)) = problem {
+            let span = span.as_ref().filter(|_| backup.is_none()).map(|span| format!(", revisions {span}"));
+            problems += &format!("\n{part} of {owner}{}: {why}", span.unwrap_or_default());
+            code = code.filter(|code| *code == ExitCode::Failed).or(Some(cause));
+        }
+        rows.push(vec![
+            owner.clone(),
+            timeline.clone(),
+            part,
+            span.unwrap_or("-".to_owned()),
+            result.to_owned(),
+        ]);
+    }
+    let table = table::columns(&["CLUSTER", "TIMELINE", "PART", "REVISIONS", "RESULT"], &rows);
+    let Some(code) = code else { return exit::print(&table) };
+    exit::print(&format!("{table}{problems}\n"))?;
+    let why = match code {
+        ExitCode::Refused => "a restore would fail, because a private key is missing or wrong",
+        _ => "a restore would fail; take a new backup with `quorate backup`",
+    };
+    Err(CommandError::new(code, why))
+}
