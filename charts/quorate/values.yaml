@@ -15,8 +15,17 @@ image:
   # -- The image pull policy of the operator's Pods.
   pullPolicy: IfNotPresent
 
-# -- Image pull Secrets for the operator's Pods, such as `[{name: registry}]`. For member Pods, use `spec.podTemplate`.
+# -- Image pull Secrets for the operator's Pods, such as `[{name: registry}]`. For member Pods, use
+# `etcdImage.pullSecrets`.
 imagePullSecrets: []
+
+etcdImage:
+  # -- A mirror of `quay.io/coreos/etcd` for all clusters, such as `registry.example.com/coreos/etcd`. Applies to new Pods,
+  # and restarts no member.
+  repository: ""
+  # -- Image pull Secrets for member and backup Pods, such as `[{name: registry}]`. These Pods pull both the etcd image and
+  # the operator's image. The Secrets must exist in each cluster's namespace.
+  pullSecrets: []
 
 # -- Overrides the chart name in object names and labels.
 nameOverride: ""

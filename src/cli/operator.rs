@@ -1,6 +1,7 @@
 //! `quorate operator`: reconciles the EtcdClusters of a Kubernetes cluster until it receives a stop signal.
 
 mod environment;
+mod images;
 
 use std::{future::Future, net::SocketAddr, sync::Arc};
 
@@ -8,9 +9,13 @@ use clap::Args;
 use tokio::net::TcpListener;
 use tracing::info;
 
+use self::images::ImageArgs;
 use super::exit::CommandError;
 use crate::{
-    kubernetes::{self, Context, api_server::client, leader_election::Elector},
+    kubernetes::{
+        Context, api_server::client, controllers::run::run_with_image_pull, leader_election::Elector,
+        render::ImagePull,
+    },
     shutdown::StopSignals,
     telemetry::{
         health::{Health, Stage},
@@ -42,6 +47,8 @@ pub struct OperatorArgs {
     /// The operator's own image, from which member Pods copy the quorate binary.
     #[arg(long, env = "QUORATE_IMAGE", value_name = "IMAGE")]
     image: String,
+    #[command(flatten)]
+    images: ImageArgs,
     /// The DNS domain of the Kubernetes cluster. Defaults to the domain in /etc/resolv.conf, or
     /// cluster.local.
     #[arg(long, value_name = "DOMAIN")]
@@ -79,6 +86,7 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let serving = http::serve(listener, (Arc::clone(&metrics), Arc::clone(&health)));
     let client = client::connect(Arc::clone(&metrics)).await?;
     let lease = (!args.no_leader_election).then(|| (args.lease_namespace.clone(), args.lease_name.clone()));
+    let image_pull = args.images.settings();
     let context = context(args, client, metrics, health);
     let elector = lease.map(|(namespace, name)| {
         let metrics = Arc::clone(&context.metrics);
@@ -93,7 +101,7 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
         "starting the operator"
     );
     tokio::select! {
-        result = work(context, elector, signals.received()) => result,
+        result = work(context, image_pull, elector, signals.received()) => result,
         // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
         result = serving => Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
     }
@@ -121,20 +129,22 @@ fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, heal
 /// With leader election, they run only while this replica holds the Lease, which is released on shutdown.
 async fn work(
     context: Context,
+    image_pull: ImagePull,
     mut elector: Option<Elector>,
     stop_signal: impl Future<Output = ()>,
 ) -> Result<(), CommandError> {
     let (metrics, health) = (Arc::clone(&context.metrics), Arc::clone(&context.health));
     let work = async {
+        let controllers = run_with_image_pull(context, image_pull);
         let Some(elector) = &mut elector else {
             metrics.operator().leader(true);
             health.stage(Stage::Reading);
-            return Ok(kubernetes::run(context).await);
+            return Ok(controllers.await);
         };
         health.stage(Stage::Standby);
         elector.acquire().await;
         health.stage(Stage::Reading);
-        elector.lead(kubernetes::run(context)).await
+        elector.lead(controllers).await
     };
     // The controllers are dropped, and so stopped, before the Lease is released.
     let ended = tokio::select! {

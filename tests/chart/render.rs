@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use quorate::{api, yaml};
+use clap::Parser;
+use quorate::{api, cli::Cli, yaml};
 use serde_json::{Value, json};
 
 use crate::common::tree::{Objects, objects, only, read, run, said, tool};
@@ -86,6 +87,23 @@ fn releases_share_no_object_wherever_they_are_installed() {
 }
 
 #[test]
+fn the_operator_accepts_the_mirror_and_needs_none() {
+    let helm = tool("helm");
+    let arguments = |values: &str| -> Vec<String> {
+        let all = render(&helm, &["crds.install=false", values]).unwrap();
+        let container = &only(&all, "Deployment")["spec"]["template"]["spec"]["containers"][0];
+        serde_json::from_value(container["args"].clone()).unwrap()
+    };
+    // The values that `--reuse-values` takes from an earlier version have no etcdImage.
+    assert_eq!(arguments("etcdImage=null"), ["operator"]);
+    let set =
+        arguments("etcdImage.repository=mirror.example:5000/etcd,etcdImage.pullSecrets[0].name=registry");
+    assert_eq!(set[1..], ["--etcd-repository=mirror.example:5000/etcd", "--image-pull-secret=registry"]);
+    let words = ["quorate"].into_iter().chain(set.iter().map(String::as_str)).chain(["--image=quorate"]);
+    Cli::try_parse_from(words).unwrap();
+}
+
+#[test]
 fn the_notes_list_the_next_steps() {
     let helm = tool("helm");
     let notes = |more: &[&str]| {
@@ -123,6 +141,9 @@ fn invalid_values_are_rejected_by_name() {
         ("podLabels.a.b=1", "podLabels"),
         ("fullnameOverride=Etcd Operator", "fullnameOverride"),
         ("image.repository=Quorate", "repository"),
+        ("etcdImage.repository=mirror.example/etcd:v3.6.16", "repository"),
+        ("etcdImage.repository=https://mirror.example/etcd", "repository"),
+        ("etcdImage.pullSecrets[0].name=prod/registry", "pullSecrets"),
         ("crds.keep=null", "keep"),
         ("metrics=null", "metrics"),
         ("metrics.serviceMonitor.enabled=true,metrics.service.enabled=false", "metrics.service.enabled"),

@@ -1,6 +1,7 @@
 //! Tests of the Kubernetes objects that the operator renders: one complete Pod, and tables of its variations.
 
 mod backups;
+mod image_pull;
 mod outdated_pods;
 mod services_and_claims;
 mod template;

@@ -64,6 +64,13 @@ spec:
         {{- with .Values.clusterDomain }}
         - --cluster-domain={{ . }}
         {{- end }}
+        {{- /* `helm upgrade --reuse-values` does not add etcdImage to the values of an earlier version. */}}
+        {{- with (.Values.etcdImage).repository }}
+        - --etcd-repository={{ . }}
+        {{- end }}
+        {{- range (.Values.etcdImage).pullSecrets }}
+        - --image-pull-secret={{ .name }}
+        {{- end }}
         {{- with .Values.extraArgs }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -54,6 +54,8 @@ pub const CHECK_BACKUPS: &str = "quorate.dev/check-backups";
 /// Annotation on an EtcdCluster with `spec.backup`: the operator's image, from which the Pods that the `quorate`
 /// command creates copy the binary.
 pub const OPERATOR_IMAGE: &str = "quorate.dev/operator-image";
+/// Annotation on an EtcdMember: the operator's registry mirror and pull Secrets, as JSON. Absent if it has neither.
+pub const IMAGE_PULL: &str = "quorate.dev/image-pull";
 /// Annotation on a finished EtcdBackup: its name, a slash, and its status as JSON. Tools such as Velero restore an
 /// object without its status.
 pub const RESULT: &str = "quorate.dev/result";

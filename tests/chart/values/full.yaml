@@ -5,6 +5,9 @@ image:
   digest: sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
   pullPolicy: Always
 imagePullSecrets: [{name: registry}]
+etcdImage:
+  repository: registry.example.com:5000/coreos/etcd
+  pullSecrets: [{name: registry}, {name: mirror}]
 fullnameOverride: etcd-operator
 clusterDomain: example.internal
 crds: {install: false}

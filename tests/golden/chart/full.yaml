@@ -390,6 +390,9 @@ spec:
         - operator
         - --log-format=json
         - --cluster-domain=example.internal
+        - --etcd-repository=registry.example.com:5000/coreos/etcd
+        - --image-pull-secret=registry
+        - --image-pull-secret=mirror
         - --workers=32
         env:
         - name: POD_NAME

@@ -29,6 +29,7 @@ use crate::{
     certificates::Secrets,
     events,
     platform::{cluster::Shared, guards::Guards},
+    render::ImagePull,
 };
 
 /// The configuration and dependencies of the controllers.
@@ -66,6 +67,14 @@ pub enum RunError {
 /// # Errors
 /// Returns an error when a task exits.
 pub async fn run(context: Context) -> Result<(), RunError> {
+    run_with_image_pull(context, ImagePull::default()).await
+}
+
+/// Like [`run`], with a registry mirror and pull Secrets for the Pods of all clusters.
+///
+/// # Errors
+/// Returns an error when a task exits.
+pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Result<(), RunError> {
     let Context { client, metrics, health, workers, .. } = context;
     let stores = Arc::new(Stores::default());
     let (clusters_due, clusters) = mpsc::unbounded_channel();
@@ -110,7 +119,7 @@ pub async fn run(context: Context) -> Result<(), RunError> {
         });
     };
     spawn("events", Box::pin(sender.run()));
-    let controller = Arc::new(MemberController::new(Arc::clone(&shared)));
+    let controller = Arc::new(MemberController::new(Arc::clone(&shared)).with_image_pull(&image_pull));
     spawn("members", Box::pin(member::run::run(controller, Arc::clone(&metrics), members, workers)));
     spawn(
         "users",

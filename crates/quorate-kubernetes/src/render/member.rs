@@ -5,7 +5,7 @@ use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
 use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, Recipe};
 use serde_json::Value;
 
-use super::{in_place::fixed_part, meta, restore::first_data};
+use super::{in_place::fixed_part, meta, pull::REPOSITORY, restore::first_data};
 use crate::labels;
 
 /// The maximum number of differing Pod template paths that a message lists.
@@ -13,7 +13,7 @@ const MAX_PATHS: usize = 3;
 
 /// Returns `spec.image`, or the default etcd image for `version`.
 pub fn image(cluster: &EtcdCluster, version: EtcdVersion) -> String {
-    cluster.spec.image.clone().unwrap_or_else(|| format!("quay.io/coreos/etcd:v{version}"))
+    cluster.spec.image.clone().unwrap_or_else(|| format!("{REPOSITORY}:v{version}"))
 }
 
 /// Renders a new EtcdMember.

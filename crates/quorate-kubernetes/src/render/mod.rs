@@ -15,6 +15,7 @@ mod meta;
 mod names;
 mod pod;
 mod probes;
+mod pull;
 mod reserved;
 mod restore;
 mod secret;
@@ -30,6 +31,7 @@ pub use member::{difference, image, member_spec};
 pub use meta::{fingerprint, owners_to_wait};
 pub(super) use meta::{owner, waiting_owner};
 pub use pod::{assignment, literal, pod, pod_fingerprint, program, told_client_listen, without_user};
+pub use pull::ImagePull;
 pub use reserved::{ignored, ignored_of_service};
 pub use restore::{data_request, first_data, succeeds};
 pub use secret::{

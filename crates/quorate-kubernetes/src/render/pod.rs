@@ -15,7 +15,7 @@ use quorate_plan::{
 use serde_json::{Value, json};
 
 use super::{
-    Surroundings,
+    ImagePull, Surroundings,
     in_place::{InPlaceFields, fixed_part},
     merge, meta,
     names::{
@@ -56,6 +56,7 @@ pub fn pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<
     let unwritable =
         |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
     let mut pod = base_pod(member, started, selection, around).map_err(unwritable)?;
+    ImagePull::of(member).apply(&mut pod);
     if let Some(wanted) = &member.spec.pod_template {
         let unfit = |why| RenderError::Template { template: Template::Pod, object: object.clone(), why };
         template::check(wanted).map_err(unfit)?;

@@ -78,12 +78,19 @@ pub struct MemberController {
     /// New PVCs that must be bound before their member's Pod is created.
     binding: Mutex<BTreeMap<Key, Binding>>,
     attempts: Attempts,
+    /// The value of [`labels::IMAGE_PULL`] that every member must have.
+    image_pull: Option<String>,
 }
 
 impl MemberController {
     /// Creates the controller.
     pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, binding: Mutex::default(), attempts: Attempts::default() }
+        Self { shared, binding: Mutex::default(), attempts: Attempts::default(), image_pull: None }
+    }
+
+    /// Sets the registry mirror and pull Secrets of the members.
+    pub(crate) fn with_image_pull(self, settings: &render::ImagePull) -> Self {
+        Self { image_pull: settings.annotation(), ..self }
     }
 
     /// Ensures that a member has all of its objects.
@@ -96,6 +103,10 @@ impl MemberController {
         let Some(Found { member, cluster, pod, claim, started }) = find(stores, key) else { return Ok(None) };
         if !member.object.labels().contains_key(labels::CLUSTER) {
             self.label::<EtcdMember>(&member.identity, &member).await?;
+        }
+        if member.object.annotations().get(labels::IMAGE_PULL) != self.image_pull.as_ref() {
+            let change = json!({ "metadata": { "annotations": { labels::IMAGE_PULL: self.image_pull } } });
+            self.shared.writer.change::<EtcdMember>(&member.identity, change).await?;
         }
         if plan::in_doubt(&member, pod.as_deref(), claim.as_deref(), started) {
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
