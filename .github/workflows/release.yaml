@@ -1,8 +1,9 @@
 # Publishes a release when a tag such as v0.1.0 is pushed: signed images for both architectures with SBOMs and build
-# provenance, the Linux packages, the Helm chart and the plain manifests.
+# provenance, the Linux packages, the Helm charts and the plain manifests.
 #
-# The jobs run only if the repository variable RELEASE is `enabled`. The images and the chart are pushed to
-# ghcr.io/OWNER/quorate, ghcr.io/OWNER/quorate-registrator and ghcr.io/OWNER/charts/quorate. Signing is keyless (Sigstore).
+# The jobs run only if the repository variable RELEASE is `enabled`. The images and the charts are pushed to
+# ghcr.io/OWNER/quorate, ghcr.io/OWNER/quorate-registrator and ghcr.io/OWNER/charts/{quorate,etcd-cluster}.
+# Signing is keyless (Sigstore).
 name: release
 on:
   push:
@@ -84,7 +85,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: package-${{ matrix.arch }}
-          # The publish job packages the chart, which is the same for both architectures.
+          # The publish job packages the charts, which are the same for both architectures.
           path: |
             target/package/*.deb
             target/package/*.tar.gz
@@ -146,16 +147,18 @@ jobs:
           subject-name: ghcr.io/${{ needs.version.outputs.owner }}/quorate-registrator
           subject-digest: ${{ steps.images.outputs.quorate_registrator }}
           push-to-registry: true
-      - name: Publish the chart with this registry's image name
+      - name: Publish the charts with this registry's image name
         run: |
           helm=$(scripts/tool helm)
           cp -RL charts/quorate chart
           sed -i "s|^  repository: quorate$|  repository: $PREFIX/quorate|" chart/values.yaml
           grep -q "^  repository: $PREFIX/quorate$" chart/values.yaml
-          "$helm" package chart
-          "$helm" push "quorate-$VERSION.tgz" "oci://$PREFIX/charts" 2>&1 | tee push.log
-          digest=$(sed -n 's/^Digest: //p' push.log)
-          cosign sign --yes "$PREFIX/charts/quorate@$digest"
+          "$helm" package chart charts/etcd-cluster
+          for name in quorate etcd-cluster; do
+            "$helm" push "$name-$VERSION.tgz" "oci://$PREFIX/charts" 2>&1 | tee push.log
+            digest=$(sed -n 's/^Digest: //p' push.log)
+            cosign sign --yes "$PREFIX/charts/$name@$digest"
+          done
           sed "s|quorate:$VERSION|$PREFIX/quorate:$VERSION|" deploy/quorate.yaml >quorate.yaml
           cp deploy/crds.yaml crds.yaml
       - name: Create the GitHub release
@@ -164,4 +167,4 @@ jobs:
         run: |
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Quorate $VERSION" \
             --notes "See CHANGELOG.md. Images: $PREFIX/quorate:$VERSION and $PREFIX/quorate-registrator:$VERSION." \
-            crds.yaml quorate.yaml "quorate-$VERSION.tgz" ./*.cdx.json package/*
+            crds.yaml quorate.yaml "quorate-$VERSION.tgz" "etcd-cluster-$VERSION.tgz" ./*.cdx.json package/*

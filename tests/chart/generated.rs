@@ -26,6 +26,7 @@ fn generated_files_are_up_to_date() {
         assert!(!new.is_empty() && read(name) == new, "{name} is out of date: run make deploy");
     }
     // Every golden file must have a values file.
-    let golden = fs::read_dir(path("tests/golden/chart")).unwrap().count();
-    assert_eq!(golden, fs::read_dir(path("tests/chart/values")).unwrap().count());
+    let count = |dir: &str| fs::read_dir(path(dir)).unwrap().count();
+    assert_eq!(count("tests/golden/chart"), count("tests/chart/values"));
+    assert_eq!(count("tests/golden/cluster_chart"), count("tests/chart/cluster/values"));
 }

@@ -1,6 +1,7 @@
-//! Tests of the Helm chart and the files that `make deploy` generates from it: `deploy/`, the chart's README
+//! Tests of the Helm charts and the files that `make deploy` generates from them: `deploy/`, the READMEs
 //! and the golden files.
 
+mod cluster;
 mod generated;
 mod manifests;
 mod render;

@@ -14,9 +14,7 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
     for (name, value) in values {
         // A null value removes the default. With `keep:` left empty, `helm uninstall` would delete the
         // CRDs and therefore every cluster.
-        let is_group = known
-            .get(name)
-            .is_some_and(|one| one["additionalProperties"] == false && one["required"] != Value::Null);
+        let is_group = known.get(name).is_some_and(|one| one["required"] != Value::Null);
         let has_default =
             value.is_boolean() || value.is_number() || value.as_str().is_some_and(|text| !text.is_empty());
         let is_required = schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == name));
@@ -38,18 +36,23 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
 
 #[test]
 fn the_schema_matches_the_values() {
-    let values: Value = yaml::from_str(&read("charts/quorate/values.yaml")).unwrap();
-    let schema: Value = serde_json::from_str(&read("charts/quorate/values.schema.json")).unwrap();
-    let mut wrong = Vec::new();
-    compare("", &values, &schema, &mut wrong);
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    for chart in ["quorate", "etcd-cluster"] {
+        let values: Value = yaml::from_str(&read(&format!("charts/{chart}/values.yaml"))).unwrap();
+        let schema: Value =
+            serde_json::from_str(&read(&format!("charts/{chart}/values.schema.json"))).unwrap();
+        let mut wrong = Vec::new();
+        compare(chart, &values, &schema, &mut wrong);
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
 }
 
 #[test]
 fn the_readme_describes_every_value() {
-    let readme = read("charts/quorate/README.md");
-    let rows: Vec<_> = readme.lines().skip_while(|line| !line.starts_with("|-----")).skip(1).collect();
-    assert!(rows.len() > 40, "{}", rows.len());
-    let bare: Vec<_> = rows.iter().filter(|row| row.trim_end().ends_with("|  |")).collect();
-    assert!(bare.is_empty(), "without a comment in values.yaml: {bare:#?}");
+    for (chart, least) in [("quorate", 40), ("etcd-cluster", 10)] {
+        let readme = read(&format!("charts/{chart}/README.md"));
+        let rows: Vec<_> = readme.lines().skip_while(|line| !line.starts_with("|-----")).skip(1).collect();
+        assert!(rows.len() > least, "{chart}: {}", rows.len());
+        let bare: Vec<_> = rows.iter().filter(|row| row.trim_end().ends_with("|  |")).collect();
+        assert!(bare.is_empty(), "without a comment in the values.yaml of {chart}: {bare:#?}");
+    }
 }

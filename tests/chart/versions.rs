@@ -25,6 +25,16 @@ fn chart_and_manifests_have_the_crate_version() {
 }
 
 #[test]
+fn both_charts_have_the_same_versions() {
+    let [operator, cluster] = ["quorate", "etcd-cluster"]
+        .map(|chart| yaml::from_str::<Value>(&read(&format!("charts/{chart}/Chart.yaml"))).unwrap());
+    for field in ["version", "appVersion", "kubeVersion"] {
+        assert_eq!(cluster[field], operator[field], "{field}");
+    }
+    assert!(read("docs/guides/helm.md").contains(&format!("version: {VERSION}")));
+}
+
+#[test]
 fn chart_manual_and_types_agree_on_the_kubernetes_version() {
     let chart: Value = yaml::from_str(&read("charts/quorate/Chart.yaml")).unwrap();
     let oldest = chart["kubeVersion"].as_str().unwrap().strip_prefix(">=").unwrap();

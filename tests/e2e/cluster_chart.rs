@@ -1,1 +1,125 @@
-//! Tests.
+//! The chart `etcd-cluster` as a dependency of an application's chart: install, upgrade, uninstall and reinstall.
+
+use std::collections::BTreeSet;
+
+use quorate::kubernetes::labels;
+use serde_json::Value;
+
+use crate::{
+    adoption::until,
+    common::tree::{run, said, tool},
+    namespace::TestNamespace,
+    tls::secret,
+};
+
+const CLUSTER: &str = "shop-etcd";
+
+/// The release `shop` of the chart in `tests/chart/cluster/parent`.
+struct Release {
+    namespace: TestNamespace,
+    chart: tempfile::TempDir,
+}
+
+impl Release {
+    fn new() -> Self {
+        let chart = tempfile::tempdir().unwrap();
+        let parent = chart.path().to_str().unwrap();
+        said(&run("cp".as_ref(), &["-R", "tests/chart/cluster/parent/.", parent])).unwrap();
+        let package = ["package", "charts/etcd-cluster", "--destination", &format!("{parent}/charts")];
+        said(&run(&tool("helm"), &package)).unwrap();
+        Self { namespace: TestNamespace::new("quorate-cluster-chart"), chart }
+    }
+
+    fn helm(&self, arguments: &[&str]) {
+        let rest = ["--namespace", self.namespace.kubectl.name(), "--timeout=300s"];
+        if let Err(error) = said(&run(&tool("helm"), &[arguments, &rest].concat())) {
+            let state = self.namespace.describe(CLUSTER, &self.namespace.status(CLUSTER));
+            panic!("helm {arguments:?}: {error}\n{state}");
+        }
+    }
+
+    /// Installs or upgrades the release, and waits until the cluster and its users are ready.
+    fn deploy(&self, values: &[&str]) {
+        let upgrade = ["upgrade", "--install", "shop", self.chart.path().to_str().unwrap(), "--wait"];
+        self.helm(&[&upgrade, values].concat());
+        let reason = || self.get(&["etcduser/shop-etcd-app"], "{.status.conditions[0].reason}");
+        until("the user is granted access", reason, |reason| reason == "Granted");
+    }
+
+    /// Runs the parent's test Pod, which connects with what the named templates return, and returns its output.
+    fn etcdctl(&self) -> String {
+        self.helm(&["test", "shop"]);
+        self.namespace.kubectl.must(&["logs", "shop-test"], "")
+    }
+
+    fn get(&self, what: &[&str], path: &str) -> String {
+        self.namespace.kubectl.must(&[&["get", &format!("--output=jsonpath={path}")], what].concat(), "")
+    }
+
+    /// Returns what a change of the spec or a restart of a member would change.
+    fn generation_and_pods(&self) -> [String; 2] {
+        let pods = "{range .items[*]}{.metadata.uid}/{.status.containerStatuses[0].restartCount} {end}";
+        [
+            self.get(&["etcd", CLUSTER], "{.metadata.generation}"),
+            self.get(&["pods", "--selector=quorate.dev/cluster"], pods),
+        ]
+    }
+
+    /// Returns the names of the PVCs that are not being deleted.
+    fn claims(&self) -> BTreeSet<String> {
+        let all = self.get(&["pvc"], "{range .items[*]}{.metadata.name}{.metadata.deletionTimestamp} {end}");
+        all.split_whitespace().map(str::to_owned).collect()
+    }
+}
+
+#[test]
+fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() {
+    let release = Release::new();
+    let (namespace, kubectl) = (&release.namespace, &release.namespace.kubectl);
+    release.deploy(&[]);
+    let status = namespace.status(CLUSTER);
+    assert!(status.ready_members == 3, "helm must not return before the members are ready: {status:?}");
+    assert!(release.etcdctl().contains("OK"));
+
+    let named: Value = serde_json::from_str(&release.get(&["configmap/shop"], "{.data}")).unwrap();
+    let user = secret(namespace, named["userSecret"].as_str().unwrap()).unwrap();
+    for (template, key) in [("endpoint", "endpoints"), ("hostPort", "hosts"), ("userName", "username")] {
+        assert_eq!(named[template], user[key], "the template {template} must match the Secret");
+    }
+    assert!(secret(namespace, named["clientSecret"].as_str().unwrap()).is_some());
+    let backup = namespace.quorate(&["backup", CLUSTER]);
+    assert!(backup.contains("verified  yes"), "{backup}");
+
+    let before = release.generation_and_pods();
+    assert_eq!(before[1].split_whitespace().count(), 3, "{before:?}");
+    release.deploy(&[]);
+    let guest = r#"--set-json=etcd.users.guest={"spec": {"access": [{"prefix": "/guest/", "may": "Read"}]}}"#;
+    release.deploy(&["--set=etcd.commonLabels.team=storage", guest]);
+    assert!(secret(namespace, "shop-etcd-guest-etcd").is_some());
+    // The annotation is what an operator that had a registry mirror leaves behind.
+    let mirror = format!(r#"{}={{"repository":"mirror.invalid/etcd"}}"#, labels::IMAGE_PULL);
+    kubectl.must(&["annotate", "etcdmembers", "--all", &mirror], "");
+    let annotations = || release.get(&["etcdmembers"], "{.items[*].metadata.annotations}");
+    until("the former mirror is removed", annotations, |all| !all.contains(labels::IMAGE_PULL));
+    namespace.wait_ready(CLUSTER, 3);
+    assert_eq!(release.generation_and_pods(), before, "the spec and the members must be unchanged");
+
+    let claims = release.claims();
+    assert!(claims.len() == 4 && claims.contains("shop-etcd-backups"), "{claims:?}");
+    release.helm(&["uninstall", "shop", "--wait"]);
+    let left = || {
+        let resources = release.get(&["etcdclusters,etcdusers,etcdmembers"], "{.items[*].metadata.name}");
+        resources
+            + &release.get(
+                &["pods,services,secrets", "--selector=quorate.dev/cluster"],
+                "{.items[*].metadata.name}",
+            )
+    };
+    until("the cluster is deleted", left, String::is_empty);
+    until("the user's Secret is deleted", || secret(namespace, "shop-etcd-app-etcd").is_none(), |gone| *gone);
+    assert_eq!(release.claims(), claims, "the data and the backups must be kept");
+
+    release.deploy(&["--set=etcd.spec.bootstrap.adopt=true", "--set=etcdctl={get,/app/greeting}"]);
+    assert_eq!(namespace.status(CLUSTER).cluster_id, status.cluster_id);
+    assert!(release.etcdctl().contains("hello"));
+}
