@@ -91,8 +91,9 @@ crds: setup ## generate the CRDs from the Rust types
 	@mkdir -p crds "$$CARGO_TARGET_DIR"
 	# Write to a temporary file, so that a failed run does not leave an empty CRD.
 	new=$$CARGO_TARGET_DIR/crds.yaml
+	cargo build --locked --bin quorate
 	for kind in etcdbackups etcdclusters etcdmembers etcdusers; do
-	  cargo run --locked --bin quorate -- crds "$$kind" >"$$new"
+	  "$$CARGO_TARGET_DIR/debug/quorate" crds "$$kind" >"$$new"
 	  mv "$$new" "crds/quorate.dev_$$kind.yaml"
 	done
 
