@@ -24,6 +24,11 @@ use crate::{
 };
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
+    exit::print(&of(cluster).await?.text(output))
+}
+
+/// Observes a cluster and explains the decision that follows.
+pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandError> {
     let (observed, shown) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let compared = shown.map(|status| compared(&status));
@@ -37,7 +42,7 @@ pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<
         let flags = cluster.flags_of(member).await?;
         members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }
-    let explanation = Explanation {
+    Ok(Explanation {
         cluster: world.cluster.clone(),
         as_of: None,
         decision: verb(&decision),
@@ -51,8 +56,7 @@ pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<
             .collect(),
         not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
         members,
-    };
-    exit::print(&explanation.text(output))
+    })
 }
 
 /// Reconstructs the result of the last data comparison from the status that the reconciler published.

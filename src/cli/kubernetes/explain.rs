@@ -35,8 +35,16 @@ pub(in crate::cli) async fn explain(
 ) -> Result<(), CommandError> {
     let server = Server::of(target).await?;
     let cluster = server.cluster(name).await?;
-    let status = shown(&cluster)?;
-    let members = server.members(&cluster).await?;
+    exit::print(&explained(&server, &cluster).await?.text(output))
+}
+
+/// Reads the members of a cluster and explains the decision in its status.
+pub(in crate::cli) async fn explained(
+    server: &Server,
+    cluster: &Cluster,
+) -> Result<Explanation, CommandError> {
+    let status = shown(cluster)?;
+    let members = server.members(cluster).await?;
     let mut pods = BTreeMap::new();
     for one in &members {
         // Pods only determine the listen addresses, so a user who cannot read Pods still gets the flags.
@@ -48,7 +56,7 @@ pub(in crate::cli) async fn explain(
             }
         }
     }
-    exit::print(&explanation(&cluster, status, &members, &pods).text(output))
+    Ok(explanation(cluster, status, &members, &pods))
 }
 
 fn explanation(

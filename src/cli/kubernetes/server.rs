@@ -2,6 +2,7 @@
 
 use std::{fmt::Debug, sync::Arc};
 
+use futures::AsyncReadExt;
 use hyper::Uri;
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -12,7 +13,7 @@ use kube::{
     Api, Client, Config, Resource, ResourceExt,
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     config::{KubeConfigOptions, Kubeconfig},
-    core::{ApiResource, GroupVersionKind, Object},
+    core::{ApiResource, DynamicObject, GroupVersionKind, Object},
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -35,8 +36,11 @@ use crate::{
     telemetry::metrics::Metrics,
 };
 
+/// How many lines [`Server::log_tail`] requests.
+const TAIL_LINES: i64 = 10_000;
+
 /// An EtcdCluster with an untyped spec, so that its status is readable even if the spec is invalid.
-pub(super) type Cluster = Object<Value, ClusterStatus>;
+pub(in crate::cli) type Cluster = Object<Value, ClusterStatus>;
 
 /// Returns the cluster's `spec.backup`, if it is present and valid.
 pub(super) fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {
@@ -44,7 +48,7 @@ pub(super) fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {
 }
 
 /// A client for the selected API server and namespace.
-pub(super) struct Server {
+pub(in crate::cli) struct Server {
     client: Client,
     /// The server's URL and its proxy, if any, for error messages.
     url: String,
@@ -53,7 +57,7 @@ pub(super) struct Server {
 
 impl Server {
     /// Loads the kubeconfig, or the service account when running in a Pod. Makes no API call.
-    pub(super) async fn of(target: &Target) -> Result<Self, CommandError> {
+    pub(in crate::cli) async fn of(target: &Target) -> Result<Self, CommandError> {
         let config = config(target).await?;
         let mut url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         if let Some(proxy) = config.proxy_url.as_ref().and_then(Uri::authority) {
@@ -91,7 +95,7 @@ impl Server {
     }
 
     /// Returns the cluster called `name`, or else the only cluster in the namespace.
-    pub(super) async fn cluster(&self, name: Option<&str>) -> Result<Cluster, CommandError> {
+    pub(in crate::cli) async fn cluster(&self, name: Option<&str>) -> Result<Cluster, CommandError> {
         let namespace = &self.namespace;
         if let Some(name) = name.filter(|name| is_name(name)) {
             let what = format!("cannot read EtcdCluster {name} in namespace {namespace}");
@@ -205,6 +209,55 @@ impl Server {
         let what = format!("cannot read the log of Pod {pod} in namespace {}", self.namespace);
         let all = LogParams { container: Some(container.to_owned()), ..LogParams::default() };
         self.api::<Pod>().logs(pod, &all).await.map_err(self.failed(&what))
+    }
+
+    /// Returns the end of the log of a container's current or `previous` run: all of it, or at least `limit` bytes.
+    pub(in crate::cli) async fn log_tail(
+        &self,
+        (namespace, pod): (&str, &str),
+        container: &str,
+        previous: bool,
+        limit: usize,
+    ) -> Result<String, CommandError> {
+        let what = format!("cannot read the log of Pod {pod} in namespace {namespace}");
+        // `limit_bytes` would drop the newest lines.
+        let (container, tail_lines) = (Some(container.to_owned()), Some(TAIL_LINES));
+        let end = LogParams { container, previous, tail_lines, ..LogParams::default() };
+        let api = Api::<Pod>::namespaced(self.client.clone(), namespace);
+        let mut stream = Box::pin(api.log_stream(pod, &end).await.map_err(self.failed(&what))?);
+        let (mut bytes, broken) = (Vec::new(), |error| CommandError::failed(format!("{what}: {error}")));
+        while (&mut stream).take(limit as u64).read_to_end(&mut bytes).await.map_err(broken)? > 0 {
+            bytes.drain(..bytes.len().saturating_sub(limit));
+        }
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Returns `/metrics` of a Pod, through the API server's proxy.
+    pub(in crate::cli) async fn metrics(&self, pod: &str, port: u16) -> Result<String, CommandError> {
+        let namespace = &self.namespace;
+        let what = format!("cannot read the metrics of Pod {pod} in namespace {namespace}");
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
+        self.client
+            .request_text(hyper::Request::get(path).body(Vec::new())?)
+            .await
+            .map_err(self.failed(&what))
+    }
+
+    /// Lists the objects that match a label selector, in one namespace or in all. They are untyped, so that invalid
+    /// objects are readable too.
+    pub(in crate::cli) async fn list<K: Resource<DynamicType = ()>>(
+        &self,
+        namespace: Option<&str>,
+        selector: &str,
+    ) -> Result<Vec<Value>, CommandError> {
+        let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
+        let (api, place): (Api<DynamicObject>, _) = match namespace {
+            Some(name) => (Api::namespaced_with(client, name, &kind), format!("namespace {name}")),
+            None => (Api::all_with(client, &kind), "all namespaces".to_owned()),
+        };
+        let what = format!("cannot list {}s in {place}", kind.kind);
+        let found = api.list(&ListParams::default().labels(selector)).await.map_err(self.failed(&what))?;
+        Ok(found.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?)
     }
 
     /// Returns the operator's writer, which adapts a Pod to the namespace's security constraints.
@@ -353,7 +406,7 @@ async fn config(target: &Target) -> Result<Config, CommandError> {
 
 /// Returns whether `text` can be an object name. Other input must not reach the request URL, where it could
 /// address a different resource.
-fn is_name(text: &str) -> bool {
+pub(in crate::cli) fn is_name(text: &str) -> bool {
     let allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-' || one == '.';
     text.starts_with(|one: char| one.is_ascii_alphanumeric()) && text.chars().all(allowed)
 }

@@ -30,6 +30,7 @@ mod error;
 mod extras;
 pub mod folder;
 mod listen;
+pub mod logs;
 mod observe;
 mod platform;
 pub mod protocol;

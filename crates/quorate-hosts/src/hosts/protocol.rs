@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     extras::Amendment,
+    logs::MemberLog,
     register::{AgentId, Replica},
     wish::Wish,
 };
@@ -39,6 +40,8 @@ pub(super) enum Request {
     Amend(Amendment),
     /// Returns the etcd flags of the agent's member, if it has been admitted.
     Flags(MemberName),
+    /// Returns the end of a log of the agent's member. The first release does not know this request.
+    Log(MemberLog),
     /// Starts or stops listening temporarily on etcd's ports. Returns the ports that are already in use.
     Listen(bool),
     /// Connects to each `HOST:PORT`. Returns those that are unreachable.
@@ -85,9 +88,11 @@ impl Request {
         match self {
             // Every observation waits this long for a host that is down.
             Self::Report | Self::Known | Self::Order(.., Order::Follow) => Duration::from_millis(800),
-            Self::Flags(_) | Self::Listen(_) | Self::Dial(_) | Self::Order(.., Order::Keep) => {
-                Duration::from_secs(5)
-            }
+            Self::Flags(_)
+            | Self::Log(_)
+            | Self::Listen(_)
+            | Self::Dial(_)
+            | Self::Order(.., Order::Keep) => Duration::from_secs(5),
             // etcd has ten seconds to shut down.
             Self::Order(..) | Self::Wish(_) | Self::Amend(_) | Self::Down(_) | Self::Wipe => {
                 Duration::from_secs(30)

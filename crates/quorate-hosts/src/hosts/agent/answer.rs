@@ -44,6 +44,11 @@ impl Agent {
                 to_value(leading.ok_or(HostsError::NotLeading)?.amend(amendment).await?)
             }
             Request::Flags(name) => to_value(self.members.flags(self.own(&name)?)?),
+            Request::Log(log) => {
+                let name =
+                    self.member().ok_or_else(|| HostsError::NotFound("the host has no member".into()))?;
+                to_value(log.read(&self.folder.member(&name))?)
+            }
             Request::Listen(true) => to_value(self.listeners.open(&ListenFile::read(&self.folder)?)),
             Request::Listen(false) => {
                 self.listeners.close();

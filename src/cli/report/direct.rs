@@ -1,0 +1,130 @@
+//! Collects the parts of a report in local mode and on hosts.
+
+use std::path::Path;
+
+use futures::future::join_all;
+use quorate_hosts::hosts::access::ClusterAccess;
+
+use super::part::{Content, DEADLINE, Part, in_time};
+use crate::{
+    cli::{
+        client::{Client, direct::Direct},
+        exit::CommandError,
+        explain,
+    },
+    etcd::http::Http,
+    files,
+    hosts::{
+        admin::Admin,
+        folder::HostFolder,
+        logs::{self, MemberLog},
+        register::HostEntry,
+    },
+    plan::MemberName,
+    process::{folder::Folder, lock::Lock, state::MemberFile},
+};
+
+/// Collects a report in local mode. Fails only if the directory has no trace of a cluster.
+pub(super) async fn of_local(mut folder: Folder) -> Result<Vec<Part>, CommandError> {
+    if ![folder.record(), folder.status(), folder.members()].iter().any(|path| path.exists()) {
+        return Err(CommandError::no_cluster(&folder));
+    }
+    let mut parts = state(&mut folder).await;
+    parts.push(Part::new("reconciler.log", reconciler_log(&folder)));
+    match files::names(&folder.members()) {
+        Ok(names) => {
+            // A leading dot marks a directory that is being created or deleted.
+            let names = names.into_iter().filter(|name| !name.starts_with('.'));
+            let members = join_all(names.map(|name| of_member(&folder, MemberName(name)))).await;
+            parts.extend(members.into_iter().flatten());
+        }
+        Err(error) => parts.push(Part::new("members", Err(error.into()))),
+    }
+    Ok(parts)
+}
+
+/// Collects a report on hosts.
+pub(super) async fn of_hosts(folder: HostFolder) -> Vec<Part> {
+    let mut admin = match Admin::open(folder) {
+        Ok(admin) => admin,
+        Err(error) => return vec![Part::new("hosts", Err(error.into()))],
+    };
+    let mut parts = state(&mut admin).await;
+    let (name, register, current) = match in_time(async { Ok(admin.survey().await?) }).await {
+        Ok(survey) => ("cluster-state.yaml", Some(survey.replica.register), true),
+        // The hosts can still be reached over SSH.
+        Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),
+    };
+    let Some(register) = register else { return parts };
+    parts.push(Part::new(name, Content::object(&register)));
+    let of_host = |host| of_host(&admin, host, !current || register.member_on(host).is_some());
+    parts.extend(join_all(register.hosts.iter().map(of_host)).await.into_iter().flatten());
+    parts
+}
+
+/// Collects the spec, the status and the explanation. The members and agents have less than a second to respond,
+/// so nothing else runs at the same time.
+async fn state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
+    vec![
+        Part::collect("spec.yaml", async { Content::object(ClusterAccess::read_record(cluster).await?) })
+            .await,
+        Part::collect("status.yaml", async { Content::object(cluster.status().await?) }).await,
+        Part::collect("explain.txt", async { explain::of(cluster).await.map(Content::Explanation) }).await,
+    ]
+}
+
+/// Reads the log of the running `quorate up`, which is its standard error.
+fn reconciler_log(folder: &Folder) -> Result<Content, CommandError> {
+    let holder = files::read(&folder.lock())?.and_then(|text| text.trim().parse::<u32>().ok());
+    let Some(pid) = holder.filter(|_| Lock::is_held(folder)) else {
+        return Err(CommandError::failed("`quorate up` is not running"));
+    };
+    logs::tail(Path::new(&format!("/proc/{pid}/fd/2"))).map(Content::Log).map_err(|error| {
+        CommandError::failed(format!("{error}; to include this log, run `quorate up 2>>FILE`"))
+    })
+}
+
+async fn of_member(folder: &Folder, name: MemberName) -> Vec<Part> {
+    let member = folder.member(&name);
+    let log = |log: MemberLog| {
+        let text = log.read(&member).map(Content::Log).map_err(CommandError::from);
+        Part::new(format!("members/{name}/{}", log.file_name()), text)
+    };
+    let scraped = async {
+        let file = files::read_yaml::<MemberFile>(&member.file())?;
+        let file =
+            file.ok_or_else(|| CommandError::failed(format!("{} is missing", member.file().display())))?;
+        metrics(&file.ports.metrics_url()).await
+    };
+    let mut parts = Vec::from(MemberLog::ALL.map(log));
+    parts.push(Part::collect(format!("members/{name}/metrics.txt"), scraped).await);
+    parts
+}
+
+async fn of_host(admin: &Admin, host: &HostEntry, has_member: bool) -> Vec<Part> {
+    let name = |file: &str| format!("hosts/{}/{file}", host.spec.name);
+    let agent = Part::collect(name("agent.log"), async { Ok(Content::Log(admin.agent_log(host).await?)) });
+    if !has_member {
+        return vec![agent.await];
+    }
+    let log = |log: MemberLog| {
+        Part::collect(
+            name(log.file_name()),
+            async move { Ok(Content::Log(admin.member_log(host, log).await?)) },
+        )
+    };
+    let url = Admin::metrics_url(host);
+    let scraped = Part::collect(name("metrics.txt"), metrics(&url));
+    let (agent, logs, scraped) = tokio::join!(agent, join_all(MemberLog::ALL.map(log)), scraped);
+    [agent].into_iter().chain(logs).chain([scraped]).collect()
+}
+
+async fn metrics(base_url: &str) -> Result<Content, CommandError> {
+    let url = format!("{base_url}/metrics");
+    let failed = |why: String| CommandError::failed(format!("cannot read {url}: {why}"));
+    let reply = Http::new().get(&url, DEADLINE / 2).await.map_err(|fault| failed(fault.to_string()))?;
+    match reply.status {
+        200 => Ok(Content::Verbatim(String::from_utf8_lossy(&reply.body).into_owned())),
+        status => Err(failed(format!("status {status}"))),
+    }
+}

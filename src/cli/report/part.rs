@@ -1,0 +1,103 @@
+//! One file of the archive: its collection within a deadline, and the redaction that its kind of content needs.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::redact;
+use crate::{
+    cli::{ExplainOutput, exit::CommandError, explain::Explanation},
+    hosts::logs::LIMIT,
+    yaml,
+};
+
+/// How long one part may take. A host that is down takes 10 s: 5 s for its agent, and then 5 s for SSH.
+pub(super) const DEADLINE: Duration = Duration::from_secs(20);
+
+/// The content of a file before redaction.
+pub(super) enum Content {
+    /// A spec, a status or Kubernetes objects.
+    Object(Value),
+    Explanation(Explanation),
+    /// The end of a log of etcd or Quorate. If it has [`LIMIT`] bytes or more, it may begin within a line.
+    Log(String),
+    /// Text that neither the spec nor stored data can reach: the version, and etcd's metrics.
+    Verbatim(String),
+}
+
+impl Content {
+    pub fn object(value: impl Serialize) -> Result<Self, CommandError> {
+        Ok(Self::Object(serde_json::to_value(value)?))
+    }
+}
+
+/// A file of the archive, or the reason why it is missing.
+pub(super) struct Part {
+    name: String,
+    content: Result<Content, CommandError>,
+}
+
+impl Part {
+    pub fn new(name: impl Into<String>, content: Result<Content, CommandError>) -> Self {
+        Self { name: name.into(), content }
+    }
+
+    pub async fn collect(
+        name: impl Into<String>,
+        content: impl Future<Output = Result<Content, CommandError>>,
+    ) -> Self {
+        Self::new(name, in_time(content).await)
+    }
+
+    /// Returns the name of the file, and its redacted text or the redacted reason why it is missing.
+    pub fn redacted(self) -> (String, Result<String, String>) {
+        // A name can come from a directory listing, and is printed to the terminal.
+        let name = self.name.replace(char::is_control, "_");
+        let text = self.content.and_then(|content| {
+            Ok(match content {
+                Content::Object(value) => yaml::to_string(&redact::object(&value))?,
+                Content::Explanation(explanation) => redacted(explanation).text(ExplainOutput::Text),
+                Content::Log(text) => redact::log(&text, LIMIT),
+                Content::Verbatim(text) => text,
+            })
+        });
+        (name, text.map_err(|error| redact::message(&error.to_string())))
+    }
+}
+
+/// Fails if `work` takes longer than [`DEADLINE`].
+pub(super) async fn in_time<T>(
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    let late = |_| Err(CommandError::failed(format!("no response within {} s", DEADLINE.as_secs())));
+    tokio::time::timeout(DEADLINE, Box::pin(work)).await.unwrap_or_else(late)
+}
+
+fn redacted(mut explanation: Explanation) -> Explanation {
+    for text in explanation.not_applied.iter_mut().chain([&mut explanation.reason]) {
+        *text = redact::message(text);
+    }
+    for flag in explanation.members.iter_mut().flat_map(|member| member.flags.iter_mut().flatten()) {
+        *flag = redact::flag(flag);
+    }
+    explanation
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_part_that_never_arrives_is_missing() {
+        let part = Part::collect("a.log", std::future::pending()).await;
+        assert_eq!(part.redacted(), ("a.log".into(), Err("no response within 20 s".into())));
+    }
+
+    #[test]
+    fn the_reason_for_a_missing_part_is_redacted() {
+        let error = CommandError::failed("no response from https://me:hunter2@api:6443\n\u{1b}[2J");
+        let reason = Part::new("a", Err(error)).redacted().1.unwrap_err();
+        assert_eq!(reason, "no response from https://[redacted]@api:6443  [2J");
+    }
+}

@@ -1,0 +1,226 @@
+//! Redacts logs: etcd's JSON lines, Go's crash output, and Quorate's own lines in both formats.
+
+use jiff::Timestamp;
+use serde_json::{Map, Value};
+
+use super::message::{REDACTED, message};
+
+/// The fields that come first in a line, in this order.
+const FIRST: [&str; 5] = ["ts", "timestamp", "level", "msg", "message"];
+/// The other fields of etcd's log that keep their strings. etcd logs keys and values in `request`, `request content`,
+/// `detail`, `steps`, `key` and others, its flags in `args`, and what clients claim in `user-name` and `token`.
+const FIELDS: &[&str] = &[
+    "address",
+    "alarm",
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+    "caller",
+    "dir",
+    "dir-type",
+    "duration",
+    "end",
+    "entry-type",
+    "error",
+    "from",
+    "git-sha",
+    "go-arch",
+    "go-os",
+    "initial-cluster",
+    "initial-cluster-state",
+    "job",
+    "logger",
+    "member",
+    "message-type",
+    "name",
+    "operation",
+    "peer",
+    "prefix",
+    "reason",
+    "remote",
+    "response type",
+    "round-tripper-name",
+    "server-name",
+    "signal",
+    "size",
+    "start",
+    "start time",
+    "status",
+    "time spent",
+    "to",
+    "took",
+    "type",
+    "urls",
+];
+/// The endings of more such fields.
+const ENDINGS: &[&str] = &[
+    "-addr",
+    "-address",
+    "-dir",
+    "-duration",
+    "-id",
+    "-ids",
+    "-interval",
+    "-size",
+    "-size-in-use",
+    "-timeout",
+    "-url",
+    "-urls",
+    "-version",
+];
+/// The beginnings of the plain lines with which Go, etcd, Quorate and systemd report a failure.
+const FAILURES: &[&str] = &[
+    "panic: ",
+    "\tpanic: ",
+    "fatal error: ",
+    "runtime: ",
+    "[signal ",
+    "SIGBUS: ",
+    "SIGSEGV: ",
+    "goroutine ",
+    "flag provided but not defined: ",
+    "invalid value \"",
+    "invalid boolean value \"",
+    "quorate: ",
+    "quorate.service: ",
+    "thread '",
+];
+/// The levels of Quorate's log that are kept. Below them, libraries log requests and responses.
+const LEVELS: [&str; 3] = ["INFO", "WARN", "ERROR"];
+
+/// Redacts the complete lines among the last `limit` bytes of a log. Lines of an unknown format are only counted.
+pub(in crate::cli::report) fn log(text: &str, limit: usize) -> String {
+    let mut lines = text.lines();
+    let mut kept = String::new();
+    if let Some(excess) = text.len().checked_sub(limit) {
+        lines = text.get(text.ceil_char_boundary(excess)..).unwrap_or_default().lines();
+        lines.next();
+        kept += "[earlier lines omitted]\n";
+    }
+    let lines: Vec<_> = lines.filter(|text| !text.trim().is_empty()).map(line).collect();
+    for group in lines.chunk_by(|one, next| one.is_none() && next.is_none()) {
+        match group {
+            [Some(line)] => kept += line,
+            [_] => kept += "[1 line redacted]",
+            _ => kept += &format!("[{} lines redacted]", group.len()),
+        }
+        kept.push('\n');
+    }
+    kept
+}
+
+fn line(text: &str) -> Option<String> {
+    if let Ok(fields) = serde_json::from_str::<Map<String, Value>>(text) {
+        return json_line(&fields);
+    }
+    let mut words = text.split_whitespace();
+    let (time, level) = (words.next()?.parse::<Timestamp>(), words.next().unwrap_or_default());
+    let is_known =
+        time.is_ok() && LEVELS.contains(&level) || FAILURES.iter().any(|start| text.starts_with(start));
+    if is_known { Some(message(text)) } else { stack_frame(text) }
+}
+
+fn json_line(fields: &Map<String, Value>) -> Option<String> {
+    let level = fields.get("level")?.as_str()?;
+    let of_quorate = fields.contains_key("timestamp") && LEVELS.contains(&level);
+    if !of_quorate && !fields.contains_key("msg") {
+        return None;
+    }
+    let mut fields = Vec::from_iter(fields);
+    fields.sort_by_key(|(name, _)| FIRST.iter().position(|first| first == name).unwrap_or(FIRST.len()));
+    let field = |(name, value): (&String, &Value)| {
+        let value = match (name.as_str(), value) {
+            ("stacktrace" | "stack", Value::String(stack)) => {
+                Vec::from_iter(stack.lines().filter_map(stack_frame)).join("\n").into()
+            }
+            // The path of a request can contain a key.
+            ("path", Value::String(path)) => strings(value, path.contains("/data/member/")),
+            _ => strings(value, of_quorate || is_allowed(name)),
+        };
+        format!("{}:{value}", Value::from(name.as_str()))
+    };
+    Some(format!("{{{}}}", Vec::from_iter(fields.into_iter().map(field)).join(",")))
+}
+
+fn is_allowed(name: &str) -> bool {
+    FIRST.contains(&name) || FIELDS.contains(&name) || ENDINGS.iter().any(|ending| name.ends_with(ending))
+}
+
+/// Redacts a value of a log line. Numbers are sizes, counts and indexes, but a structure can be a whole request.
+fn strings(value: &Value, allowed: bool) -> Value {
+    match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
+        _ if !allowed => REDACTED.into(),
+        Value::String(text) => message(text).into(),
+        Value::Array(items) => items.iter().map(|item| strings(item, allowed)).collect(),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, item)| (name.clone(), strings(item, allowed))).collect()
+        }
+    }
+}
+
+/// Returns the source position or the function name in a line of a Go stack trace, without the arguments.
+fn stack_frame(text: &str) -> Option<String> {
+    let is_code = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "./_-@:*()[]%".contains(c));
+    if let Some(position) = text.strip_prefix('\t') {
+        let position = position.split(' ').next()?;
+        return (position.contains(".go:") && is_code(position)).then(|| format!("\t{position}"));
+    }
+    let call = text.strip_suffix(')').and_then(|call| call.rsplit_once('('));
+    let function = call.map_or(text, |(function, _)| function);
+    let packages = ["go.etcd.io/", "go.uber.org/", "google.golang.org/", "main.", "runtime.", "sync."];
+    (packages.iter().any(|package| function.starts_with(package)) && is_code(function))
+        .then(|| function.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_format_keeps_only_what_is_known_to_be_harmless() {
+        for (text, expected) in [
+            (
+                r#"{"level":"warn","ts":"t","msg":"slow","took":"1s","request":"key:\"a\"","size":3,"new":[7],"peer-id":"8e"}"#,
+                r#"{"ts":"t","level":"warn","msg":"slow","new":"[redacted]","peer-id":"8e","request":"[redacted]","size":3,"took":"1s"}"#,
+            ),
+            (
+                r#"{"level":"debug","msg":"Putting key \"a\"","path":"/v2/keys/a","token":"b"}"#,
+                r#"{"level":"debug","msg":"Putting key \"[redacted]\"","path":"[redacted]","token":"[redacted]"}"#,
+            ),
+            (
+                r#"{"level":"panic","msg":"a","stacktrace":"go.etcd.io/a.(*B).c\n\tgo.etcd.io/a/b.go:12"}"#,
+                r#"{"level":"panic","msg":"a","stacktrace":"go.etcd.io/a.(*B).c\n\tgo.etcd.io/a/b.go:12"}"#,
+            ),
+            (
+                r#"{"timestamp":"t","level":"WARN","message":"failed","url":"s3://a:b@c"}"#,
+                r#"{"timestamp":"t","level":"WARN","message":"failed","url":"s3://[redacted]@c"}"#,
+            ),
+            (
+                r#"2026-01-01T00:00:00.1Z  INFO started member reason="last log line: a""#,
+                r#"2026-01-01T00:00:00.1Z  INFO started member reason="last log line: [redacted]""#,
+            ),
+            (
+                "panic: page 3\n\ngoroutine 1 [running]:\ngo.etcd.io/bbolt.(*Tx).page(0x68756e, {0x1})\n\t/b/tx.go:5 +0x1",
+                "panic: page 3\ngoroutine 1 [running]:\ngo.etcd.io/bbolt.(*Tx).page\n\t/b/tx.go:5",
+            ),
+            (
+                "invalid value \"a\" for flag -b: parse error\nUsage:\n  etcd [flags]",
+                "invalid value \"[redacted]\" for flag -b: [redacted]\n[2 lines redacted]",
+            ),
+            (r#"2026/01/01 00:00:00 http2: decoded hpack field "token" = "a""#, "[1 line redacted]"),
+            ("2026-01-01T00:00:00Z DEBUG request body=a", "[1 line redacted]"),
+            (r#"{"timestamp":"t","level":"TRACE","message":"a"}"#, "[1 line redacted]"),
+            (r#"{"level":"warn","msg":"slow","request":"key:\"a"#, "[1 line redacted]"),
+        ] {
+            assert_eq!(log(text, usize::MAX), format!("{expected}\n"));
+        }
+    }
+
+    #[test]
+    fn a_long_log_keeps_its_last_complete_lines() {
+        let text = "panic: first\nvalue: üpanic: secret\npanic: last\n";
+        for limit in ["panic: secret\npanic: last\n".len(), "panic: secret\npanic: last\n".len() + 1] {
+            assert_eq!(log(text, limit), "[earlier lines omitted]\npanic: last\n");
+        }
+    }
+}
