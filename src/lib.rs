@@ -11,6 +11,7 @@
 //! | [`api`] | The custom resources and their validation |
 //! | [`etcd`], [`pki`], [`member`] | The etcd client, certificates, and one member's process |
 //! | [`backup`], [`join`] | Backups, restores and migration |
+//! | [`keys`] | Usage by prefix, diffs, and the restore of one prefix |
 //! | [`registrator`] | The second binary, which registers containers in etcd |
 //! | [`telemetry`] | Logs, metrics and health endpoints |
 //! | [`files`], [`programs`], [`shutdown`], [`yaml`] | Utilities |
@@ -34,6 +35,7 @@ pub use quorate_engine as engine;
 pub use quorate_etcd as etcd;
 pub use quorate_hosts::{hosts, process};
 pub use quorate_join as join;
+pub use quorate_keys as keys;
 pub use quorate_kubernetes as kubernetes;
 pub use quorate_member as member;
 pub use quorate_pki as pki;

@@ -45,6 +45,7 @@ mod join;
 mod machine;
 mod maintenance;
 mod planned;
+mod prefix;
 #[path = "../report/mod.rs"]
 mod report;
 mod start;
@@ -79,7 +80,7 @@ fn main() {
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
-const SECTIONS: [(&str, Section); 10] = [
+const SECTIONS: [(&str, Section); 11] = [
     ("beside", beside::measure),
     ("start", start::measure),
     ("planned", planned::measure),
@@ -87,6 +88,7 @@ const SECTIONS: [(&str, Section); 10] = [
     ("unplanned", unplanned::measure),
     ("footprint", footprint::measure),
     ("backups", backups::measure),
+    ("prefix", prefix::measure),
     ("defragment", maintenance::defragment),
     ("join", join::measure),
     ("users", maintenance::users),

@@ -19,7 +19,8 @@ use super::{
     down, exit, explain, export, guard,
     hosts::{self, data::HostsRestorer},
     inspect,
-    kubernetes::{self, KubernetesRestorer},
+    keys::{self, KeyCommand, access::Direct},
+    kubernetes::{self, KubernetesKeys, KubernetesRestorer, server::Server},
     manifest, manual, operator, report, requests, status,
     target::Place::{Hosts, Kubernetes, Local},
     up, version,
@@ -72,10 +73,14 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             request(&args.which, Request::Join(JoinRequest::Abandon), &args.wait).await
         }
         Command::Backup(args) => Box::pin(backup::run(&args, cli.log_format)).await,
-        Command::Restore(args) => match args.which.target.place() {
-            Local(_) | Hosts(_) => Box::pin(restore(&args.which.target.dir, &args)).await,
-            Kubernetes => restore::run(KubernetesRestorer::open(&args.which).await?, &args).await,
+        Command::Restore(args) => match (args.prefix.prefix(), args.which.target.place()) {
+            (Some(prefix), _) => Box::pin(on_keys(KeyCommand::Restore(&args, prefix))).await,
+            (None, Local(_) | Hosts(_)) => Box::pin(restore(&args.which.target.dir, &args)).await,
+            (None, Kubernetes) => restore::run(KubernetesRestorer::open(&args.which).await?, &args).await,
         },
+        Command::Usage(args) => Box::pin(on_keys(KeyCommand::Usage(&args))).await,
+        Command::Diff(args) => Box::pin(on_keys(KeyCommand::Diff(&args))).await,
+        Command::ReadBackup(args) => Box::pin(keys::pod::run(&args)).await,
         Command::Recover(args) => match args.which.target.place() {
             Local(folder) if !folder.record().exists() => Err(CommandError::no_cluster(&folder)),
             Local(folder) => {
@@ -127,6 +132,21 @@ async fn status_of(which: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
 
 async fn request(which: &ClusterArgs, request: Request, wait: &WaitArgs) -> Result<(), CommandError> {
     requests::run(&which.target, which.cluster.as_deref(), request, wait).await
+}
+
+async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
+    let which = command.which();
+    match which.target.place() {
+        Local(folder) => keys::run(Direct::new(existing(&folder)?, folder.root()), command).await,
+        Hosts(folder) => {
+            let admin = Admin::open(folder)?;
+            keys::run(Direct::new(&admin, admin.folder.root()), command).await
+        }
+        Kubernetes => {
+            let server = Server::of(&which.target).await?;
+            keys::run(KubernetesKeys::open(&server, which).await?, command).await
+        }
+    }
 }
 
 /// Runs `quorate up`. A new cluster has no directory yet, so its manifest selects local mode or hosts.

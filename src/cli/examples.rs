@@ -143,8 +143,33 @@ Examples:
   # Restore the cluster in ./demo from a directory of backups
   quorate restore --dir ./demo --from /mnt/backups
 
+  # Undo the last ten minutes of changes to one prefix
+  quorate restore demo -n prod --prefix /app/ --at=-10m
+
+  # List what a restore of one prefix to revision 4711 would change
+  quorate restore --dir ./demo --prefix /app/ --at 4711 --dry-run
+
   # Create a cluster from a file written by `etcdctl snapshot save`
   quorate restore -f cluster.yaml --from ./snapshot.db";
+
+pub(super) const USAGE: &str = "\
+Examples:
+  # Show the largest prefixes of the cluster in ./demo
+  quorate usage --dir ./demo
+
+  # Show the prefixes under /registry/ with the most writes
+  quorate usage demo -n prod --prefix /registry/ --depth 1 --sort-by writes";
+
+pub(super) const DIFF: &str = "\
+Examples:
+  # Show what changed in the last hour
+  quorate diff demo -n prod --from=-1h
+
+  # Show the old and new values of one prefix between two revisions
+  quorate diff --dir ./demo --from 4711 --to 4720 --prefix /app/ --values
+
+  # Compare the latest backup with the current keys, as JSON
+  quorate diff demo -n prod --from latest -o json";
 
 pub(super) const RECOVER: &str = "\
 Examples:

@@ -14,11 +14,13 @@ mod guard;
 mod hosts;
 mod inspect;
 mod join;
+mod keys;
 mod kubernetes;
 mod live;
 mod manifest;
 mod manual;
 mod operator;
+mod output;
 mod progress;
 mod report;
 mod requests;
@@ -30,12 +32,13 @@ mod version;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 
 pub use dispatch::run;
 pub use etcdctl::become_etcdctl;
 pub use exit::{CommandError, ExitCode, note};
 pub use operator::OperatorArgs;
+pub use output::{ExplainOutput, ListOutput, Output, VersionOutput};
 pub use target::Target;
 pub use version::Build;
 
@@ -154,7 +157,7 @@ pub enum Command {
     /// an EtcdBackup and waits for it.
     #[command(after_help = examples::BACKUP)]
     Backup(take::BackupArgs),
-    /// Restore a cluster from a backup.
+    /// Restore a cluster from a backup, or restore one prefix.
     ///
     /// Replaces ALL data in the cluster with a backup, an etcd snapshot file or an etcd data directory. With
     /// spec.backup.continuous, --at performs point-in-time recovery to any time or revision. The command asks
@@ -163,10 +166,30 @@ pub enum Command {
     ///
     /// A running cluster keeps serving its current data until the new data has been loaded and checked.
     ///
+    /// With --prefix, only the keys under that prefix are put back, as ordinary writes while the cluster serves. The
+    /// command shows a preview, never overwrites a key that changed after the preview, and prints the command that
+    /// undoes it. A revision that is still in etcd's history needs no backup.
+    ///
     /// If a majority of the members is lost but one still has its data, consider `quorate recover`: a
     /// surviving member usually has more recent data than a backup.
     #[command(after_help = examples::RESTORE)]
     Restore(restore::RestoreArgs),
+    /// Show the keys, bytes and write rate of each prefix.
+    ///
+    /// Watches the cluster for a few seconds to measure the write rate, and then reads all keys and values to measure
+    /// their size. No values are printed. The cluster is not changed.
+    #[command(after_help = examples::USAGE)]
+    Usage(keys::UsageArgs),
+    /// Show which keys were created, changed and deleted.
+    ///
+    /// Compares the keys at a past revision or time with the current keys, or with another past state. A revision
+    /// that is still in etcd's history needs no backup. Older revisions and all times need a backup store, usually
+    /// with spec.backup.continuous. Values are printed only with --values. The cluster is not changed.
+    #[command(after_help = examples::DIFF)]
+    Diff(Box<keys::DiffArgs>),
+    /// Send the keys in a backup to one client (entry point of a Pod).
+    #[command(hide = true)]
+    ReadBackup(keys::pod::ReadBackupArgs),
     /// Recover a cluster from a permanent loss of quorum.
     ///
     /// Rebuilds the cluster from the data of one surviving member. You lose every write that had not reached
@@ -414,48 +437,6 @@ pub enum MemberCommand {
     /// Copy this binary to a directory (init container of a member's Pod).
     #[command(hide = true)]
     Install(guard::InstallArgs),
-}
-
-/// The output format of `quorate status`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Output {
-    /// Human-readable tables.
-    Table,
-    /// Tables with additional columns.
-    Wide,
-    /// The resource status as YAML.
-    Yaml,
-    /// The resource status as JSON.
-    Json,
-}
-
-/// The output format of `quorate explain`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum ExplainOutput {
-    /// Human-readable text.
-    Text,
-    /// Machine-readable JSON.
-    Json,
-}
-
-/// The output format of `quorate version`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum VersionOutput {
-    /// Human-readable text.
-    Text,
-    /// Machine-readable JSON.
-    Json,
-}
-
-/// The output format of `quorate member list`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum ListOutput {
-    /// One line of comma-separated fields for each member.
-    Simple,
-    /// A table with borders.
-    Table,
-    /// Machine-readable JSON.
-    Json,
 }
 
 #[cfg(test)]

@@ -39,6 +39,9 @@ pub struct Target {
     pub(super) kubeconfig: Option<PathBuf>,
     #[arg(skip)]
     on_kubernetes: bool,
+    /// Whether the binary runs as `kubectl quorate`.
+    #[arg(skip)]
+    pub(super) is_plugin: bool,
 }
 
 /// Where a cluster is.
@@ -123,6 +126,10 @@ fn hide_local_flags(command: clap::Command) -> clap::Command {
 
 /// Decides whether the command acts on Kubernetes, and rejects arguments that contradict that.
 fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(), &'static str> {
+    let mut innermost = matches;
+    while let Some((_, inner)) = innermost.subcommand() {
+        innermost = inner;
+    }
     let has_file = matches!(command, Command::Restore(args) if args.file.is_some());
     let (target, named) = match command {
         Command::Status { which, all_namespaces, .. } => {
@@ -141,7 +148,12 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
             Some(which) => (&mut which.target, which.cluster.is_some()),
             None => return Ok(()),
         },
-        Command::Restore(args) => (&mut args.which.target, args.which.cluster.is_some()),
+        Command::Restore(args) => {
+            args.prefix.names_history = innermost.contains_id("of") || innermost.contains_id("timeline");
+            (&mut args.which.target, args.which.cluster.is_some())
+        }
+        Command::Usage(args) => (&mut args.which.target, args.which.cluster.is_some()),
+        Command::Diff(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Report(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Recover(args) => (&mut args.which.target, args.which.cluster.is_some()),
         Command::Replace(args) => (&mut args.target, false),
@@ -150,6 +162,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         Command::Up(_)
         | Command::Host(_)
         | Command::Inspect(_)
+        | Command::ReadBackup(_)
         | Command::Member(MemberCommand::Run(_) | MemberCommand::Install(_))
         | Command::Validate { .. }
         | Command::Crds { .. }
@@ -160,10 +173,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         | Command::Version { .. } => return Ok(()),
     };
     target.on_kubernetes |= plugin || target.has_flags();
-    let mut innermost = matches;
-    while let Some((_, inner)) = innermost.subcommand() {
-        innermost = inner;
-    }
+    target.is_plugin = plugin;
     // QUORATE_DIR may be set for other commands in the same shell, so only an explicit --dir is a conflict.
     let folder = innermost.value_source("dir") == Some(ValueSource::CommandLine);
     match target.on_kubernetes {

@@ -53,7 +53,7 @@ pub enum Call {
     Downgrade,
     /// Maintenance.Alarm with the action DEACTIVATE.
     Disarm,
-    /// KV.Txn and Lease calls, to replay the change log.
+    /// KV.Txn and Lease calls, to replay the change log or to restore a prefix.
     Replay,
     /// KV.Txn and Lease calls for coordination, such as the agents' leader election and cluster state.
     Coordinate,
@@ -153,7 +153,7 @@ impl Call {
             Call::Downgrade => change("downgrade", "enable or cancel a downgrade", 5_000),
             Call::Disarm => change("disarm", "disarm an alarm", 5_000),
             // One revision can contain many thousands of keys.
-            Call::Replay => change("replay", "replay the change log", 60_000),
+            Call::Replay => change("replay", "write keys or leases", 60_000),
         }
     }
 }

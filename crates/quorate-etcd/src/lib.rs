@@ -28,6 +28,7 @@ mod maintenance;
 mod metrics;
 mod peer;
 mod public;
+mod ranges;
 mod replay;
 pub mod snapshot;
 
@@ -44,3 +45,4 @@ pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentit
 pub use keys::Key;
 pub use login::Login;
 pub use peer::PeerMember;
+pub use ranges::{Entry, GuardedChange, KeyRange, Page};

@@ -6,10 +6,12 @@
 mod api_error;
 mod backup;
 mod client;
-mod explain;
+pub(in crate::cli) mod explain;
 mod export;
+mod forward;
+mod keys;
 mod replace_data;
-mod server;
+pub(in crate::cli) mod server;
 mod status;
 mod store_pod;
 
@@ -17,6 +19,7 @@ pub(super) use backup::backup;
 pub(super) use client::KubernetesClient;
 pub(super) use explain::explain;
 pub(super) use export::export;
+pub(super) use keys::KubernetesKeys;
 pub(super) use replace_data::KubernetesRestorer;
 pub(super) use status::status_of_all;
 pub(super) use store_pod::list_backups;

@@ -1,0 +1,138 @@
+//! Sends each request to one member of a cluster, and moves on to the next member if that one fails.
+
+use std::{cell::Cell, collections::HashSet, time::Duration};
+
+use quorate_etcd::{Class, Failure, KeyRange, MemberClient, Page};
+use quorate_plan::{ClusterId, Report};
+use tokio::time::{Instant, sleep};
+
+use crate::error::KeysError;
+
+/// How long a request is repeated after its first failure. An election takes a few seconds.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The members of one etcd cluster.
+#[derive(Debug)]
+pub struct Members {
+    clients: Vec<MemberClient>,
+    /// The index of the client to use next.
+    preferred: Cell<usize>,
+    id: ClusterId,
+}
+
+impl Members {
+    /// Connects to a cluster. The clients are tried in order.
+    ///
+    /// # Errors
+    /// Fails if no member serves a linearizable read.
+    pub async fn connect(clients: Vec<MemberClient>) -> Result<Self, KeysError> {
+        let mut members = Self { clients, preferred: Cell::new(0), id: ClusterId(0) };
+        let range = KeyRange::of_key(&[0]);
+        (members.id, ..) = members.call(async |client| client.page(&range, 0, 1).await).await?;
+        Ok(members)
+    }
+
+    /// Returns the ID of the cluster.
+    pub fn id(&self) -> ClusterId {
+        self.id
+    }
+
+    /// Returns the current revision.
+    ///
+    /// # Errors
+    /// Fails if no member responds.
+    pub async fn revision(&self) -> Result<i64, KeysError> {
+        Ok(self.page(&KeyRange::of_key(&[0]), 0, 1).await?.0)
+    }
+
+    /// Returns whether a revision that the cluster has reached can still be read.
+    ///
+    /// # Errors
+    /// Fails if no member responds.
+    pub async fn retains(&self, revision: i64) -> Result<bool, KeysError> {
+        match self.page(&KeyRange::of_key(&[0]), revision, 1).await {
+            Err(KeysError::Compacted(_)) => Ok(false),
+            other => other.map(|_| true),
+        }
+    }
+
+    /// Returns the oldest revision that can be read. etcd does not report it, so it is found by bisection.
+    ///
+    /// # Errors
+    /// Fails if no member responds.
+    pub async fn oldest_revision(&self) -> Result<i64, KeysError> {
+        let (mut low, mut high) = (1, self.revision().await?);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.retains(middle).await? {
+                true => high = middle,
+                false => low = middle + 1,
+            }
+        }
+        Ok(low)
+    }
+
+    /// Returns the IDs of the leases that exist.
+    ///
+    /// # Errors
+    /// Fails if no member responds.
+    pub async fn leases(&self) -> Result<HashSet<i64>, KeysError> {
+        Ok(self.call(async |client| client.lease_ids().await).await?.into_iter().collect())
+    }
+
+    /// Returns the status of one member.
+    ///
+    /// # Errors
+    /// Fails if no member responds.
+    pub async fn report(&self) -> Result<Report, KeysError> {
+        self.call(async |client| client.report_of_ready().await).await
+    }
+
+    /// Reads a page as [`MemberClient::page`] does, and also returns the current revision.
+    pub(crate) async fn page(
+        &self,
+        range: &KeyRange,
+        revision: i64,
+        limit: i64,
+    ) -> Result<(i64, Page), KeysError> {
+        match self.call(async |client| client.page(range, revision, limit).await).await {
+            Ok((id, current, page)) => self.check(id).map(|()| (current, page)),
+            Err(KeysError::Etcd(failure)) if failure.is_compacted() => Err(KeysError::Compacted(revision)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Fails if a response came from another cluster. A restored cluster can have the same addresses.
+    pub(crate) fn check(&self, id: ClusterId) -> Result<(), KeysError> {
+        if id == self.id { Ok(()) } else { Err(KeysError::Replaced(id)) }
+    }
+
+    /// Makes a request, which must be safe to repeat.
+    pub(crate) async fn call<T>(
+        &self,
+        request: impl AsyncFn(&MemberClient) -> Result<T, Failure>,
+    ) -> Result<T, KeysError> {
+        let (mut first_failure, mut denials) = (None, 0);
+        loop {
+            let index = self.preferred.get();
+            let failure = match request(self.clients.get(index).ok_or(KeysError::NoMember)?).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => failure,
+            };
+            denials += usize::from(failure.is_forbidden());
+            let temporary = match failure.class {
+                Class::RetryAfter(_) | Class::Ambiguous => true,
+                // A login that timed out on one member also shows as a denial.
+                Class::Forbidden => denials < self.clients.len(),
+                _ => false,
+            };
+            let expired = first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT;
+            if !temporary || expired || failure.is_too_large() {
+                return Err(failure.into());
+            }
+            self.preferred.set((index + 1) % self.clients.len());
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}

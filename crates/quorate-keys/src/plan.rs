@@ -1,0 +1,221 @@
+//! Decides what a partial restore does with each difference, and groups its writes into transactions. Does no I/O.
+
+use std::collections::{BTreeMap, HashSet};
+
+use quorate_etcd::{Change, GuardedChange};
+use quorate_plan::{Report, maintenance::NOSPACE};
+
+use crate::compare::{Difference, Version};
+
+/// The prefix of the keys that Quorate itself writes. They describe the running cluster.
+pub const RESERVED: &[u8] = b"/quorate/";
+/// The prefix under which a Kubernetes API server stores its objects by default.
+const KUBERNETES: &[u8] = b"/registry/";
+/// The default of etcd's `--max-txn-ops`.
+const BATCH_KEYS: usize = 128;
+/// The size of a transaction. gRPC accepts this size with any `--max-request-bytes`.
+const BATCH_BYTES: usize = 512 << 10;
+/// The approximate size of the metadata of one write, in a request and in the database.
+const OVERHEAD: usize = 64;
+
+/// What a restore does with one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Action {
+    /// The key was deleted, and is written again.
+    Create,
+    /// The key gets its earlier value and lease.
+    Update,
+    /// The key did not exist, and is deleted.
+    Delete,
+    /// The key did not exist, and is kept because deletion was not requested.
+    KeepNewer,
+    /// The key has or had a lease, and such keys were not requested.
+    SkipLeased,
+    /// The key had a lease that no longer exists. Without the lease, a lock would never be released.
+    SkipExpired,
+    /// The key is one of Quorate's own.
+    SkipReserved,
+}
+
+impl Action {
+    /// Returns whether the action changes the key.
+    pub fn writes(self) -> bool {
+        matches!(self, Self::Create | Self::Update | Self::Delete)
+    }
+}
+
+/// Which keys a restore may change.
+#[derive(Debug, Clone, Default)]
+pub struct Rules {
+    /// Whether keys that did not exist in the restored state are deleted.
+    pub delete_newer: bool,
+    /// The leases that exist, or `None` if keys with leases are skipped.
+    pub leases: Option<HashSet<i64>>,
+}
+
+impl Rules {
+    /// Decides on a difference between the state to restore and the current state.
+    pub fn action(&self, Difference { key, before, after }: &Difference) -> Action {
+        let lease = |version: &Option<Version>| version.as_ref().map_or(0, |version| version.lease);
+        let (old_lease, new_lease) = (lease(before), lease(after));
+        match (before, after, &self.leases) {
+            _ if key.starts_with(RESERVED) => Action::SkipReserved,
+            (None, ..) if !self.delete_newer => Action::KeepNewer,
+            (.., None) if old_lease != 0 || new_lease != 0 => Action::SkipLeased,
+            (.., Some(alive)) if old_lease != 0 && !alive.contains(&old_lease) => Action::SkipExpired,
+            (None, ..) => Action::Delete,
+            (_, None, _) => Action::Create,
+            (_, Some(_), _) => Action::Update,
+        }
+    }
+
+    /// Returns the write that reverts a difference, unless the key is left as it is.
+    pub fn write(&self, difference: Difference) -> Option<GuardedChange> {
+        self.action(&difference).writes().then(|| {
+            let Difference { key, before, after } = difference;
+            let lease = before.as_ref().map_or(0, |version| version.lease);
+            GuardedChange {
+                change: Change { key, value: before.map(|version| version.value), lease },
+                mod_revision: after.map_or(0, |version| version.mod_revision),
+            }
+        })
+    }
+}
+
+/// The totals of a restore.
+#[derive(Debug, Default)]
+pub struct Summary {
+    counts: BTreeMap<Action, u64>,
+    put_bytes: u64,
+    /// Whether a key of a Kubernetes API server is written.
+    pub touches_kubernetes: bool,
+}
+
+/// The reason why the database cannot take the writes of a restore.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NoRoom {
+    /// The NOSPACE alarm is active.
+    Alarm,
+    /// The writes could reach the quota.
+    Quota {
+        /// The estimated space that the writes take, in bytes.
+        needed: i64,
+        /// The space that is left, in bytes.
+        free: i64,
+    },
+}
+
+impl Summary {
+    /// Counts the action for one key.
+    pub fn add(&mut self, action: Action, Difference { key, before, .. }: &Difference) {
+        *self.counts.entry(action).or_default() += 1;
+        if action.writes() {
+            self.put_bytes +=
+                before.as_ref().map_or(0, |version| version.size + (key.len() + OVERHEAD) as u64);
+            self.touches_kubernetes |= key.starts_with(KUBERNETES);
+        }
+    }
+
+    /// Returns the number of keys with this action.
+    pub fn count(&self, action: Action) -> u64 {
+        self.counts.get(&action).copied().unwrap_or_default()
+    }
+
+    /// Returns the number of keys that are changed.
+    pub fn writes(&self) -> u64 {
+        self.counts.iter().filter(|(action, _)| action.writes()).map(|(_, count)| count).sum()
+    }
+
+    /// Checks that the writes fit into the database of a member. Reaching the quota would stop all clients' writes.
+    ///
+    /// # Errors
+    /// Returns the reason if they may not fit.
+    pub fn check_room(&self, member: &Report, quota: Option<i64>) -> Result<(), NoRoom> {
+        // The pages of the database are not full, and a replaced value stays until it is compacted.
+        let needed = (self.put_bytes * 3 / 2).cast_signed();
+        // etcd applies the quota to the size of the file, and free pages in it may be too scattered to be used.
+        match quota.map(|quota| (quota - member.db_size).max(0)) {
+            // etcd accepts deletes in any case.
+            _ if needed == 0 => Ok(()),
+            _ if member.alarms.iter().any(|alarm| alarm == NOSPACE) => Err(NoRoom::Alarm),
+            Some(free) if needed > free => Err(NoRoom::Quota { needed, free }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Groups writes into transactions that etcd accepts with its default limits. An error takes the place of its batch.
+pub fn batches<E>(
+    writes: impl Iterator<Item = Result<GuardedChange, E>>,
+) -> impl Iterator<Item = Result<Vec<GuardedChange>, E>> {
+    // The key is sent twice, in the condition and in the operation.
+    let size = |GuardedChange { change, .. }: &GuardedChange| {
+        OVERHEAD + 2 * change.key.len() + change.value.as_ref().map_or(0, Vec::len)
+    };
+    let mut writes = writes.peekable();
+    std::iter::from_fn(move || {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while batch.len() < BATCH_KEYS
+            && let Some(write) = writes.next_if(|next| {
+                bytes == 0 || next.as_ref().is_ok_and(|next| bytes + size(next) <= BATCH_BYTES)
+            })
+        {
+            match write {
+                Ok(write) => {
+                    bytes += size(&write);
+                    batch.push(write);
+                }
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        (!batch.is_empty()).then_some(Ok(batch))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Action::*, *};
+
+    /// Returns a difference between versions with these leases.
+    fn difference(key: &str, before: Option<i64>, after: Option<i64>) -> Difference {
+        let version = |lease| Version { value: b"old".to_vec(), size: 3, lease, mod_revision: 7 };
+        Difference { key: key.into(), before: before.map(version), after: after.map(version) }
+    }
+
+    #[test]
+    fn newer_and_leased_keys_are_changed_only_on_request() {
+        let (alive, expired) = (Some(1), Some(2));
+        let all = Rules { delete_newer: true, leases: Some([1].into()) };
+        let deleting = Rules { delete_newer: true, leases: None };
+        for (key, before, after, expected) in [
+            ("a", Some(0), None, [Create, Create, Create]),
+            ("a", Some(0), Some(0), [Update, Update, Update]),
+            ("a", None, Some(0), [KeepNewer, Delete, Delete]),
+            ("a", None, alive, [KeepNewer, SkipLeased, Delete]),
+            ("a", alive, None, [SkipLeased, SkipLeased, Create]),
+            ("a", Some(0), alive, [SkipLeased, SkipLeased, Update]),
+            ("a", expired, None, [SkipLeased, SkipLeased, SkipExpired]),
+            ("a", expired, alive, [SkipLeased, SkipLeased, SkipExpired]),
+            ("/quorate/leader", Some(0), Some(0), [SkipReserved; 3]),
+            ("/quorate/join", None, Some(0), [SkipReserved; 3]),
+        ] {
+            let difference = difference(key, before, after);
+            let found = [&Rules::default(), &deleting, &all].map(|rules| rules.action(&difference));
+            assert_eq!(found, expected, "{difference:?}");
+        }
+    }
+
+    #[test]
+    fn a_batch_is_limited_by_its_keys_and_its_bytes() {
+        let lengths = |sizes: Vec<usize>| {
+            let write = |size| {
+                let change = Change { key: b"a".to_vec(), value: Some(vec![0; size]), lease: 0 };
+                Ok::<_, ()>(GuardedChange { change, mod_revision: 0 })
+            };
+            batches(sizes.into_iter().map(write)).map(|batch| batch.unwrap().len()).collect::<Vec<_>>()
+        };
+        assert_eq!(lengths(vec![1; 300]), [128, 128, 44]);
+        assert_eq!(lengths(vec![1, 1 << 20, 200 << 10, 200 << 10, 200 << 10]), [1, 1, 2, 1]);
+        assert_eq!(lengths(Vec::new()), [0; 0]);
+    }
+}

@@ -1,0 +1,119 @@
+//! How the commands reach a cluster's members and its backup store, and the implementation for local mode and hosts.
+
+use std::{
+    cell::{Cell, RefCell},
+    os::unix::ffi::OsStringExt,
+    path::{Path, PathBuf},
+    rc::{Rc, Weak},
+    sync::Arc,
+};
+
+use quorate_hosts::hosts::access::ClusterAccess;
+
+use super::stored::{Messages, Query, Workplace, messages};
+use crate::{
+    api::BackupPolicy,
+    backup::Programs,
+    cli::{backup::restore::PlaceArgs, exit::CommandError},
+    engine::{Clients, look},
+    etcd::{MemberClient, http::Http},
+    plan::{Policy, maintenance::quota},
+    process::work::Work,
+};
+
+/// A cluster as the commands need it.
+pub(in crate::cli) struct Cluster {
+    /// The cluster's name in a backup store.
+    pub owner: String,
+    pub policy: Option<BackupPolicy>,
+    /// The size limit of the database, if it has one.
+    pub quota: Option<i64>,
+    /// The voters with the administrator's credentials, the leader first.
+    pub clients: Vec<MemberClient>,
+    /// The words of a `restore` command that select this cluster from any directory.
+    pub restore_command: Vec<Vec<u8>>,
+}
+
+/// Access to the keys of a cluster on one platform.
+pub(in crate::cli) trait KeyAccess {
+    /// Describes the cluster, without changing it.
+    async fn describe(&self) -> Result<Cluster, CommandError>;
+
+    /// Starts reading a past state from a backup store. `etcd` holds the binaries from `--etcd`.
+    async fn stored<'a>(&'a self, query: Query, etcd: &'a [PathBuf]) -> Result<Messages<'a>, CommandError>;
+
+    /// Deletes whatever remains of the past states once their streams have been dropped.
+    async fn clean_up(&self) {}
+}
+
+/// The [`KeyAccess`] for a cluster whose members and store this machine can reach.
+pub(in crate::cli) struct Direct<'a, C> {
+    cluster: &'a C,
+    dir: &'a Path,
+    /// The scratch directory, while a past state uses it. The two states of a diff share its lock.
+    work: RefCell<Weak<Work>>,
+    opened: Cell<usize>,
+}
+
+impl<'a, C: ClusterAccess> Direct<'a, C> {
+    pub fn new(cluster: &'a C, dir: &'a Path) -> Self {
+        Self { cluster, dir, work: RefCell::default(), opened: Cell::default() }
+    }
+
+    async fn workplace(&self, etcd: &[PathBuf]) -> Result<Workplace<Rc<Work>>, CommandError> {
+        let programs = self.programs(etcd).await?;
+        let held = self.work.borrow().upgrade();
+        let work = match held {
+            Some(work) => work,
+            None => Rc::new(Work::begin_in_turn(self.cluster.scratch()).await?),
+        };
+        self.work.replace(Rc::downgrade(&work));
+        let number = self.opened.replace(self.opened.get() + 1);
+        Ok(Workplace { programs, scratch: work.folder().join(number.to_string()), guard: work })
+    }
+
+    /// Returns the named binaries, or else those of the newest member, which can open the data of all others.
+    async fn programs(&self, etcd: &[PathBuf]) -> Result<Programs, CommandError> {
+        let members = self.cluster.observed().await?.incarnations;
+        let newest = members.iter().filter(|member| member.running()).max_by_key(|member| member.version);
+        match newest.filter(|_| etcd.is_empty()) {
+            Some(member) => Ok(Programs::beside(&self.cluster.etcd(member)?)?),
+            None => {
+                let place = PlaceArgs { etcd: etcd.to_vec(), port: None };
+                Ok(place.programs(&self.cluster.read_record().await?).await?.0)
+            }
+        }
+    }
+}
+
+impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
+    async fn describe(&self) -> Result<Cluster, CommandError> {
+        let (record, observed) = (self.cluster.read_record().await?, self.cluster.observed().await?);
+        let (endpoints, http) = (observed.endpoints.clone(), Http::with(observed.credentials.clone()));
+        let world = look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
+        // A member that was too slow to report may still serve, so it is only tried last.
+        let mut voters: Vec<_> = world
+            .incarnations
+            .iter()
+            .filter(|member| member.report.as_ref().map_or(member.running(), |report| !report.learner))
+            .collect();
+        voters.sort_by_key(|member| {
+            member.report.as_ref().map(|report| (report.ready, report.leader == Some(report.id)))
+        });
+        let endpoints = voters.into_iter().rev().filter_map(|member| endpoints.get(&member.name));
+        let dir = std::path::absolute(self.dir)?.into_os_string().into_vec();
+        Ok(Cluster {
+            owner: record.name,
+            policy: record.spec.backup,
+            quota: quota(&world.desired.options),
+            clients: endpoints
+                .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None))
+                .collect(),
+            restore_command: vec!["quorate".into(), "restore".into(), "--dir".into(), dir],
+        })
+    }
+
+    async fn stored<'a>(&'a self, query: Query, etcd: &'a [PathBuf]) -> Result<Messages<'a>, CommandError> {
+        Ok(messages(query, self.workplace(etcd)))
+    }
+}

@@ -1,0 +1,101 @@
+//! `quorate usage`, `quorate diff` and `quorate restore --prefix`, which work on the keys of a serving cluster.
+
+pub(super) mod access;
+mod diff;
+pub(super) mod pod;
+mod restore;
+mod states;
+pub(super) mod stored;
+mod usage;
+
+use std::cell::Cell;
+
+use clap::ValueEnum;
+
+use self::access::KeyAccess;
+pub(super) use self::{diff::DiffArgs, usage::UsageArgs};
+use super::{
+    ClusterArgs,
+    backup::restore::RestoreArgs,
+    exit::{self, CommandError},
+    progress::Progress,
+};
+use crate::shutdown::StopSignals;
+
+/// A command that works on keys.
+#[derive(Clone, Copy)]
+pub(super) enum KeyCommand<'a> {
+    Usage(&'a UsageArgs),
+    Diff(&'a DiffArgs),
+    /// A restore, and the prefix that it is limited to.
+    Restore(&'a RestoreArgs, &'a [u8]),
+}
+
+impl<'a> KeyCommand<'a> {
+    pub(super) fn which(self) -> &'a ClusterArgs {
+        match self {
+            Self::Usage(args) => &args.which,
+            Self::Diff(args) => &args.which,
+            Self::Restore(args, _) => &args.which,
+        }
+    }
+}
+
+/// Runs a command. A stop signal cancels it, so that temporary data and Pods are still deleted.
+pub(super) async fn run(cluster: impl KeyAccess, command: KeyCommand<'_>) -> Result<(), CommandError> {
+    let (mut signals, writing) = (StopSignals::listen()?, Cell::new(false));
+    let work = async {
+        match command {
+            KeyCommand::Usage(args) => usage::run(&cluster, args).await,
+            KeyCommand::Diff(args) => diff::run(&cluster, args).await,
+            KeyCommand::Restore(args, prefix) => restore::run(&cluster, args, prefix, &writing).await,
+        }
+    };
+    let result = tokio::select! {
+        result = work => result,
+        () = signals.received() => Err(CommandError::failed(match writing.get() {
+            true => format!("interrupted\n{}", restore::INCOMPLETE),
+            false => "interrupted; the cluster's data was not changed".to_owned(),
+        })),
+    };
+    cluster.clean_up().await;
+    result
+}
+
+/// The output format of `quorate usage` and `quorate diff`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum KeysOutput {
+    /// A human-readable table.
+    Table,
+    /// Machine-readable JSON.
+    Json,
+}
+
+/// Standard output for a list of any length.
+#[derive(Default)]
+struct Printer(String);
+
+impl Printer {
+    const BUFFER_BYTES: usize = 64 << 10;
+
+    async fn print(&mut self, text: &str) -> Result<(), CommandError> {
+        self.0.push_str(text);
+        if self.0.len() > Self::BUFFER_BYTES {
+            exit::print(&std::mem::take(&mut self.0))?;
+            // Lets a stop signal end the output.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    fn finish(self, text: &str) -> Result<(), CommandError> {
+        exit::print(&(self.0 + text))
+    }
+}
+
+/// Shows how many of `total` keys are done, unless there are so few that the work takes no noticeable time.
+fn show_keys(progress: &Progress, what: &'static str, done: u64, total: u64) {
+    if total >= 1000 {
+        progress.show(what, done, total);
+    }
+}

@@ -1,0 +1,215 @@
+//! Reads two states of a cluster, from etcd's own history or from the backup store, and compares them.
+
+use std::{fmt, path::PathBuf};
+
+use futures::{StreamExt, TryStreamExt, future::ready, stream::LocalBoxStream};
+use quorate_keys::{
+    KeysError, Members, Spool,
+    compare::{Merge, Side, Step},
+    pages,
+    transfer::{Loaded, Message},
+};
+
+use super::{
+    access::{Cluster, KeyAccess},
+    show_keys,
+    stored::Query,
+};
+use crate::{
+    api::BackupSource,
+    backup::layout::Until,
+    cli::{
+        exit::{self, CommandError, ExitCode},
+        progress::Progress,
+    },
+    etcd::Page,
+};
+
+/// How often a comparison is started if compactions keep interrupting it.
+const ATTEMPTS: usize = 3;
+
+/// A past state that the user asked for.
+pub(super) struct Past<'a> {
+    /// The time or revision, or `None` for the newest state in the store.
+    pub at: Option<Until>,
+    /// The same state in the backup store, if there is a store.
+    pub source: Option<BackupSource>,
+    /// Whether the user named a cluster or a timeline, in which a revision need not mean what it means in etcd.
+    pub names_history: bool,
+    /// The binaries from `--etcd`.
+    pub etcd: &'a [PathBuf],
+}
+
+/// A state that was compared.
+pub(super) struct State {
+    pub revision: i64,
+    /// Where the state was read.
+    pub source: String,
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "revision {} in {}", self.revision, self.source)
+    }
+}
+
+/// The result of a comparison.
+pub(super) struct Comparison {
+    pub before: State,
+    pub after: State,
+    pub differences: Spool,
+}
+
+/// The reason why an attempt ended early.
+enum Stop {
+    Live(KeysError),
+    Other(CommandError),
+}
+
+impl From<KeysError> for Stop {
+    fn from(error: KeysError) -> Self {
+        Self::Live(error)
+    }
+}
+
+impl From<CommandError> for Stop {
+    fn from(error: CommandError) -> Self {
+        Self::Other(error)
+    }
+}
+
+type Pages<'a> = LocalBoxStream<'a, Result<Page, Stop>>;
+
+/// Reads the states of one prefix of a cluster.
+pub(super) struct Reader<'a, A> {
+    pub access: &'a A,
+    pub cluster: &'a Cluster,
+    pub members: &'a Members,
+    pub prefix: &'a [u8],
+}
+
+impl<'a, A: KeyAccess> Reader<'a, A> {
+    /// Compares a past state with another one, or with the current state. `values` selects the values to keep.
+    ///
+    /// After a compaction, the comparison starts over: a compacted revision then comes from the store, and the current
+    /// state is a later one.
+    pub async fn compare(
+        &self,
+        before: &Past<'a>,
+        after: Option<&Past<'a>>,
+        values: &[Side],
+    ) -> Result<Comparison, CommandError> {
+        let mut attempt = 1;
+        let result = loop {
+            match self.attempt(before, after, values).await {
+                Err(Stop::Live(KeysError::Compacted(revision))) if attempt < ATTEMPTS => {
+                    exit::note(&format!("starting over, because revision {revision} was compacted"));
+                    attempt += 1;
+                }
+                Ok(comparison) => break Ok(comparison),
+                Err(Stop::Live(error)) => break Err(error.into()),
+                Err(Stop::Other(error)) => break Err(error),
+            }
+        };
+        self.access.clean_up().await;
+        result
+    }
+
+    async fn attempt(
+        &self,
+        before: &Past<'a>,
+        after: Option<&Past<'a>>,
+        values: &[Side],
+    ) -> Result<Comparison, Stop> {
+        let mut differences = Spool::new()?;
+        let (before, mut old) = self.open(before).await?;
+        let (after, mut new) = match after {
+            Some(after) => self.open(after).await?,
+            None => self.live(self.members.revision().await?, "the cluster"),
+        };
+        let (mut merge, progress) = (Merge::new(values), Progress::new());
+        loop {
+            match merge.step() {
+                Step::Needs(side) => {
+                    let pages = if side == Side::Before { &mut old } else { &mut new };
+                    merge.add(side, pages.try_next().await?.ok_or_else(incomplete)?);
+                    if let Some((done, total)) = merge.progress() {
+                        show_keys(&progress, "comparing", done, total);
+                    }
+                }
+                Step::Found(difference) => differences.push(&difference)?,
+                Step::Done => return Ok(Comparison { before, after, differences }),
+            }
+        }
+    }
+
+    fn live(&self, revision: i64, source: &str) -> (State, Pages<'a>) {
+        let state = State { revision, source: source.to_owned() };
+        (state, pages(self.members, self.prefix, revision).err_into().boxed_local())
+    }
+
+    /// Opens a past state. The store is used only for what etcd's history cannot provide.
+    async fn open(&self, past: &Past<'a>) -> Result<(State, Pages<'a>), Stop> {
+        const HISTORY: &str = "etcd's history";
+        let current = self.members.revision().await?;
+        let retains = async |revision| match (1..=current).contains(&revision) {
+            true => self.members.retains(revision).await,
+            false => Ok(false),
+        };
+        if let (Some(Until::Revision(revision)), false) = (past.at, past.names_history) {
+            if retains(revision).await? {
+                return Ok(self.live(revision, HISTORY));
+            }
+            if !(1..=current).contains(&revision) {
+                let message = format!(
+                    "revision {revision} does not exist: the cluster is at revision {current}; for a revision of \
+                     another timeline, add --timeline"
+                );
+                return Err(CommandError::new(ExitCode::Refused, message).into());
+            }
+        }
+        let Some(source) = past.source.clone() else {
+            return Err(self.without_store(past, current).await?.into());
+        };
+        // Only a running recorder notices if the cluster has left the timeline that the store has of it.
+        let recorded =
+            self.cluster.policy.as_ref().is_some_and(|own| own.continuous && own.store == source.store);
+        let query = Query {
+            source,
+            own: self.cluster.owner.clone(),
+            cluster_id: self.members.id(),
+            find_own: recorded && matches!(past.at, Some(Until::Time(_))),
+            prefix: self.prefix.to_vec(),
+        };
+        let (mut messages, progress) = (self.access.stored(query, past.etcd).await?, Progress::new());
+        let state = loop {
+            match messages.try_next().await?.ok_or_else(incomplete)? {
+                Message::Own(revision) if retains(revision).await? => return Ok(self.live(revision, HISTORY)),
+                Message::Progress(text) if !text.is_empty() => progress.say(text),
+                Message::Loaded(Loaded { revision, source }) => break State { revision, source },
+                _ => {}
+            }
+        };
+        let page = |message| ready(Ok(if let Message::Page(page) = message { Some(page) } else { None }));
+        Ok((state, messages.try_filter_map(page).err_into().boxed_local()))
+    }
+
+    async fn without_store(&self, past: &Past<'a>, current: i64) -> Result<CommandError, KeysError> {
+        let need = match past.at {
+            _ if past.names_history => "--of and --timeline need a backup store".to_owned(),
+            Some(Until::Revision(revision)) => format!("revision {revision} has been compacted"),
+            Some(Until::Time(_)) => "a time needs the change log, because etcd records no times".to_owned(),
+            None => "`latest` is the newest state in a backup store".to_owned(),
+        };
+        let message = format!(
+            "{need}, and the cluster has no spec.backup; use a revision from {} to {current}, which etcd's history \
+             has, or specify a backup store (see --help)",
+            self.members.oldest_revision().await?
+        );
+        Ok(CommandError::new(ExitCode::NotFound, message))
+    }
+}
+
+fn incomplete() -> CommandError {
+    CommandError::failed("the past state ended before its last key; run the command again")
+}

@@ -1,0 +1,99 @@
+//! Reads the keys of a past state from a backup store, through a private etcd. This runs in the command in local mode
+//! and on hosts, and in a Pod on Kubernetes.
+
+use std::{path::PathBuf, pin::pin};
+
+use futures::{
+    FutureExt, StreamExt, TryStreamExt,
+    future::ready,
+    stream::{self, LocalBoxStream},
+};
+use quorate_keys::{
+    Members, pages,
+    transfer::{Loaded, Message},
+};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc::{self, Sender};
+
+use crate::{
+    api::BackupSource,
+    backup::{Origin, PastState, Programs, inventory, progress_text},
+    cli::{backup::restore::select, exit::CommandError},
+    plan::ClusterId,
+};
+
+/// The keys to read from a store. A Pod receives this as JSON.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct Query {
+    pub source: BackupSource,
+    /// The running cluster's name in the store.
+    pub own: String,
+    /// The running cluster's ID, which selects its timeline.
+    pub cluster_id: ClusterId,
+    /// Whether to send [`Message::Own`] if it applies.
+    pub find_own: bool,
+    pub prefix: Vec<u8>,
+}
+
+/// The messages of a state that is being read. Dropping the stream ends the work.
+pub(in crate::cli) type Messages<'a> = LocalBoxStream<'a, Result<Message, CommandError>>;
+
+/// What a private etcd needs.
+pub(super) struct Workplace<Guard> {
+    pub programs: Programs,
+    pub scratch: PathBuf,
+    /// Kept until the etcd has been stopped.
+    pub guard: Guard,
+}
+
+/// Reads a state while the returned stream is polled. `workplace` is awaited only once the state has been found.
+pub(super) fn messages<'a, Guard: 'a>(
+    query: Query,
+    workplace: impl Future<Output = Result<Workplace<Guard>, CommandError>> + 'a,
+) -> Messages<'a> {
+    let (sender, mut receiver) = mpsc::channel(2);
+    let producer = async move {
+        if let Err(error) = Box::pin(produce(&query, workplace, &sender)).await {
+            let _ = sender.send(Err(error)).await;
+        }
+    };
+    let received = stream::poll_fn(move |context| receiver.poll_recv(context));
+    stream::select(received, producer.into_stream().filter_map(|()| ready(None))).boxed_local()
+}
+
+async fn produce<Guard>(
+    query: &Query,
+    workplace: impl Future<Output = Result<Workplace<Guard>, CommandError>>,
+    sender: &Sender<Result<Message, CommandError>>,
+) -> Result<(), CommandError> {
+    // The receiver is dropped only together with this future.
+    let send = async |message| _ = sender.send(Ok(message)).await;
+    let origin = select(&query.source, &query.own, None, (Some(query.cluster_id), None)).await?;
+    let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
+    if query.find_own
+        && let Some(revision) = own_revision(&origin, query.cluster_id).await?
+    {
+        send(Message::Own(revision)).await;
+    }
+    let Workplace { programs, scratch, guard: _guard } = workplace.await?;
+    let on_progress =
+        |what, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(what, done, total))));
+    let state = PastState::open(&origin, &programs, &scratch, &on_progress).await?;
+    send(Message::Loaded(Loaded { revision: state.revision(), source: origin.to_string() })).await;
+    let members = Members::connect(vec![state.client().clone()]).await?;
+    let mut pages = pin!(pages(&members, &query.prefix, 0));
+    while let Some(page) = pages.try_next().await? {
+        send(Message::Page(page)).await;
+    }
+    Ok(())
+}
+
+/// Returns the revision of the state, if it lies on the cluster's current timeline. An earlier
+/// timeline with the same cluster ID has other contents under the same revision numbers.
+async fn own_revision(origin: &Origin, cluster_id: ClusterId) -> Result<Option<i64>, CommandError> {
+    let Origin::Backup(store, found, _) = origin else { return Ok(None) };
+    let all = inventory(store, Some(&found.place.owner)).await?;
+    let own = all.values().flatten().map(|timeline| timeline.id).filter(|id| id.cluster_id == cluster_id);
+    Ok((own.max() == Some(found.branch.timeline)).then_some(found.branch.revision))
+}

@@ -1,0 +1,204 @@
+//! Access to the keys of an EtcdCluster from a workstation. Members are reached by port forwarding, and a past state is
+//! read by a Pod that has the backup store's Secret or PVC.
+
+use std::{cell::RefCell, io, os::unix::ffi::OsStringExt, path::PathBuf, sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream};
+use kube::ResourceExt;
+use quorate_keys::transfer::{self, Failed, Message, Token};
+use serde_json::Value;
+use tokio::{
+    io::DuplexStream,
+    sync::Mutex,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    forward::Forwarder,
+    server::{self, Server, backup_policy},
+    store_pod::{StorePod, failure},
+};
+use crate::{
+    api::{BackupStore, validate},
+    backup::pod::VOLUME,
+    cli::{
+        ClusterArgs, Target,
+        exit::CommandError,
+        keys::{
+            access::{Cluster, KeyAccess},
+            pod::{CONNECT_TIMEOUT, PORT},
+            stored::{Messages, Query},
+        },
+    },
+    etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
+    kubernetes::{controllers::backup::PodProgress, labels, render::StoreTask},
+    pki::{Password, SecretKey},
+    plan::{EtcdOptions, Scheme, maintenance::quota},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a Pod may be silent. It sends a message every few seconds.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The [`KeyAccess`] for an EtcdCluster.
+pub(in crate::cli) struct KubernetesKeys<'s> {
+    server: &'s Server,
+    target: &'s Target,
+    cluster: server::Cluster,
+    forwarder: Forwarder,
+    listeners: RefCell<JoinSet<()>>,
+    pods: Mutex<Vec<StorePod<'s>>>,
+}
+
+impl<'s> KubernetesKeys<'s> {
+    pub async fn open(server: &'s Server, which: &'s ClusterArgs) -> Result<Self, CommandError> {
+        let cluster = server.cluster(which.cluster.as_deref()).await?;
+        let forwarder = Forwarder::new(&which.target, &server.namespace).await?;
+        let (listeners, pods) = Default::default();
+        Ok(Self { server, target: &which.target, cluster, forwarder, listeners, pods })
+    }
+
+    /// Returns both the client certificate and the password, because either may be what identifies the administrator.
+    async fn credentials(&self) -> Result<Credentials, CommandError> {
+        let name = self.cluster.name_any();
+        let tls = self.server.secret(&labels::client_secret(&name)).await?;
+        let login = self.server.secret(&labels::login_secret(&name)).await?;
+        let own = tls.get("tls.crt").zip(tls.get("tls.key").map(SecretKey::new));
+        let own = own.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
+        let client = tls.get("ca.crt").map(|authorities| tls_config(authorities, own)).transpose()?;
+        let password = Password::of_login(login.get("username"), login.get("password"));
+        Ok(Credentials { client: client.map(Arc::new), ..Credentials::default() }.with_password(password))
+    }
+
+    /// Returns a client for each voter. Member certificates are valid for the loopback address.
+    async fn clients(&self) -> Result<Vec<MemberClient>, CommandError> {
+        let status = self.cluster.status.clone().unwrap_or_default();
+        let mut voters: Vec<_> = status.members.iter().filter(|member| member.role != "learner").collect();
+        // The status can be out of date, so a member that is not ready is only tried last.
+        voters.sort_by_key(|member| (!member.ready, status.leader.as_ref() != Some(&member.name)));
+        let (http, mut listeners) = (Http::with(self.credentials().await?), JoinSet::new());
+        let (mut clients, mut problem) = (Vec::new(), None);
+        for member in voters {
+            let Some(port) = member.client_url.rsplit(':').next().and_then(|port| port.parse().ok()) else {
+                continue;
+            };
+            // The etcd client could not tell why forwarding fails, so it is tried until it has worked once.
+            if clients.is_empty()
+                && let Err(error) = self.forwarder.connect(&member.name, port).await
+            {
+                problem = Some(error);
+                continue;
+            }
+            let address = self.forwarder.listen(&member.name, port, &mut listeners).await?;
+            let url = format!("{}://{address}", Scheme::of(&member.client_url).name());
+            clients.push(MemberClient::new(Endpoint::at(&url), http.clone(), None));
+        }
+        self.listeners.replace(listeners);
+        problem.filter(|_| clients.is_empty()).map_or(Ok(clients), Err)
+    }
+
+    fn restore_command(&self) -> Result<Vec<Vec<u8>>, CommandError> {
+        let mut words = Vec::from_iter(self.target.is_plugin.then(|| "kubectl".into()));
+        let name = self.cluster.name_any();
+        words.extend(["quorate", "restore", &name, "-n", &self.server.namespace].map(Vec::from));
+        words.extend(self.target.context.iter().map(|context| format!("--context={context}").into_bytes()));
+        if let Some(file) = &self.target.kubeconfig {
+            words.extend(["--kubeconfig".into(), std::path::absolute(file)?.into_os_string().into_vec()]);
+        }
+        Ok(words)
+    }
+
+    /// Connects to a Pod as soon as it listens.
+    async fn connect(
+        &self,
+        pod: &StorePod<'_>,
+        name: &str,
+        token: &Token,
+    ) -> Result<DuplexStream, CommandError> {
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        loop {
+            let attempt = async {
+                let mut connection = self.forwarder.connect(name, PORT).await?;
+                token.send(&mut connection).await?;
+                // The Pod confirms the token with an empty message.
+                receive(&mut connection).await?;
+                Ok::<_, CommandError>(connection)
+            };
+            let error = match attempt.await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => error,
+            };
+            let why = match pod.progress().await? {
+                PodProgress::Exited { message, .. } => format!("it exited: {}", message.trim()),
+                _ if Instant::now() > deadline => error.to_string(),
+                _ => {
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+            };
+            return Err(CommandError::failed(format!("cannot read the backup through Pod {name}: {why}")));
+        }
+    }
+}
+
+async fn receive(connection: &mut DuplexStream) -> io::Result<Message> {
+    timeout(SILENCE_TIMEOUT, transfer::receive(connection)).await?
+}
+
+impl KeyAccess for KubernetesKeys<'_> {
+    async fn describe(&self) -> Result<Cluster, CommandError> {
+        let quota_backend_bytes =
+            self.cluster.spec.pointer("/etcd/quotaBackendBytes").and_then(Value::as_i64);
+        Ok(Cluster {
+            owner: format!("{}/{}", self.server.namespace, self.cluster.name_any()),
+            policy: backup_policy(&self.cluster),
+            quota: quota(&EtcdOptions { quota_backend_bytes, ..EtcdOptions::default() }),
+            clients: self.clients().await?,
+            restore_command: self.restore_command()?,
+        })
+    }
+
+    async fn stored<'a>(&'a self, mut query: Query, _: &'a [PathBuf]) -> Result<Messages<'a>, CommandError> {
+        // The Pod has the store and the keys as volumes.
+        let identity = query.source.identity.take();
+        let problems = validate::check_source(&query.source);
+        if !problems.is_empty() {
+            return Err(CommandError::refused(&problems));
+        }
+        let mounted = BackupStore { url: Some(query.source.store.address(VOLUME)), ..BackupStore::default() };
+        let (store, token) = (std::mem::replace(&mut query.source.store, mounted), Token::generate()?);
+        let arguments = &[
+            "read-backup".to_owned(),
+            format!("--query={}", serde_json::to_string(&query)?),
+            format!("--token-digest={}", token.digest()),
+        ];
+        let status = self.cluster.status.as_ref();
+        let task = StoreTask::Run { verb: "read", arguments, identity: identity.as_ref(), status };
+        let template = backup_policy(&self.cluster).and_then(|policy| policy.pod_template);
+        let mut pods = self.pods.lock().await;
+        let pod = pods.push_mut(StorePod::new(self.server));
+        let name = pod.start(&self.cluster, task, &store, template.as_ref()).await?;
+        let connection = self.connect(pod, &name, &token).await?;
+        let messages = stream::try_unfold((connection, name), async |(mut connection, name)| match receive(
+            &mut connection,
+        )
+        .await
+        {
+            Ok(Message::Failed(Failed { code, message })) => Err(failure(code, message)),
+            Ok(message) => Ok(Some((message, (connection, name)))),
+            Err(error) => Err(CommandError::failed(format!(
+                "lost the connection to Pod {name}, which reads the backup: {error}; if it ran out of memory or disk \
+                     space, raise its resources in spec.backup.podTemplate"
+            ))),
+        });
+        Ok(messages.boxed_local())
+    }
+
+    async fn clean_up(&self) {
+        let pods = std::mem::take(&mut *self.pods.lock().await);
+        for pod in pods {
+            pod.delete().await;
+        }
+    }
+}
