@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate::registrator::{
     container::{Binding, Container, Network, Owner, Port, State},
-    rules::Host,
+    rules::{Host, Rules},
     service::services,
 };
 
@@ -52,7 +52,7 @@ fn a_binding_that_clients_can_reach_is_preferred() {
             "192.168.1.5 5433",
         ),
         (&[("127.0.0.1", "5432"), ("192.168.1.5", "5433")], &[], "192.168.1.5 5433"),
-        (&[("::1", "1"), ("127.0.0.1", "2"), ("::", "3")], &["-ip=192.168.1.5"], "192.168.1.5 3"),
+        (&[("::1", "1"), ("127.0.0.1", "2"), ("0.0.0.0", "3")], &["-ip=192.168.1.5"], "192.168.1.5 3"),
         (&[("::", "1"), ("0.0.0.0", "2")], &["-ip=192.168.1.5"], "192.168.1.5 2"),
         (&[("0.0.0.0", "1"), ("::", "2")], &["-ip=2001:db8::5"], "2001:db8::5 2"),
         (&[("127.0.0.1", "1"), ("::1", "2")], &["-ip=192.168.1.5"], refused),
@@ -69,6 +69,93 @@ fn a_binding_that_clients_can_reach_is_preferred() {
 }
 
 #[test]
+fn a_binding_is_never_registered_at_an_address_that_it_does_not_serve() {
+    for (bindings, flag, start) in [
+        ([("::", "1")].as_slice(), "-ip=192.168.1.5", "port 80: published on IPv6, but -ip selects IPv4"),
+        (&[("127.0.0.1", "1"), ("::", "2")], "-ip=192.168.1.5", "port 80: published on IPv6"),
+        (&[("2001:db8::5", "1")], "-ip=192.168.1.5", "port 80: published on IPv6"),
+        (&[("0.0.0.0", "1")], "-ip=2001:db8::5", "port 80: published on IPv4, but -ip selects IPv6"),
+        (&[("10.0.0.5", "1")], "-ip-family=ipv6", "port 80: published on IPv4, but -ip-family selects"),
+        (&[("", "1")], "-ip-family=ipv6", "port 80: cannot determine the host's"),
+        (&[("10.0.0.5", "1")], "-ip=10.9.17.201", "port 80: published on 10.0.0.5"),
+        (&[("10.0.0.5", "1"), ("0.0.0.0", "2")], "-ip=10.9.17.201", "10.9.17.201 2"),
+        (&[("2001:db8::6", "1"), ("2001:db8::5", "2")], "-ip=2001:DB8:0::5", "2001:DB8:0::5 2"),
+        (&[("0.0.0.0", "1"), ("2001:db8::5", "2")], "-ip-family=ipv6", "2001:db8::5 2"),
+        (&[("0.0.0.0", "1")], "-ip=0.0.0.0", "10.9.17.201 1"),
+        // Podman's binding serves both families, and a host name may stand for either.
+        (&[("", "1")], "-ip=2001:db8::5", "2001:db8::5 1"),
+        (&[("::", "1")], "-ip=node1.example.com", "node1.example.com 1"),
+    ] {
+        let found = registered(&container(bindings), &[flag]);
+        assert!(found.starts_with(start), "{bindings:?} {flag}: {found}");
+    }
+    let host = Host { name: "host1".into(), ip4: None, ip6: Some("2001:db8::5".into()) };
+    let found = services(&container(&[("0.0.0.0", "1")]), Owner::None, &Rules::default(), &host);
+    assert!(found.services.is_empty() && found.ignored[0].what.contains("IPv4 address"), "{found:?}");
+}
+
+/// Returns a container with these bindings in one dual-stack network whose options are unknown.
+fn dual_stack(bindings: &[(&str, &str)]) -> Container {
+    let network = Network { ip: "172.18.0.2".into(), ip6: "2001:db8::2".into(), ..Network::default() };
+    Container { networks: BTreeMap::from([("front".into(), network)]), ..container(bindings) }
+}
+
+#[test]
+fn a_routed_address_is_used_if_no_host_port_works() {
+    let both = [("0.0.0.0", "8080"), ("::", "")];
+    for (bindings, flag, start) in [
+        (both.as_slice(), "-ip=", "10.9.17.201 8080"),
+        (&both, "-ip=node1.example.com", "node1.example.com 8080"),
+        (&both, "-ip=2001:db8:1::1", "2001:db8::2 80"),
+        (&both, "-ip-family=ipv6", "2001:db8::2 80"),
+        (&[("127.0.0.1", "8080"), ("::", "")], "-ip=", "2001:db8::2 80"),
+        (&[("127.0.0.1", "8080"), ("::", "")], "-ip=10.9.17.201", "2001:db8::2 80"),
+        (&[("::", ""), ("0.0.0.0", "")], "-ip=", "172.18.0.2 80"),
+        (&[("0.0.0.0", ""), ("::", "")], "-ip=2001:db8:1::1", "2001:db8::2 80"),
+        (&[("::", "")], "-ip-family=ipv4", "port 80 is routed, but"),
+    ] {
+        let found = registered(&dual_stack(bindings), &[flag]);
+        assert!(found.starts_with(start), "{bindings:?} {flag}: {found}");
+    }
+    // A label replaces the host's address, so the host port remains the right one.
+    let mut labelled = dual_stack(&both);
+    labelled.labels.insert("ip".into(), "10.50.0.7".into());
+    assert_eq!(registered(&labelled, &["-ip=2001:db8:1::1", "-useIpFromLabel=ip"]), "10.50.0.7 8080");
+    // Without the networks' options, the routed one of two cannot be identified.
+    let mut twice = dual_stack(&[("::", "")]);
+    twice.networks.insert("back".into(), Network { ip6: "fd00::2".into(), ..Network::default() });
+    assert!(registered(&twice, &[]).ends_with("allow /networks/ID"));
+}
+
+#[test]
+fn a_routed_or_unreachable_port_does_not_rename_the_other_service() {
+    let host = Host { name: "host1".into(), ..Host::default() };
+    let rules = settings(&["-ip=10.9.17.201", "etcd://h/p"]).rules;
+    for (host_port, names) in [("", ["web", "web-443"].as_slice()), ("8443", &["web-80"])] {
+        let mut container = dual_stack(&[("0.0.0.0", "8080")]);
+        container.ports.insert(Port::parse("443"), vec![Binding { ip: "::".into(), port: host_port.into() }]);
+        let found = services(&container, Owner::None, &rules, &host).services;
+        assert_eq!(found.iter().map(|service| &service.name).collect::<Vec<_>>(), names);
+    }
+}
+
+#[test]
+fn only_ip_family_changes_the_family_of_a_lan_container() {
+    let mut lan = dual_stack(&[]);
+    lan.networks.get_mut("front").unwrap().in_lan = Some(true);
+    assert_eq!(registered(&lan, &["-ip=2001:db8:1::1"]), "172.18.0.2 80");
+    assert_eq!(registered(&lan, &["-ip-family=ipv6"]), "2001:db8::2 80");
+}
+
+#[test]
+fn the_rootless_host_network_is_registered_only_at_its_own_address() {
+    let mut rootless = exposed("host", "host", "");
+    rootless.networks.get_mut("host").unwrap().in_lan = Some(false);
+    assert!(registered(&rootless, &["-internal"]).ends_with("with -p instead"));
+    assert_eq!(registered(&rootless, &["-internal", "-ip=10.0.2.100"]), "10.0.2.100 80");
+}
+
+#[test]
 fn a_label_sets_the_address_if_its_value_is_valid() {
     for (value, place) in [
         ("10.50.0.7", "10.50.0.7 8080"),
@@ -82,7 +169,9 @@ fn a_label_sets_the_address_if_its_value_is_valid() {
         container.labels.insert("com.acme.ip".into(), value.into());
         assert_eq!(registered(&container, &["-useIpFromLabel=com.acme.ip"]), place, "{value:?}");
     }
-    for value in ["10.50.0.700", "10.50.0.7:80", "node1..example", "a b", "/24", "a\nb", &"n".repeat(300)] {
+    for value in
+        ["10.50.0.700", "0.0.0.0", "10.50.0.7:80", "node1..example", "a b", "/24", "a\nb", &"n".repeat(300)]
+    {
         let mut container = container(&[("0.0.0.0", "8080")]);
         container.labels.insert("com.acme.ip".into(), value.into());
         let message = registered(&container, &["-useIpFromLabel=com.acme.ip", "-ip=10.9.17.201"]);

@@ -115,7 +115,9 @@ fn override_for(name: &str) -> Option<&'static str> {
         // The service is named after the Compose service or the container.
         "image-is-an-id" => "/registrator/web/host1:web:80=10.9.17.201:8080",
         // `should` says "keep the ID" or "drop-in default: same".
-        "sctp" | "specific-hostip-with-ip" | "ignore-one-port-keeps-suffix" => "as the original",
+        "sctp" | "ignore-one-port-keeps-suffix" => "as the original",
+        // -ip is the host's own address, so no NAT leads from there to the address of the binding.
+        "specific-hostip-with-ip" => "",
         // Without a reachable address, no key is written. The registrator exits if the host has no address at
         // startup.
         "v6-only-binding-no-ip" | "hostname-resolves-to-loopback" | "hostname-unresolvable" => "",

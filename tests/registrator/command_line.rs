@@ -220,6 +220,8 @@ fn each_output_needs_its_own_prefix() {
         ["-output", "json", "etcd://h/registrator"],
         ["-output", "toml=/x", "etcd://h/registrator"],
         ["-pause", "maybe", "etcd://h/registrator"],
+        ["-ip-family", "6", "etcd://h/registrator"],
+        ["-ip-family=ipv6", "-ip=fd00::1", "etcd://h/registrator"],
         ["-listen", "nowhere", "etcd://h/registrator"],
         ["-tags", "{{ nosuch . }}", "etcd://h/registrator"],
     ] {

@@ -1,5 +1,7 @@
 //! Containers that cannot be inspected, temporarily or permanently, and containers that share their network.
 
+use std::sync::atomic::Ordering;
+
 use crate::registrator::{
     life::{PREFIX, Stage, key},
     stage::{
@@ -58,6 +60,18 @@ async fn a_repeated_inspection_error_is_logged_once() {
     let log = stage.program.as_ref().unwrap().log();
     assert_eq!(log.matches("cannot inspect the container").count(), 1, "{log}");
     assert!(!log.contains("Docker is responding again"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_success_inspects_a_container_that_a_list_reports_gone_before_its_event() {
+    let arguments = ["-deregister=on-success", "-lease-ttl=3600", "-resync=1"];
+    let stage = Stage::new().await.serving(&["bad", "good", "unknown"], &arguments).await;
+    stage.engine.silent.store(true, Ordering::Relaxed);
+    stage.engine.die(&id_of("bad"), 1);
+    stage.engine.die(&id_of("good"), 0);
+    stage.engine.fail_inspect(&id_of("unknown"), Some(Broken::Fails));
+    stage.engine.die(&id_of("unknown"), 1);
+    stage.expect(&["bad"]).await;
 }
 
 /// Returns a container that shares the network of the container `owner`.

@@ -12,6 +12,7 @@ mod inspection;
 mod life;
 mod metadata;
 mod real;
+mod scenarios;
 pub mod stage;
 mod templates;
 mod writer;

@@ -1,6 +1,8 @@
-//! A real Docker engine with 24 containers that are started, restarted, killed and stopped together.
+//! A real Docker engine: 24 containers that are started, restarted, killed and stopped together, and
+//! connections to the registered addresses.
 
 use std::{
+    net::TcpStream,
     path::Path,
     process::{Command, Stdio},
 };
@@ -9,7 +11,10 @@ use quorate::plan::version::Minor;
 
 use crate::{
     common::etcd::{Cluster, binary},
-    registrator::stage::{eventually, program::Program, registry::Registry},
+    registrator::{
+        scenarios::Preview,
+        stage::{eventually, program::Program, registry::Registry},
+    },
 };
 
 const COUNT: usize = 24;
@@ -32,8 +37,8 @@ async fn docker_all(verb: &[&str], names: &[String]) {
 
 /// Builds an image that contains only the static etcd binary, and returns its name. The containers run etcd
 /// as a gateway without a backend, which stays idle.
-fn image(etcd: &Path) -> String {
-    let name = format!("quorate-test:{}", std::process::id());
+fn image(etcd: &Path, test: &str) -> String {
+    let name = format!("quorate-test:{test}-{}", std::process::id());
     let dir = etcd.parent().unwrap();
     let mut pack = Command::new("tar")
         .args(["c", "-C", dir.to_str().unwrap(), "etcd"])
@@ -84,7 +89,7 @@ async fn a_real_engine_has_no_missing_or_stale_keys() {
     let registry = Registry::connect(&url).await;
     let prefix = format!("quorate-test-{}-", std::process::id());
     let names = (0..COUNT).map(|number| format!("{prefix}{number}")).collect();
-    let all = Containers { names, image: image(&etcd.binary.path) };
+    let all = Containers { names, image: image(&etcd.binary.path, "sync") };
     let uri = format!("etcd://{}/registrator", url.trim_start_matches("http://"));
     let socket = "unix:///var/run/docker.sock";
     let binary = env!("CARGO_BIN_EXE_quorate-registrator");
@@ -150,4 +155,46 @@ async fn a_real_engine_has_no_missing_or_stale_keys() {
     expect("docker rm of the last container", 0).await;
     assert!(program.is_running());
     assert!(!watcher.changes().is_empty());
+}
+
+/// A dual-stack network, which is removed on drop.
+struct DualStack(String);
+
+impl Drop for DualStack {
+    fn drop(&mut self) {
+        let _ = docker(&["network", "rm", &self.0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_registered_address_accepts_connections() {
+    let prefix = format!("quorate-family-{}-", std::process::id());
+    let network = DualStack(format!("{prefix}net"));
+    let subnet = format!("fd71:{:x}::", std::process::id() % 0xffff + 1);
+    docker(&["network", "create", "--ipv6", &format!("--subnet={subnet}/64"), &network.0]).unwrap();
+    let published = [("four", "0.0.0.0::80"), ("six", "[::]::80"), ("other", "127.0.0.2::80")];
+    let names = published.iter().map(|(name, _)| format!("{prefix}{name}")).collect();
+    let all = Containers { names, image: image(&binary(Minor::V3_6).path, "family") };
+    for (name, (_, port)) in all.names.iter().zip(published) {
+        let run = ["run", "--detach", "--network", &network.0, "-p", port, "--name", name, &all.image];
+        docker(&[run.as_slice(), &WAIT].concat()).unwrap();
+    }
+    for (arguments, expected, start) in [
+        (["-ip=127.0.0.1"].as_slice(), ["four"].as_slice(), "127.0.0.1:"),
+        (&["-ip=::1"], &["six"], "[::1]:"),
+        (&["-internal", "-ip-family=ipv6"], &["four", "other", "six"], &format!("[{subnet}")),
+    ] {
+        let preview = Preview::of("unix:///var/run/docker.sock", &[], arguments);
+        // Other containers may run on this engine.
+        let ours = preview.keys.iter().filter_map(|(key, value)| Some((key.split_once(&prefix)?.1, value)));
+        let mut found = Vec::new();
+        for (name, address) in ours {
+            assert!(address.starts_with(start), "{arguments:?}: {}", preview.log);
+            found.push((name.trim_end_matches(":80"), address));
+        }
+        assert_eq!(found.iter().map(|(name, _)| *name).collect::<Vec<_>>(), expected, "{}", preview.log);
+        for (_, address) in found {
+            eventually(address, async || TcpStream::connect(address).is_ok()).await;
+        }
+    }
 }

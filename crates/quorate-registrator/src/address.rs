@@ -1,13 +1,14 @@
 //! Determines which ports of a container clients can reach, and at which address. Does no I/O.
 //!
-//! A published port is reached at the host's address. A port that is only exposed is reachable if the
-//! container uses the host network (`--net=host`) or a LAN network (macvlan, ipvlan). With `-internal`, every
-//! network counts as reachable.
+//! A published port is reached at the host's address, or at the container's address if its network is routed.
+//! A port that is only exposed is reachable if the container uses the host network (`--net=host`) or a LAN
+//! network (macvlan, ipvlan). With `-internal`, every network counts as reachable.
 
 use core::net::IpAddr;
 
 use super::{
     container::{Binding, Container, Network, Owner, Port, quoted, short},
+    family::{self, Family, is_loopback, is_unspecified},
     ignored::Ignored,
     rules::{Host, Rules},
 };
@@ -17,16 +18,25 @@ use super::{
 pub(super) struct Reach {
     pub place: Place,
     pub port: String,
+    /// Whether the port is routed, and is not also mapped to a host port.
+    pub is_only_routed: bool,
 }
 
 /// The location of a port, before `-ip` and `-useIpFromLabel` are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
-    /// An address of the host. An empty string, `0.0.0.0` and `::` mean all addresses.
+    /// An address of the host. `0.0.0.0` and `::` mean all addresses of one family, and an empty string means
+    /// all addresses of both.
     Host(String),
-    /// An address of the container. Neither `-ip` nor the host's address replaces it.
+    /// An address of the container, or an empty string if it has no usable address. Neither `-ip` nor the
+    /// host's address replaces it.
     Own(String),
+    /// The network namespace that rootless Docker provides as the host network.
+    Rootless,
 }
+
+/// The default address of rootless Docker's network namespace. Only the daemon's containers can reach it.
+const ROOTLESS_ADDRESS: &str = "10.0.2.100";
 
 /// Swarm networks that carry no client traffic to a specific container. `ingress` is the routing mesh, which
 /// publishes ports on every node.
@@ -43,6 +53,7 @@ pub(super) fn reach(
     rules: &Rules,
     host: &Host,
 ) -> Result<Reach, Ignored> {
+    let is_labelled = label(container, rules).is_some();
     // A container that shares another container's network is reached through that container.
     let container = match (container.network_owner(), owner) {
         (None, _) => container,
@@ -53,20 +64,43 @@ pub(super) fn reach(
             return Err(Ignored::warning(why));
         }
     };
-    let at = |place| Ok(Reach { place, port: port.number.clone() });
-    if container.network_mode == "host" {
+    let at = |place| Ok(Reach { place, port: port.number.clone(), is_only_routed: false });
+    if container.has_isolated_host_network() {
+        return at(Place::Rootless);
+    }
+    if container.uses_host_network() {
         return at(Place::Host(String::new()));
     }
     if rules.internal {
         return at(Place::Own(internal_address(container, rules)));
     }
-    if let Some(bindings) = container.ports.get(port)
-        && let Some(reach) = published(bindings, port, rules, host)?
-    {
-        return Ok(reach);
+    let bindings = container.ports.get(port).map(Vec::as_slice).unwrap_or_default();
+    let mapped = mapped(bindings, is_labelled, rules, host);
+    let routed = routed_address(container, bindings, rules, host);
+    // A host port comes first if other hosts can use it, because it needs no route to the container.
+    let serves = |binding: &Binding| {
+        let address = host_address(&binding.ip, rules, host);
+        is_labelled || address.is_ok_and(|ip| rules.forced_ip().is_some() || !is_loopback(ip))
+    };
+    if let Some(binding) = mapped.filter(|binding| routed.is_none() || serves(binding)) {
+        let place = Place::Host(binding.ip.clone());
+        return Ok(Reach { place, port: binding.port.clone(), is_only_routed: false });
     }
-    if let Some(ip) = lan_address(container, port) {
-        return at(Place::Own(ip));
+    if let Some(ip) = routed {
+        let place = Place::Own(ip.to_owned());
+        return Ok(Reach { place, port: port.number.clone(), is_only_routed: mapped.is_none() });
+    }
+    if bindings.iter().any(|binding| !binding.is_routed()) {
+        let message = "is published only on a loopback address, so it is not reachable at the -ip address";
+        return Err(Ignored::warning(format!("port {} {message}", port.number)));
+    }
+    if let Some(network) = lan_network(container, port) {
+        return at(Place::Own(own_address(network, Family::V4, rules).unwrap_or_default().to_owned()));
+    }
+    if !bindings.is_empty() {
+        let why = "is routed, but the container's address is unknown or excluded by -ip-family; if a socket \
+                   proxy is in use, allow /networks/ID";
+        return Err(Ignored::warning(format!("port {} {why}", port.number)));
     }
     let hint = match container.networks.contains_key(SWARM_NETWORKS[0]) {
         true => ": to register a Swarm service, publish its ports with mode=host",
@@ -75,34 +109,61 @@ pub(super) fn reach(
     Err(Ignored::info(format!("port {} not published on host{hint}", port.number)))
 }
 
-/// Selects the best host binding of a port. Returns `None` if the port is not published.
-fn published(
+/// Returns the family that wins when a port is published on both.
+fn preferred_family(rules: &Rules, host: &Host) -> Family {
+    let is_ipv6_only = rules.ip.is_none() && host.ip4.is_none() && host.ip6.is_some();
+    rules.family().unwrap_or(if is_ipv6_only { Family::V6 } else { Family::V4 })
+}
+
+/// Selects the best binding to a host port. Skips loopback bindings that `-ip` does not name.
+fn mapped<'a>(bindings: &'a [Binding], is_labelled: bool, rules: &Rules, host: &Host) -> Option<&'a Binding> {
+    let preferred = preferred_family(rules, host);
+    let is_other_family = |binding: &Binding| Family::of(&binding.ip).unwrap_or(Family::V4) != preferred;
+    // Whether the binding is limited to addresses other than that of `-ip`.
+    let elsewhere = |binding: &Binding| {
+        let at_all = binding.ip.is_empty() || is_unspecified(&binding.ip) && !is_other_family(binding);
+        !at_all && rules.forced_ip().is_some_and(|ip| family::ip(ip) != family::ip(&binding.ip))
+    };
+    // Prefer a binding that works for other hosts, then one that `-ip` reaches without NAT, then one of the
+    // right address family, because Docker may assign a different port to each. The first binding wins a tie.
+    let rank = |binding: &&Binding| {
+        let loopback = is_loopback(&binding.ip);
+        let fails = !is_labelled && host_address(&binding.ip, rules, host).is_err();
+        (
+            loopback && rules.forced_ip().is_none(),
+            fails,
+            elsewhere(binding),
+            loopback,
+            is_other_family(binding),
+        )
+    };
+    let usable =
+        |binding: &&Binding| !(binding.is_routed() || is_loopback(&binding.ip) && elsewhere(binding));
+    bindings.iter().filter(usable).min_by_key(rank)
+}
+
+/// Returns the container's address at which a routed binding opens a port.
+fn routed_address<'a>(
+    container: &'a Container,
     bindings: &[Binding],
-    port: &Port,
     rules: &Rules,
     host: &Host,
-) -> Result<Option<Reach>, Ignored> {
-    let v6 = match &rules.ip {
-        Some(ip) => ip.contains(':'),
-        None => host.ip4.is_none() && host.ip6.is_some(),
+) -> Option<&'a str> {
+    let address = |binding: &Binding| {
+        let family = Family::of(&binding.ip).filter(|family| rules.allows(*family))?;
+        let all = container.networks.values().filter_map(|network| network.address(family));
+        let mut candidates = all.filter(|ip| is_unspecified(&binding.ip) || *ip == binding.ip);
+        // Of several networks, any could be the routed one, and the port is closed in the others.
+        candidates.next().filter(|_| candidates.next().is_none())
     };
-    let loopback = |binding: &Binding| binding.ip.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let all = if v6 { "::" } else { "0.0.0.0" };
-    // Whether the binding is limited to an address other than that of `-ip`.
-    let elsewhere = |binding: &Binding| {
-        let at_all = binding.ip.is_empty() || binding.ip == all;
-        !at_all && rules.ip.as_ref().is_some_and(|ip| *ip != binding.ip)
-    };
-    // Prefer a binding that `-ip` reaches, then one that is not on loopback, then one of the right address
-    // family, because Docker may assign a different port to each family. The first binding wins a tie.
-    let rank = |binding: &&Binding| (elsewhere(binding), loopback(binding), binding.ip.contains(':') != v6);
-    let usable = bindings.iter().filter(|binding| !binding.port.is_empty());
-    let Some(binding) = usable.min_by_key(rank) else { return Ok(None) };
-    if loopback(binding) && elsewhere(binding) {
-        let message = "is published only on a loopback address, so it is not reachable at the -ip address";
-        return Err(Ignored::warning(format!("port {} {message}", port.number)));
-    }
-    Ok(Some(Reach { place: Place::Host(binding.ip.clone()), port: binding.port.clone() }))
+    let preferred = Some(preferred_family(rules, host));
+    let all = bindings.iter().filter(|binding| binding.is_routed()).filter_map(address);
+    all.min_by_key(|ip| Family::of(ip) != preferred)
+}
+
+/// Returns the name and value of the `-useIpFromLabel` label, if the container sets it.
+fn label<'a>(container: &'a Container, rules: &Rules) -> Option<(&'a String, &'a String)> {
+    container.labels.get_key_value(rules.ip_label.as_ref()?).filter(|(_, value)| !value.is_empty())
 }
 
 /// Returns the address that clients use for a port.
@@ -110,43 +171,85 @@ fn published(
 /// # Errors
 /// Returns a message with the cause and the fix if there is no usable address.
 pub(super) fn at(container: &Container, reach: &Reach, rules: &Rules, host: &Host) -> Result<String, String> {
-    let label = rules.ip_label.as_ref().and_then(|label| container.labels.get_key_value(label));
-    if let Some((label, value)) = label.filter(|(_, value)| !value.is_empty()) {
+    if let Some((label, value)) = label(container, rules) {
         // A value such as 10.50.0.7/24 is cut at its last slash.
         let place = value.rsplit_once('/').map_or(value.as_str(), |(place, _)| place);
-        // Reject anything else, because clients could not parse the registered value.
-        return match is_ip_or_host_name(place) {
+        // Reject anything else, because clients could not parse or use the registered value.
+        return match is_ip_or_host_name(place) && !is_unspecified(place) {
             true => Ok(place.to_owned()),
             false => Err(format!("the label {label} is not an IP address or host name: {}", quoted(value))),
         };
     }
-    let ip = match (&reach.place, &rules.ip) {
-        (Place::Own(ip), _) if ip.is_empty() => {
-            let network = rules.network.as_ref().map(|name| format!(" in the network {name}"));
-            return Err(format!(
-                "the container has no IP address{}, which -internal requires; set one with -useIpFromLabel",
-                network.unwrap_or_default()
-            ));
-        }
-        (Place::Own(ip), _) | (Place::Host(_), Some(ip)) => Some(ip),
-        (Place::Host(bound), None) => match bound.as_str() {
-            "" | "0.0.0.0" => host.ip4.as_ref().or(host.ip6.as_ref()),
-            "::" => host.ip6.as_ref(),
-            _ => Some(bound),
+    match &reach.place {
+        Place::Own(ip) if ip.is_empty() => Err(missing_address(rules)),
+        Place::Own(ip) => Ok(ip.clone()),
+        Place::Host(bound) => host_address(bound, rules, host).map(str::to_owned),
+        Place::Rootless => match host_address("", rules, host) {
+            Ok(ROOTLESS_ADDRESS) => Ok(ROOTLESS_ADDRESS.to_owned()),
+            _ => {
+                Err("--net=host does not open ports on the host with this rootless Docker; publish the port \
+                      with -p instead"
+                    .to_owned())
+            }
         },
-    };
-    ip.cloned().ok_or_else(|| "cannot determine the host's address; set it with -ip".to_owned())
+    }
 }
 
-/// Returns the container's address on a macvlan or ipvlan network, if it is attached to one.
-fn lan_address(container: &Container, port: &Port) -> Option<String> {
+/// Explains why a container has no address of its own to register.
+fn missing_address(rules: &Rules) -> String {
+    let network = rules.network.as_ref().filter(|_| rules.internal);
+    let network = network.map(|name| format!(" in the network {name}")).unwrap_or_default();
+    match rules.family().filter(|_| rules.forced_ip().is_none()) {
+        Some(family) => format!(
+            "the container has no {family} address{network}, which -ip-family requires; attach it to a \
+             network with {family}"
+        ),
+        None => format!(
+            "the container has no IP address{network}, which -internal requires; set one with -useIpFromLabel"
+        ),
+    }
+}
+
+/// Returns the address at which clients reach a port that is bound to the host address `bound`.
+fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<&'a str, String> {
+    let family = Family::of(bound);
+    if let (Some(family), Some(wanted)) = (family, rules.family())
+        && family != wanted
+    {
+        let flag = if rules.forced_ip().is_some() { "-ip" } else { "-ip-family" };
+        return Err(format!(
+            "published on {family}, but {flag} selects {wanted}; publish it on {wanted} too"
+        ));
+    }
+    let is_specific = !bound.is_empty() && !is_unspecified(bound);
+    match rules.forced_ip() {
+        // An -ip that is not the host's own may be translated to any of the host's addresses.
+        Some(ip) if is_specific && host.has(ip) && family::ip(ip) != family::ip(bound) => Err(format!(
+            "published on {bound}, so it is not reachable at the -ip address; publish it on {ip} too"
+        )),
+        Some(ip) => Ok(ip),
+        None if is_specific => Ok(bound),
+        None => match family.or(rules.family()) {
+            Some(Family::V4) => host.ip4.as_deref(),
+            Some(Family::V6) => host.ip6.as_deref(),
+            None => host.address(),
+        }
+        .ok_or_else(|| {
+            let family = family.filter(|_| host.address().is_some()).map(|family| format!("{family} "));
+            format!("cannot determine the host's {}address; set it with -ip", family.unwrap_or_default())
+        }),
+    }
+}
+
+/// Returns the macvlan or ipvlan network in which the container has an address, if there is one.
+fn lan_network<'a>(container: &'a Container, port: &Port) -> Option<&'a Network> {
     let is_in_lan = |(name, network): &(&String, &Network)| {
         // If the network's driver is unknown, infer it: Docker lists unpublished ports only behind a bridge.
         let behind_bridge = *name == "bridge" || container.ports.contains_key(port);
         network.in_lan.unwrap_or(!behind_bridge && container.was_started_in(name, network))
     };
     let (_, network) = container.networks.iter().find(is_in_lan)?;
-    Some(any_address(network)).filter(|ip| !ip.is_empty())
+    Some(network).filter(|network| !network.ip.is_empty() || !network.ip6.is_empty())
 }
 
 /// Returns whether `text` is an IP address or a host name. A name whose last label is a number is rejected as
@@ -164,18 +267,26 @@ pub(super) fn is_ip_or_host_name(text: &str) -> bool {
 /// Uses the network of `-network` if that is set. Otherwise prefers the network that the container was
 /// started in, then the highest gateway priority, then the first name in alphabetical order.
 fn internal_address(container: &Container, rules: &Rules) -> String {
-    if let Some(name) = &rules.network {
-        return container.networks.get(name).map(any_address).unwrap_or_default();
-    }
-    let candidates = container.networks.iter().filter(|(name, network)| {
-        !SWARM_NETWORKS.contains(&name.as_str()) && !any_address(network).is_empty()
-    });
-    let first = candidates.min_by_key(|(name, network)| {
-        (!container.was_started_in(name, network), -network.gateway_priority, *name)
-    });
-    first.map(|(_, network)| any_address(network)).unwrap_or_default()
+    let preferred = rules.family().unwrap_or(Family::V4);
+    let address = |network| own_address(network, preferred, rules);
+    let network = match &rules.network {
+        Some(name) => container.networks.get(name),
+        None => {
+            let candidates = container.networks.iter().filter(|(name, network)| {
+                !SWARM_NETWORKS.contains(&name.as_str()) && address(network).is_some()
+            });
+            let first = candidates.min_by_key(|(name, network)| {
+                (!container.was_started_in(name, network), -network.gateway_priority, *name)
+            });
+            first.map(|(_, network)| network)
+        }
+    };
+    network.and_then(address).unwrap_or_default().to_owned()
 }
 
-fn any_address(network: &Network) -> String {
-    if network.ip.is_empty() { network.ip6.clone() } else { network.ip.clone() }
+/// Returns the container's address in a network: that of the preferred family, or else any that `-ip-family`
+/// allows.
+fn own_address<'a>(network: &'a Network, preferred: Family, rules: &Rules) -> Option<&'a str> {
+    let mut allowed = [preferred, Family::V4, Family::V6].into_iter().filter(|family| rules.allows(*family));
+    allowed.find_map(|family| network.address(family))
 }

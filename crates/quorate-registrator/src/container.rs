@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use super::family::Family;
+
 /// A container on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Container {
@@ -81,10 +83,19 @@ impl Port {
 /// Where a port of a container is published on the host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Binding {
-    /// The host address. An empty string means all addresses.
+    /// The host address. An empty string means all addresses of both families. For a routed port, this is the
+    /// container's address, or `0.0.0.0` or `::` if only the family is known.
     pub ip: String,
-    /// The host port, or an empty string if none is assigned yet.
+    /// The host port, or an empty string if the port is routed.
     pub port: String,
+}
+
+impl Binding {
+    /// Returns whether Docker opens the port at the container's own address and maps no host port to it, as
+    /// it does in a network whose gateway mode is `routed`.
+    pub(super) fn is_routed(&self) -> bool {
+        self.port.is_empty()
+    }
 }
 
 /// A container's attachment to one network.
@@ -92,7 +103,8 @@ pub struct Binding {
 pub struct Network {
     /// The ID of the network.
     pub id: String,
-    /// Whether the network is part of the LAN (macvlan, ipvlan), or `None` if its driver is unknown.
+    /// Whether the network is part of the LAN (macvlan, ipvlan), or `None` if that is unknown. The host
+    /// network of rootless Docker is not part of the LAN.
     pub in_lan: Option<bool>,
     /// The container's IPv4 address, or an empty string.
     pub ip: String,
@@ -100,6 +112,17 @@ pub struct Network {
     pub ip6: String,
     /// The gateway priority. The network with the highest priority provides the default route.
     pub gateway_priority: i64,
+}
+
+impl Network {
+    /// Returns the container's address of one family.
+    pub(super) fn address(&self, family: Family) -> Option<&str> {
+        let ip = match family {
+            Family::V4 => &self.ip,
+            Family::V6 => &self.ip6,
+        };
+        Some(ip.as_str()).filter(|ip| !ip.is_empty())
+    }
 }
 
 /// The container whose network another container shares (`--network container:…`).
@@ -117,6 +140,15 @@ impl Container {
     /// Returns the ID or name of the container whose network this container shares.
     pub fn network_owner(&self) -> Option<&str> {
         self.network_mode.strip_prefix("container:")
+    }
+
+    pub(super) fn uses_host_network(&self) -> bool {
+        self.network_mode == "host"
+    }
+
+    /// Returns whether `--net=host` put the container into rootless Docker's namespace instead of the host's.
+    pub(super) fn has_isolated_host_network(&self) -> bool {
+        self.uses_host_network() && self.networks.get("host").is_some_and(|host| host.in_lan == Some(false))
     }
 
     /// Returns whether the container is running and exposes a port that is not published.

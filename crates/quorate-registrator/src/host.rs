@@ -5,15 +5,21 @@
 
 use std::{
     fs,
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket},
 };
 
 use super::{
     cli::Settings,
     docker::Listed,
+    family::{self, Family},
     layout::address_in,
+    namespace,
     rules::{Host, Rules},
 };
+
+/// Documentation addresses, to which normally only the default routes lead.
+const DISTANT: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
 /// An error determining the host's address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,10 +27,10 @@ pub enum HostError {
     /// The host has no address that clients can reach.
     #[error("cannot determine the address of host {0:?}; set it with -ip")]
     NoAddress(String),
-    /// The registrator runs in a container with its own network.
+    /// The registrator runs in a container with its own network, or in rootless Docker's network namespace.
     #[error(
-        "the detected address {0} belongs to a container, so clients cannot reach this host's ports there; \
-         set the host's address with -ip, and run the registrator with --net=host"
+        "the detected address {0} belongs to a container or to rootless Docker, so clients cannot reach this \
+         host's ports there; set the host's address with -ip, and run the registrator with --net=host"
     )]
     OfContainer(String),
 }
@@ -35,36 +41,49 @@ pub(super) fn name(settings: &Settings) -> String {
     settings.host_name.clone().unwrap_or_else(of_system)
 }
 
-/// Determines the host's addresses. An address of one of the `containers` is never accepted.
+/// Determines the host's addresses. An address of one of the `containers` is never accepted. With `-ip`, the
+/// result holds that address if it is assigned to this machine, and no address otherwise.
 ///
 /// # Errors
 /// Returns an error if published ports need a host address and none is found.
 pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<Host, HostError> {
-    let mut host = Host { name: name(settings), ..Host::default() };
-    if settings.rules.ip.is_some() {
-        return Ok(host);
+    let (name, rules) = (name(settings), &settings.rules);
+    if let Some(ip) = rules.forced_ip() {
+        return Ok(with_addresses(name, family::ip(ip).filter(is_assigned).as_slice()));
     }
-    let resolved: Vec<IpAddr> = match tokio::net::lookup_host((host.name.as_str(), 0)).await {
-        Ok(all) => all.map(|address| address.ip()).filter(usable).collect(),
+    let mut found: Vec<IpAddr> = match tokio::net::lookup_host((name.as_str(), 0)).await {
+        Ok(all) => all.map(|address| address.ip()).collect(),
         Err(_) => Vec::new(),
     };
-    let text = |found: Option<&IpAddr>| found.map(IpAddr::to_string);
     // Debian resolves the host's own name to 127.0.1.1. Fall back to the source address of the default route.
-    host.ip4 = text(resolved.iter().find(|ip| ip.is_ipv4())).or_else(|| source("0.0.0.0:0", "192.0.2.1:9"));
-    host.ip6 = text(resolved.iter().find(|ip| ip.is_ipv6())).or_else(|| source("[::]:0", "[2001:db8::1]:9"));
+    found.extend(DISTANT.into_iter().filter_map(source));
+    found.retain(|ip| usable(ip) && rules.allows(if ip.is_ipv4() { Family::V4 } else { Family::V6 }));
+    let mut taken = None;
+    // The clients of -internal are containers, which can reach rootless Docker's namespace.
+    if !rules.internal && namespace::is_rootless() {
+        taken = found.iter().find(|ip| is_assigned(ip)).map(IpAddr::to_string);
+        found.retain(|ip| !is_assigned(ip));
+    }
+    let mut host = with_addresses(name, &found);
     // Without --net=host, both addresses belong to the registrator's own container.
     let of_container = |ip: &&String| containers.iter().any(|container| container.addresses.contains(ip));
-    let taken = host.ip4.iter().chain(&host.ip6).find(of_container).cloned();
-    if taken.is_some() {
-        (host.ip4, host.ip6) = (None, None);
+    if let Some(ip) = host.ip4.iter().chain(&host.ip6).find(of_container).cloned() {
+        (taken, host.ip4, host.ip6) = (Some(ip), None, None);
     }
     // With -internal or -useIpFromLabel, services can be registered without a host address.
-    let is_needed = !settings.rules.internal && settings.rules.ip_label.is_none();
+    let is_needed = !rules.internal && rules.ip_label.is_none();
     match taken {
         _ if !is_needed || host.address().is_some() => Ok(host),
         Some(ip) => Err(HostError::OfContainer(ip)),
         None => Err(HostError::NoAddress(host.name)),
     }
+}
+
+/// Returns a host with the first address of each family.
+fn with_addresses(name: String, addresses: &[IpAddr]) -> Host {
+    let first = |is_of_family: fn(&IpAddr) -> bool| addresses.iter().find(|ip| is_of_family(ip));
+    let text = |ip: Option<&IpAddr>| ip.map(IpAddr::to_string);
+    Host { name, ip4: text(first(IpAddr::is_ipv4)), ip6: text(first(IpAddr::is_ipv6)) }
 }
 
 /// Returns whether all addresses of `host` are assigned to this machine.
@@ -84,16 +103,25 @@ fn is_local_ip(ip: &str) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
+/// Returns whether an interface of this machine has the address.
+fn is_assigned(ip: &IpAddr) -> bool {
+    let binds = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
+    // Hosts with floating addresses set `ip_nonlocal_bind`, and can then bind to any address.
+    match DISTANT.iter().any(binds) {
+        true => source(*ip) == Some(*ip),
+        false => binds(ip),
+    }
+}
+
+/// A link-local IPv6 address is useless without the name of the client's interface.
 fn usable(ip: &IpAddr) -> bool {
-    !ip.is_loopback() && !ip.is_unspecified()
+    !ip.is_loopback() && !ip.is_unspecified() && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 
 /// Returns the source address of packets to `to`. Nothing is sent: connecting a UDP socket only selects a
 /// route.
-fn source(from: &str, to: &str) -> Option<String> {
-    let to: SocketAddr = to.parse().ok()?;
-    let socket = UdpSocket::bind(from).ok()?;
-    socket.connect(to).ok()?;
-    let ip = socket.local_addr().ok()?.ip();
-    usable(&ip).then(|| ip.to_string())
+fn source(to: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect((to, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }

@@ -10,8 +10,9 @@ use std::{
 use super::{
     container::{Container, Owner},
     diff::{Entries, Wanted},
+    family::is_loopback,
     ignored::Ignored,
-    layout::Output,
+    layout::{Output, address_in},
     rules::{Host, Rules},
     service,
 };
@@ -200,6 +201,20 @@ impl Known {
     /// Returns a tracked container, unless it has exited.
     pub fn container(&self, id: &str) -> Option<&Container> {
         self.tracked.get(id).filter(|tracked| tracked.until.is_none()).map(|tracked| &tracked.container)
+    }
+
+    /// Returns the IDs of the tracked containers that have not exited.
+    pub(super) fn running(&self) -> impl Iterator<Item = &str> {
+        self.tracked.iter().filter(|(_, tracked)| tracked.until.is_none()).map(|(id, _)| id.as_str())
+    }
+
+    /// Returns the services of a container that are registered at a loopback address although `-ip` did not
+    /// ask for that.
+    pub(super) fn on_loopback(&self, id: &str) -> BTreeSet<&str> {
+        let tracked = self.tracked.get(id).filter(|_| self.frame.rules.forced_ip().is_none());
+        let all = tracked.into_iter().flat_map(|tracked| &tracked.entries).map(|(_, wanted)| wanted);
+        let local = all.filter(|wanted| address_in(&wanted.value).is_some_and(|ip| is_loopback(&ip)));
+        local.map(|wanted| &*wanted.service).collect()
     }
 
     /// Returns the number of tracked containers and the number of rejected entries.

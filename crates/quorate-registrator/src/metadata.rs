@@ -4,7 +4,10 @@
 //! ports, an entry that names the protocol wins. Among equally specific entries, labels override environment
 //! variables, and later entries override earlier ones.
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use super::container::{Container, Port};
 
@@ -32,6 +35,8 @@ enum Scope {
 /// The keys with a special meaning. All other keys are attributes of the service.
 const RESERVED: [&str; 3] = ["name", "id", "tags"];
 
+const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
+
 impl Metadata {
     /// Collects the entries that apply to one port of a container.
     pub(super) fn of(container: &Container, port: &Port) -> Self {
@@ -58,7 +63,9 @@ impl Metadata {
             _ => (Scope::All, true, rest.as_str()),
         };
         let (protocol, key) = match key.split_once('_') {
-            Some((protocol @ ("tcp" | "udp" | "sctp"), key)) if scope > Scope::All => (Some(protocol), key),
+            Some((protocol, key)) if PROTOCOLS.contains(&protocol) && scope > Scope::All => {
+                (Some(protocol), key)
+            }
             _ => (None, key),
         };
         if !applies || protocol.is_some_and(|protocol| protocol != port.protocol) {
@@ -97,6 +104,20 @@ impl Metadata {
         let own = self.values.iter().filter(|(key, _)| !RESERVED.contains(&key.as_str()));
         own.map(|(key, value)| (key.clone(), value.text.clone())).collect()
     }
+}
+
+/// Returns the ports for which a container sets `SERVICE_<port>_NAME`, with or without a protocol.
+pub(super) fn named_ports(container: &Container) -> BTreeSet<Port> {
+    let variables = container.env.iter().filter_map(|entry| Some(entry.split_once('=')?.0));
+    let port = |key: &str| {
+        let rest = key.strip_prefix("SERVICE_")?.to_lowercase();
+        let port = Port::parse(&rest.strip_suffix("_name")?.replacen('_', "/", 1));
+        let metadata = Metadata::of(container, &port);
+        let is_named = metadata.has_port_specific_name() && !metadata.ignores();
+        (is_named && port.number.parse::<u16>().is_ok() && PROTOCOLS.contains(&&*port.protocol))
+            .then_some(port)
+    };
+    variables.chain(container.labels.keys().map(String::as_str)).filter_map(port).collect()
 }
 
 /// Returns whether `text` has the syntax that Go's `strconv.Atoi` accepts.

@@ -1,9 +1,12 @@
 //! The inputs besides the containers that determine the services: options and the host's identity.
 
+use super::family::{self, Family};
+
 /// The command-line options that determine which services are registered, and at which address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// `-ip`: the address of every published port.
+    /// `-ip`: the address of every published port. `0.0.0.0` and `::` are no addresses that a client can use.
+    /// They stand for `-ip-family`, and limit all registered addresses to their family.
     pub ip: Option<String>,
     /// `-internal`: register exposed ports at the container's own address.
     pub internal: bool,
@@ -17,6 +20,23 @@ pub struct Rules {
     pub healthy_only: bool,
     /// `-pause=remove`: deregister a container while it is paused.
     pub unless_paused: bool,
+}
+
+impl Rules {
+    /// Returns the address or host name that replaces the host's detected address.
+    pub(super) fn forced_ip(&self) -> Option<&str> {
+        self.ip.as_deref().filter(|ip| !family::is_unspecified(ip))
+    }
+
+    /// Returns the address family of `-ip` or `-ip-family`.
+    pub(super) fn family(&self) -> Option<Family> {
+        self.ip.as_deref().and_then(Family::of)
+    }
+
+    /// Returns whether `-ip-family` allows addresses of a family.
+    pub(super) fn allows(&self, family: Family) -> bool {
+        self.forced_ip().is_some() || self.family().is_none_or(|only| only == family)
+    }
 }
 
 /// The name and addresses of this host.
@@ -34,5 +54,11 @@ impl Host {
     /// Returns the IPv4 address, or the IPv6 address if there is none.
     pub(super) fn address(&self) -> Option<&str> {
         self.ip4.as_deref().or(self.ip6.as_deref())
+    }
+
+    /// Returns whether `ip` is one of the host's addresses.
+    pub(super) fn has(&self, ip: &str) -> bool {
+        let ip = family::ip(ip);
+        ip.is_some() && self.ip4.iter().chain(&self.ip6).any(|own| family::ip(own) == ip)
     }
 }

@@ -18,7 +18,7 @@ use super::{
     listen::listen,
     metrics::Metrics,
     rules::Host,
-    sync::{SyncLoop, inspect, log_unregistered},
+    sync::{SyncLoop, inspect, log_problems},
 };
 
 /// A fatal error of the registrator.
@@ -90,7 +90,7 @@ struct Started {
 
 /// Connects to Docker and etcd, with the configured retries.
 async fn begin(settings: &Settings, metrics: &Metrics) -> Result<Started, RunError> {
-    if let Some(ip) = &settings.rules.ip {
+    if let Some(ip) = settings.rules.forced_ip() {
         tracing::info!("Forcing host IP to {ip}");
     }
     let name = host::name(settings);
@@ -137,7 +137,7 @@ async fn connect(settings: &Settings, writer: &mut Writer) -> Result<(Engine, Ho
     let containers = engine.list().await?;
     let host = host::find(settings, &containers).await?;
     if !settings.dry_run {
-        let address = settings.rules.ip.as_deref().or(host.address()).unwrap_or("-");
+        let address = settings.rules.forced_ip().or(host.address()).unwrap_or("-");
         writer.begin(format!("{} {address} {kind}", host.name)).await?;
     }
     tracing::info!("connected to {kind} {version}");
@@ -152,8 +152,9 @@ async fn dry_run(engine: &Engine, frame: Frame) -> Result<(), RunError> {
         match found {
             Ok(None) => {}
             Ok(Some(container)) => {
-                let id = container.short_id().to_owned();
-                log_unregistered(&id, &known.put(container, 0));
+                let id = container.id.clone();
+                let news = known.put(container, 0);
+                log_problems(&known, &id, &news);
             }
             // The container's keys are missing from the output, as they would be from etcd.
             Err(error) => tracing::warn!("{error}"),

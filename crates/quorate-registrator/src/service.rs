@@ -10,7 +10,7 @@ use super::{
     address::{self, Reach},
     container::{Container, Health, Owner, Port},
     ignored::Ignored,
-    metadata::Metadata,
+    metadata::{self, Metadata},
     rules::{Host, Rules},
     tags,
 };
@@ -62,11 +62,12 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
         _ if container.is_pod_infra() => Some("infra container of a pod"),
         _ => None,
     };
-    let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
-    if let Some(why) = why.or(ports.is_empty().then_some("no published ports")) {
+    if let Some(why) = why {
         found.ignored.push(Ignored::info(why));
         return found;
     }
+    let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
+    found.ignored = missing_ports(container, owner, &ports, rules);
     let mut reached = Vec::new();
     for port in ports {
         match address::reach(container, port, owner, rules, host) {
@@ -74,9 +75,11 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
             Err(why) => found.ignored.push(why),
         }
     }
-    // With several ports, names need a suffix.
-    let group = reached.len() > 1;
+    // With several ports, names need a suffix. gliderlabs/registrator does not see a port that is only
+    // routed, so such a port must not change the names of the others.
+    let others = reached.iter().filter(|(_, reach)| !reach.is_only_routed).count();
     for (port, reach) in &reached {
+        let group = if reach.is_only_routed { reached.len() > 1 } else { others > 1 };
         match service(container, port, reach, group, rules, host) {
             Ok(service) => found.services.push(service),
             Err(why) => found.ignored.push(why),
@@ -84,6 +87,37 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
     }
     deduplicate_ids(&mut found);
     found
+}
+
+/// Explains that a container has no ports, or lacks a port that its metadata names.
+fn missing_ports(
+    container: &Container,
+    owner: Owner<'_>,
+    ports: &BTreeSet<&Port>,
+    rules: &Rules,
+) -> Vec<Ignored> {
+    let on_host = match owner {
+        Owner::Known(owner) => owner.uses_host_network(),
+        Owner::None | Owner::Missing => container.uses_host_network(),
+    };
+    let mut reasons = Vec::new();
+    // In these modes a port works without being declared, so nothing else reveals the omission.
+    if on_host || rules.internal {
+        let mut named = metadata::named_ports(container);
+        named.retain(|port| !ports.iter().any(|known| known.number == port.number));
+        for Port { number, protocol } in named {
+            let port = if protocol == "tcp" { number } else { format!("{number}/{protocol}") };
+            reasons.push(Ignored::warning(format!(
+                "port {port} has a service name but is not exposed; add --expose {port}, or \
+                 \"expose: [{port}]\" in Compose"
+            )));
+        }
+    }
+    if ports.is_empty() && reasons.is_empty() {
+        let hint = ": with host networking, declare each port with --expose, or with \"expose\" in Compose";
+        reasons.push(Ignored::info(format!("no published ports{}", if on_host { hint } else { "" })));
+    }
+    reasons
 }
 
 fn service(

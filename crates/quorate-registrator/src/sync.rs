@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{
     cli::Settings,
-    container::Container,
+    container::{Container, short},
     diff::Entries,
     docker::{Engine, EngineError, Heard, Listed},
     host,
@@ -57,7 +57,7 @@ pub(super) struct SyncLoop {
     trouble: Complaint,
     settings: Settings,
     /// Whether the registered address is assigned to this machine, which makes a change detectable. This is
-    /// `false` behind NAT.
+    /// `false` behind NAT and with `-ip`.
     is_local: bool,
 }
 
@@ -70,7 +70,7 @@ impl SyncLoop {
         desired: watch::Sender<Option<Arc<Entries>>>,
     ) -> Self {
         Self {
-            is_local: host::is_local(&frame.host),
+            is_local: settings.rules.forced_ip().is_none() && host::is_local(&frame.host),
             known: Known::new(frame),
             engine,
             metrics,
@@ -199,7 +199,15 @@ impl SyncLoop {
         self.find_host(&all).await;
         let listed: BTreeMap<String, u64> =
             all.into_iter().map(|container| (container.id, container.fingerprint)).collect();
-        if self.known.keep_only(|id| listed.contains_key(id)) {
+        if self.settings.on_success {
+            // The list may be ahead of a `die` event, and only an inspection reveals the exit code.
+            let exited =
+                self.known.running().filter(|id| !listed.contains_key(*id) && !self.unread.contains(id));
+            self.marked.extend(exited.map(str::to_owned));
+        }
+        let is_pending =
+            |id: &str| self.settings.on_success && self.marked.contains(id) && !self.unread.contains(id);
+        if self.known.keep_only(|id| listed.contains_key(id) || is_pending(id)) {
             self.publish();
         }
         for (id, fingerprint) in &listed {
@@ -262,10 +270,10 @@ impl SyncLoop {
         let before = self.known.container(&container.id).map(|container| &container.state.started_at);
         let again = before == Some(&container.state.started_at);
         let running = container.state.running;
-        let short = container.short_id().to_owned();
+        let id = container.id.clone();
         let news = self.known.put(container, self.now());
         if running && (news.changed || !again) {
-            log_unregistered(&short, &news);
+            log_problems(&self.known, &id, &news);
         }
         news.changed
     }
@@ -311,8 +319,17 @@ pub(super) async fn inspect(
     all
 }
 
-/// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format.
-pub(super) fn log_unregistered(id: &str, news: &News) {
+/// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
+/// and the services that other hosts cannot reach.
+pub(super) fn log_problems(known: &Known, id: &str, news: &News) {
+    for service in known.on_loopback(id) {
+        tracing::warn!(
+            service,
+            "registered a loopback address, which only clients on this host can use; set -ip to skip such \
+             ports"
+        );
+    }
+    let id = short(id);
     for ignored in &news.ignored {
         match ignored.warn {
             true => tracing::warn!("ignored: {id} {}", ignored.what),

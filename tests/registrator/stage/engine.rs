@@ -45,6 +45,10 @@ struct EngineState {
     forbidden: Vec<String>,
     /// The component name in `/version`, or `None` for Docker.
     kind: Option<String>,
+    /// The reply to `/version`, if the test sets all of it.
+    version: Option<Value>,
+    /// The replies to `/networks/ID`, by ID.
+    networks: BTreeMap<String, Value>,
     /// The number of event streams that were opened.
     streams: usize,
     clock: u64,
@@ -133,6 +137,16 @@ impl Engine {
     /// Sets the engine name that `/version` reports.
     pub fn set_kind(&self, kind: &str) {
         self.lock().kind = Some(kind.to_owned());
+    }
+
+    /// Sets the whole reply to `/version`.
+    pub fn set_version(&self, reply: Value) {
+        self.lock().version = Some(reply);
+    }
+
+    /// Sets the reply to `/networks/ID`.
+    pub fn put_network(&self, id: &str, network: Value) {
+        self.lock().networks.insert(id.to_owned(), network);
     }
 
     /// Creates the socket and starts serving. Also restarts the engine after [`Self::stop`].
@@ -309,6 +323,9 @@ fn count(engine: &Engine, kind: &str) {
 
 async fn version(State(engine): State<Engine>) -> Json {
     count(&engine, "version");
+    if let Some(reply) = engine.lock().version.clone() {
+        return Json(reply);
+    }
     let kind = engine.lock().kind.clone().unwrap_or_default();
     Json(json!({
         "Components": [{"Name": kind, "Version": "29.3.1"}], "Version": "29.3.1", "ApiVersion": "1.52", "MinAPIVersion": "1.44",
@@ -343,7 +360,7 @@ async fn list(State(engine): State<Engine>, uri: Uri) -> Json {
         .map(|one| {
             let ports = one["NetworkSettings"]["Ports"].as_object().unwrap().iter().map(|(port, bindings)| {
                 let (number, protocol) = port.split_once('/').unwrap();
-                let public = bindings[0]["HostPort"].as_str().map(|port| port.parse::<u16>().unwrap());
+                let public = bindings[0]["HostPort"].as_str().and_then(|port| port.parse::<u16>().ok());
                 json!({"IP": "0.0.0.0", "PrivatePort": number.parse::<u16>().unwrap(), "PublicPort": public, "Type": protocol})
             });
             let health = one["State"]["Health"]["Status"].as_str().map(|health| format!(" ({health})"));
@@ -383,9 +400,9 @@ async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Respon
     }
 }
 
-/// Returns a network whose driver name is the same as its ID.
-async fn network(Path(id): Path<String>) -> Json {
-    Json(json!({"Id": id, "Driver": id}))
+/// Returns a network that the test has set, or else one whose driver name is the same as its ID.
+async fn network(State(engine): State<Engine>, Path(id): Path<String>) -> Json {
+    Json(engine.lock().networks.get(&id).cloned().unwrap_or_else(|| json!({"Id": id, "Driver": id})))
 }
 
 async fn forbidden(State(engine): State<Engine>, request: Request) -> StatusCode {

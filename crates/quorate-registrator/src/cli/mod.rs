@@ -192,10 +192,7 @@ fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> R
     if retry_interval <= 0 {
         return Err(Refusal::value("-retry-interval must be greater than 0"));
     }
-    let ip = given.filled("ip");
-    if let Some(ip) = ip.as_ref().filter(|ip| !is_ip_or_host_name(ip)) {
-        return Err(Refusal::value(format!("-ip must be an IP address or a host name, got {}", quoted(ip))));
-    }
+    let ip = ip(given)?;
     let registry = uri::parse(uri).map_err(Refusal::value)?;
     let outputs = outputs(given, &registry)?;
     let etcd = access(registry, set)?;
@@ -242,6 +239,22 @@ fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> R
             runtime_dir: set("XDG_RUNTIME_DIR"),
         },
     })
+}
+
+/// Returns the value of [`Rules::ip`], from `-ip` or `-ip-family`.
+fn ip(given: &Given) -> Result<Option<String>, Refusal> {
+    match (given.filled("ip"), given.filled("ip-family").as_deref()) {
+        (Some(ip), _) if !is_ip_or_host_name(&ip) => {
+            Err(Refusal::value(format!("-ip must be an IP address or a host name, got {}", quoted(&ip))))
+        }
+        (ip, None) => Ok(ip),
+        (None, Some("ipv4")) => Ok(Some("0.0.0.0".to_owned())),
+        (None, Some("ipv6")) => Ok(Some("::".to_owned())),
+        (None, Some(_)) => Err(Refusal::value(r#"-ip-family must be "ipv4" or "ipv6""#)),
+        (Some(_), Some(_)) => Err(Refusal::value(
+            "-ip and -ip-family cannot be combined; use -ip alone to select the family of that address",
+        )),
+    }
 }
 
 /// Returns the lease TTL and the renewal interval, from `-ttl`, `-ttl-refresh` and `-lease-ttl`.

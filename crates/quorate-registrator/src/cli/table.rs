@@ -51,6 +51,7 @@ pub(super) const FLAGS: &[Flag] = &[
     text("host-name", "", "Host name to use in service IDs instead of the system's host name"),
     switch("internal", "", "Register exposed ports at the container's address instead of published ports"),
     text("ip", "", "IP address or host name to register for published ports"),
+    text("ip-family", "", "Register only addresses of this family: \"ipv4\" or \"ipv6\"; not with -ip"),
     switch("ip-from-container", "", "Alias of -internal, accepted for compatibility"),
     integer("lease-ttl", "30", "Lease TTL in seconds; 0 writes keys that never expire"),
     text("listen", "", "Serve /metrics, /healthz and /readyz on this address, such as :9100"),

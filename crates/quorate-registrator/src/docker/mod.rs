@@ -4,6 +4,8 @@
 //! `/containers/ID/json` and `/networks/ID`. A socket proxy may deny the last request. The paths carry no API
 //! version, because no single version is accepted by both Docker 20 and Docker 29.
 
+mod flavor;
+mod legacy;
 mod normalize;
 mod read;
 mod socket;
@@ -32,9 +34,12 @@ use tokio::time::timeout;
 
 use super::{
     container::{Container, quoted, short},
+    family::Family,
+    namespace,
     template::Template,
 };
 use crate::cli::DockerAccess;
+use flavor::Flavor;
 pub use read::{Heard, Listed};
 use tags::Tags;
 
@@ -45,8 +50,18 @@ pub struct Engine {
     tags: Tags,
     /// The label of `-useIpFromLabel`.
     ip_label: Option<String>,
-    /// Whether each network, by ID, is part of the LAN.
-    in_lan: Arc<Mutex<BTreeMap<String, bool>>>,
+    /// The inspected networks, by ID. A network's driver and options never change.
+    networks: Arc<Mutex<BTreeMap<String, NetworkKind>>>,
+    /// What the last reply to `/version` revealed.
+    flavor: Arc<Mutex<Flavor>>,
+}
+
+/// The properties of a network that determine where its containers are reachable.
+#[derive(Debug, Clone)]
+struct NetworkKind {
+    in_lan: bool,
+    /// The families whose gateway mode is `routed`.
+    routed: Vec<Family>,
 }
 
 /// An error communicating with the container engine.
@@ -100,7 +115,8 @@ impl Engine {
             connection: socket::find(access)?,
             tags: Tags::new(tags),
             ip_label,
-            in_lan: Arc::default(),
+            networks: Arc::default(),
+            flavor: Arc::default(),
         })
     }
 
@@ -110,7 +126,11 @@ impl Engine {
     /// Returns an error if the request fails.
     pub async fn version(&self) -> Result<(String, String), EngineError> {
         let action = "get the version";
-        let client = self.connection.client(normalize::version);
+        let (flavor, is_inside) = (Arc::clone(&self.flavor), namespace::is_rootless());
+        let client = self.connection.client(move |reply| {
+            *flavor.lock() = Flavor::of(&serde_json::from_slice(reply)?, is_inside);
+            normalize::version(reply)
+        });
         let version = self.call(action, REQUEST_TIMEOUT, async { client?.version().await }).await?;
         let version = version.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
         // Podman reports its own name as the first component.
@@ -142,7 +162,8 @@ impl Engine {
         let document = Arc::new(OnceLock::new());
         let (slot, ip_label) = (Arc::clone(&document), self.ip_label.clone());
         let client = self.connection.client(move |reply| {
-            let reply = normalize::without_environment(reply)?;
+            let mut reply = normalize::without_environment(reply)?;
+            legacy::restore(&mut reply);
             let is_read = |label: &str| read::is_service_label(label) || ip_label.as_deref() == Some(label);
             Ok(normalize::container(slot.get_or_init(|| reply), is_read))
         });
@@ -152,25 +173,62 @@ impl Engine {
         let (Some(found), Some(document)) = (found.await?, document.get()) else { return Ok(None) };
         let mut container = read::container(found);
         container.extra_tags = self.tags.of(&container.id, document).await;
-        if container.has_unpublished_ports() {
+        if container.uses_host_network() && self.flavor().is_rootless_docker(document) {
+            // A Docker upgrade may have changed the host network. On failure, the last reply still applies.
+            let _ = timeout(INSPECTION_TIMEOUT, self.version()).await;
+        }
+        self.flavor().correct(&mut container, document);
+        if container.has_unpublished_ports() && !container.uses_host_network() {
             for network in container.networks.values_mut() {
-                network.in_lan = self.is_in_lan(&network.id).await;
+                network.in_lan = self.network(&network.id).await.map(|kind| kind.in_lan);
             }
         }
+        self.resolve_routed_bindings(&mut container).await;
         Ok(Some(container))
     }
 
-    /// Returns whether a network is part of the LAN, or `None` if the network cannot be inspected.
-    async fn is_in_lan(&self, id: &str) -> Option<bool> {
-        if let Some(known) = self.in_lan.lock().get(id) {
-            return Some(*known);
+    fn flavor(&self) -> Flavor {
+        *self.flavor.lock()
+    }
+
+    /// Sets each routed binding to the container's address in a routed network. Docker reports only the
+    /// family.
+    async fn resolve_routed_bindings(&self, container: &mut Container) {
+        let bindings = container.ports.values_mut().flatten();
+        let mut bindings: Vec<_> = bindings.filter(|binding| binding.is_routed()).collect();
+        if bindings.is_empty() {
+            return;
+        }
+        let mut addresses = Vec::new();
+        for network in container.networks.values() {
+            let routed = self.network(&network.id).await.map(|kind| kind.routed).unwrap_or_default();
+            addresses.extend(routed.into_iter().filter_map(|family| network.address(family)));
+        }
+        for binding in &mut bindings {
+            if let Some(ip) = addresses.iter().find(|ip| Family::of(ip) == Family::of(&binding.ip)) {
+                binding.ip = (*ip).to_owned();
+            }
+        }
+    }
+
+    /// Inspects a network. Returns `None` if that fails.
+    async fn network(&self, id: &str) -> Option<NetworkKind> {
+        if let Some(known) = self.networks.lock().get(id) {
+            return Some(known.clone());
         }
         let client = self.connection.client(normalize::network);
         let inspect = async { client?.inspect_network(id, None).await };
         let network = self.call("inspect a network", INSPECTION_TIMEOUT, inspect).await.ok()??;
-        let in_lan = matches!(network.driver.as_deref(), Some("macvlan" | "ipvlan"));
-        self.in_lan.lock().insert(id.to_owned(), in_lan);
-        Some(in_lan)
+        let options = network.options.unwrap_or_default();
+        let routed = [(Family::V4, "ipv4"), (Family::V6, "ipv6")].into_iter().filter(|(_, name)| {
+            options.get(&format!("{}{name}", normalize::GATEWAY_MODE)).is_some_and(|mode| mode == "routed")
+        });
+        let kind = NetworkKind {
+            in_lan: matches!(network.driver.as_deref(), Some("macvlan" | "ipvlan")),
+            routed: routed.map(|(family, _)| family).collect(),
+        };
+        self.networks.lock().insert(id.to_owned(), kind.clone());
+        Some(kind)
     }
 
     /// Returns the event stream. The subscription starts with the first call of [`Events::next`].

@@ -8,6 +8,9 @@ use bollard::models::{ContainerSummaryStateEnum, HealthStatusEnum};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json, value::RawValue};
 
+/// The prefix of the bridge options that set the gateway mode. `ipv4` or `ipv6` follows.
+pub(super) const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_";
+
 /// Normalizes the reply to `/version`.
 pub(super) fn version(reply: &[u8]) -> serde_json::Result<Value> {
     let reply: Value = serde_json::from_slice(reply)?;
@@ -75,7 +78,9 @@ pub(super) fn container(reply: &Value, keep_label: impl Fn(&str) -> bool) -> Val
 /// Normalizes the reply to `/networks/ID`.
 pub(super) fn network(reply: &[u8]) -> serde_json::Result<Value> {
     let reply: Value = serde_json::from_slice(reply)?;
-    Ok(json!({"Driver": reply.get("Driver")}))
+    let modes = entries(reply.get("Options")).filter(|(name, _)| name.starts_with(GATEWAY_MODE));
+    let modes: Value = modes.map(|(name, value)| (name, value.as_str().unwrap_or_default())).collect();
+    Ok(json!({"Driver": reply.get("Driver"), "Options": modes}))
 }
 
 fn networks(container: &Value) -> Value {

@@ -1,0 +1,26 @@
+//! Detects whether this process runs in the network namespace of a rootless container engine.
+
+use std::fs;
+
+/// Returns whether the default route leads into a user-mode network stack, such as slirp4netns. Other hosts
+/// cannot reach the addresses of such a namespace.
+///
+/// RootlessKit and slirp4netns call the interface `tap0`. A VPN on a real host may use that name too, but not
+/// inside a user namespace.
+pub(super) fn is_rootless() -> bool {
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    has_default_route_over_tap(&read("/proc/self/net/route")) && is_remapped(&read("/proc/self/uid_map"))
+}
+
+fn has_default_route_over_tap(routes: &str) -> bool {
+    routes.lines().any(|route| {
+        let columns: Vec<&str> = route.split_whitespace().collect();
+        // The columns are the interface, the destination, five others, and the netmask.
+        matches!(columns.as_slice(), ["tap0", "00000000", _, _, _, _, _, "00000000", ..])
+    })
+}
+
+/// The initial user namespace maps all IDs to themselves. A kernel without user namespaces has no map.
+fn is_remapped(uid_map: &str) -> bool {
+    !uid_map.is_empty() && !uid_map.split_whitespace().eq(["0", "0", "4294967295"])
+}
