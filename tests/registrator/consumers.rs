@@ -1,19 +1,32 @@
-//! Real consumers of the registrator's keys: CoreDNS, and the gRPC resolver of etcd's Go client.
+//! Real consumers of the registrator's keys: CoreDNS, Traefik, and the gRPC resolver of etcd's Go client.
 
 use std::{
-    net::UdpSocket,
+    fs,
+    io::{Read, Write},
+    net::{TcpStream, UdpSocket},
     path::PathBuf,
-    process::{Child, Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
+use quorate::plan::version::Minor;
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::{
-    common::ports::free_port,
+    clients::{self, AUTHENTICATION, Process, Rotation, guide::Guide},
+    common::{
+        HANG_TIMEOUT,
+        etcd::{binary, wait_until},
+        ports::free_port,
+        tree,
+        up::Up,
+    },
     registrator::{
         life::{PREFIX, Stage},
         stage::{
-            engine::{Run, id_of},
+            engine::{Engine, Run, id_of},
             eventually,
+            program::Program,
         },
     },
 };
@@ -27,16 +40,6 @@ fn find(name: &str) -> Option<PathBuf> {
         .chain(named)
         .chain([PathBuf::from("/usr/local/go/bin").join(name)])
         .find(|path| path.is_file())
-}
-
-/// A child process that is killed on drop.
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 const A: u16 = 1;
@@ -87,15 +90,8 @@ async fn coredns_answers_with_addresses_and_ports() {
     let text = format!(
         "cluster.local:{port} {{\n  bind 127.0.0.1\n  etcd {{\n    path /skydns\n    endpoint {url}\n  }}\n  errors\n}}\n"
     );
-    std::fs::write(&file, text).unwrap();
-    let child = Command::new(coredns)
-        .arg("-conf")
-        .arg(&file)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let _coredns = KillOnDrop(child);
+    fs::write(&file, text).unwrap();
+    let _coredns = Process::start(Command::new(coredns).arg("-conf").arg(&file), file.with_extension("log"));
     let lookup = async |name: &'static str, kind: u16| {
         tokio::task::spawn_blocking(move || query(port, name, kind).unwrap_or_default()).await.unwrap()
     };
@@ -112,6 +108,105 @@ async fn coredns_answers_with_addresses_and_ports() {
     stage.engine.die(&id_of("web"), 0);
     eventually("the A record is removed", async || lookup("web.cluster.local", A).await.is_empty()).await;
     assert_eq!(stage.keys().await.len(), 1, "{PREFIX}");
+}
+
+/// Starts an HTTP server that responds with `name`, and returns a container that publishes its port.
+async fn backend(name: &'static str) -> Run {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let routes = axum::Router::new().fallback(move || async move { name });
+    tokio::spawn(async move { axum::serve(listener, routes).await });
+    Run::new(name, port)
+}
+
+/// Returns the body of Traefik's response for `web.example.com`, or `None` if Traefik is not listening.
+fn fetch(port: u16) -> Option<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
+    stream.write_all(b"GET / HTTP/1.0\r\nHost: web.example.com\r\n\r\n").ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response.split_once("\r\n\r\n")?.1.trim().to_owned())
+}
+
+/// Follows `docs/clients/service-discovery.md`, on a cluster with TLS and authentication.
+#[tokio::test(flavor = "multi_thread")]
+async fn coredns_and_traefik_follow_the_containers_as_users() {
+    let (coredns, traefik) = (find("coredns").expect("this test needs coredns"), tree::tool("traefik"));
+    let guide = Guide::read("service-discovery");
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    clients::start(&mut up, AUTHENTICATION, &guide.users());
+    let temporary = tempfile::tempdir().unwrap();
+    let (dir, dns_port, http_port) = (temporary.path(), free_port(), free_port());
+
+    let engine = Engine::start(dir);
+    let (first, second, third) = (backend("first").await, backend("second").await, backend("third").await);
+    engine.put(&first);
+    let docker_run =
+        guide.settings("docker run", &up, "registrator").replace("-ip=10.9.17.201", "-ip=127.0.0.1");
+    let (options, arguments) = docker_run.split_once("quorate-registrator:dev").unwrap();
+    let variables = options.split_whitespace().filter(|word| word.starts_with("ETCD_"));
+    let variables: Vec<_> = variables.filter_map(|word| word.split_once('=')).collect();
+    let arguments: Vec<_> = arguments.split_whitespace().filter(|word| *word != "\\").collect();
+    let program = env!("CARGO_BIN_EXE_quorate-registrator");
+    let _registrator = Program::start(program, dir, &engine.host(), &arguments, &variables);
+
+    let corefile = guide.settings("path /skydns", &up, "coredns");
+    fs::write(
+        dir.join("Corefile"),
+        corefile.replace(":53 {", &format!(":{dns_port} {{\n    bind 127.0.0.1")),
+    )
+    .unwrap();
+    let coredns = Process::start(Command::new(coredns).current_dir(dir), dir.join("coredns.log"));
+    let providers =
+        guide.settings("providers:", &up, "traefik").replace("/etc/traefik", dir.to_str().unwrap());
+    let local = format!(
+        "global: {{checkNewVersion: false, sendAnonymousUsage: false}}\n\
+         entryPoints: {{web: {{address: '127.0.0.1:{http_port}'}}}}\n"
+    );
+    fs::write(dir.join("traefik.yaml"), providers + &local).unwrap();
+    fs::write(dir.join("routers.yaml"), guide.block("web@etcd")).unwrap();
+    let start_traefik = || {
+        let mut command = Command::new(&traefik);
+        Process::start(command.current_dir(dir).arg("--configFile=traefik.yaml"), dir.join("traefik.log"))
+    };
+    let proxy = start_traefik();
+
+    let ports = || -> Vec<u16> {
+        let records = query(dns_port, "web.cluster.local", SRV).unwrap_or_default();
+        records.iter().map(|(_, data)| u16::from_be_bytes([data[4], data[5]])).collect()
+    };
+    let expect_only = |run: &Run| {
+        wait_until(&format!("only {} is in DNS", run.name), || ports() == [run.ports[0].1]);
+        // Two requests in a row would reach both servers if the previous one were still configured.
+        wait_until(&format!("only {} gets requests", run.name), || {
+            (0..2).all(|_| fetch(http_port).as_ref() == Some(&run.name))
+        });
+    };
+    expect_only(&first);
+
+    up.succeed(&["restart", "--all", "--wait"]);
+    engine.run(&second);
+    for name in ["second", "first"] {
+        wait_until(&format!("{name} gets a request"), || fetch(http_port).as_deref() == Some(name));
+    }
+    engine.die(&first.id, 0);
+    expect_only(&second);
+
+    // The registrator is not restarted. The two consumers need what the guide describes.
+    Rotation::request(&up, "traefik").wait(&up);
+    engine.run(&third);
+    engine.die(&second.id, 0);
+    assert_eq!(ports(), [0; 0], "CoreDNS still has the old certificates");
+    kill_process(Pid::from_child(&coredns.child), Signal::USR1).unwrap();
+    wait_until("CoreDNS is reloaded", || ports() == [third.ports[0].1]);
+    assert_eq!(fetch(http_port).as_deref(), Some("second"), "Traefik still has the old certificates");
+    drop(proxy);
+    let _proxy = start_traefik();
+    expect_only(&third);
+
+    engine.die(&third.id, 0);
+    wait_until("the route is removed", || fetch(http_port).as_deref() == Some("404 page not found"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

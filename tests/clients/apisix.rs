@@ -1,0 +1,86 @@
+//! The requests that APISIX sends to etcd's JSON gateway. APISIX itself is not run.
+//!
+//! The requests follow `apisix/cli/etcd.lua` and `apisix/core/config_etcd.lua` in APISIX, and its library
+//! lua-resty-etcd.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    process::Stdio,
+};
+
+use quorate::{plan::version::Minor, yaml};
+use serde_json::{Value, json};
+
+use super::{
+    AUTHENTICATION, SERVER_ONLY,
+    gateway::{Gateway, encode},
+    guide::Guide,
+    start,
+};
+use crate::common::{etcd::binary, up::Up};
+
+/// The whole configuration, which APISIX reads at startup.
+fn everything() -> Value {
+    json!({ "key": encode("/apisix"), "range_end": encode("/apisiy") })
+}
+
+/// Sends the requests of APISIX's startup and of a change through its Admin API. Then restarts the member,
+/// and returns the client with its old token.
+fn use_and_restart(up: &Up) -> Gateway {
+    let mut gateway = Gateway::new(up, "apisix");
+    assert_eq!(gateway.succeed("/version", &Value::Null)["etcdserver"], up.binary.version.to_string());
+    let (status, body) = gateway.send("/v3/kv/range", &everything());
+    assert!(matches!(status, 400 | 403), "a client that has not logged in got {status}: {body}");
+
+    gateway.log_in();
+    gateway.succeed("/v3/kv/put", &json!({ "key": encode("/apisix/routes/"), "value": encode("init_dir") }));
+    let loaded = gateway.succeed("/v3/kv/range", &everything());
+    assert_eq!(loaded["kvs"][0]["value"], encode("init_dir"));
+    assert_eq!(gateway.send("/v3/kv/put", &json!({ "key": encode("/other") })).0, 403);
+
+    let revision: i64 = loaded["header"]["revision"].as_str().unwrap().parse().unwrap();
+    let watch = json!({ "create_request": {
+        "key": encode("/apisix/"), "range_end": encode("/apisix0"), "start_revision": revision + 1,
+    }});
+    let mut watch = gateway.request("/v3/watch", &watch).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let mut next =
+        || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap()["result"].take();
+    let created = next();
+    assert!(created["created"] == true && created["canceled"] != true, "{created}");
+    let (key, value) = (encode("/apisix/routes/1"), encode(r#"{"uri":"/shop"}"#));
+    gateway.succeed("/v3/kv/put", &json!({ "key": key, "value": value, "prev_kv": true }));
+    assert_eq!(next()["events"][0]["kv"]["value"], value);
+    gateway.succeed("/v3/kv/deleterange", &json!({ "key": key }));
+    assert_eq!(next()["events"][0]["type"], "DELETE");
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+
+    let member = up.status().members.into_iter().find(|one| one.client_url == gateway.url).unwrap();
+    up.succeed(&["restart", &member.name, "--wait"]);
+    gateway
+}
+
+#[test]
+fn its_requests_succeed_with_a_password_and_need_a_new_login_after_a_restart() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    start(&mut up, AUTHENTICATION, &Guide::read("apisix").users());
+    let mut gateway = use_and_restart(&up);
+    let (status, body) = gateway.send("/v3/kv/range", &everything());
+    assert!(status == 401 && body.contains("invalid auth token"), "{status}: {body}");
+    gateway.log_in();
+    assert_eq!(gateway.succeed("/v3/kv/range", &everything())["count"], "1");
+}
+
+#[test]
+fn signed_tokens_survive_a_restart_with_server_only_tls() {
+    let guide = Guide::read("apisix");
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let key = up.dir().with_file_name("key.pem");
+    fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    let settings: Value = yaml::from_str(&guide.block("auth-token")).unwrap();
+    let etcd = settings["spec"]["etcd"].to_string().replace("/token/key.pem", key.to_str().unwrap());
+    start(&mut up, &format!("{SERVER_ONLY}, etcd: {etcd}"), &guide.users());
+    assert_eq!(use_and_restart(&up).succeed("/v3/kv/range", &everything())["count"], "1");
+}
