@@ -90,16 +90,16 @@ fn restarting_recorder(up: &mut Up, change: impl FnOnce(&mut Up)) {
 
 fn configure(up: &mut Up, policy: &str) {
     restarting_recorder(up, |up| {
-        up.write_manifest(&format!("{{size: 1, version: {}, {policy}}}", up.binary.version))
+        up.write_manifest(&format!("{{size: 3, version: {}, {policy}}}", up.binary.version))
     });
 }
 
 /// Restores a new cluster, and returns its keys.
 fn restored(up: &Up, from: &str, flags: &[&str]) -> Vec<keys::Key> {
-    let mut new = Up::prepare(&up.binary, 1);
+    let mut new = Up::prepare(&up.binary, 3);
     succeeds(&restore(&new, from, flags));
     new.run();
-    new.wait_ready(1);
+    new.wait("a member is serving", SECONDS(90), |status| status.ready_members > 0);
     ask(&new, keys::all)
 }
 
@@ -108,8 +108,8 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let [first, second, stranger] = ["a", "b", "c"].map(|name| Key::generate(&dir.path().join(name), &[]));
     let (store, other) = (dir.path().join("store"), dir.path().join("other"));
-    let (url, mut up) = (store.to_str().unwrap(), Up::start(&binary(Minor::V3_6), 1));
-    up.wait_ready(1);
+    let (url, mut up) = (store.to_str().unwrap(), Up::start(&binary(Minor::V3_6), 3));
+    up.wait_ready(3);
     configure(&mut up, &policy(&store, ""));
     let plain = write(&up, "public", "readable");
     configure(&mut up, &policy(&store, "compression: none"));
@@ -129,6 +129,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
         up.interrupt();
         up.run();
     });
+    up.wait_ready(3);
     assert_eq!(manifests(&store).len(), 1, "the recorder needed no new backup");
     assert_eq!(containing(&store, SECRET), [] as [PathBuf; 0]);
     assert_eq!(restored(&up, url, &["--at", &at_first, "--identity", &second.file]), early);
@@ -195,7 +196,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
         let output = up.command(&["backup", "verify", "--identity", &first.file]);
         ends(&output, 1);
         says(&String::from_utf8_lossy(&output.stdout), &["FAILED", &format!("{file} is damaged")]);
-        let said = succeeds(&restore(&Up::prepare(&up.binary, 1), url, &["--identity", &first.file]));
+        let said = succeeds(&restore(&Up::prepare(&up.binary, 3), url, &["--identity", &first.file]));
         says(&said, &["because it is damaged", &format!("up to revision {last}")]);
         fs::write(&file, intact).unwrap();
     }
@@ -213,7 +214,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let said = ends(&restore(&up, url, &["--identity", &private]), 3);
     assert!(said.contains("not the key itself") && !said.contains(&private), "{said}");
     up.write_manifest(&format!(
-        "{{size: 1, {}}}",
+        "{{size: 3, {}}}",
         policy(&store, &format!("encryption: {{recipients: [{private}]}}"))
     ));
     let said = ends(&up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]), 3);
@@ -221,7 +222,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let mut mistyped = first.recipient.clone().into_bytes();
     mistyped[20] = if mistyped[20] == b'q' { b'p' } else { b'q' };
     let mistyped = format!("encryption: {{recipients: [{}]}}", String::from_utf8(mistyped).unwrap());
-    up.write_manifest(&format!("{{size: 1, {}}}", policy(&store, &mistyped)));
+    up.write_manifest(&format!("{{size: 3, {}}}", policy(&store, &mistyped)));
     says(
         &ends(&up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]), 3),
         &["checksum"],
@@ -233,11 +234,11 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
 fn clients_still_connect_after_a_total_loss() {
     let dir = tempfile::tempdir().unwrap();
     let (key, store) = (Key::generate(&dir.path().join("key"), &["-pq"]), dir.path().join("store"));
-    let (url, mut up) = (store.to_str().unwrap(), Up::prepare(&binary(Minor::V3_6), 1));
+    let (url, mut up) = (store.to_str().unwrap(), Up::prepare(&binary(Minor::V3_6), 3));
     let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
     // The same manifest is right on the first day and after the loss.
     let spec = format!(
-        "{{size: 1, version: {}, auth: {{mode: Enabled}}, {}, \
+        "{{size: 3, version: {}, auth: {{mode: Enabled}}, {}, \
          bootstrap: {{from: {{store: {{url: '{url}'}}, optional: true, identity: {{files: ['{}']}}}}}}}}",
         up.binary.version,
         policy(&store, &encryption),
@@ -247,6 +248,7 @@ fn clients_still_connect_after_a_total_loss() {
     up.write_spec(&spec);
     let password = ensure_password(&Folder::new(up.dir())).unwrap();
     up.run();
+    up.wait_ready(3);
     wait_for(&up, "AuthReady", "True", &[]);
     wait_for(&up, "Recording", "True", &[]);
     says(&up.succeed(&["backup"]), &["verified  yes"]);
@@ -257,10 +259,10 @@ fn clients_still_connect_after_a_total_loss() {
         assert_eq!(containing(&store, text), [] as [PathBuf; 0]);
     }
 
-    let mut new = Up::prepare(&up.binary, 1);
+    let mut new = Up::prepare(&up.binary, 3);
     new.write_spec(&spec);
     new.run();
-    new.wait_ready(1);
+    new.wait_ready(3);
     let value = runtime().block_on(async {
         let mut client = connect_with(&endpoints(&new.dir())[0], &up.dir().join("tls")).await.unwrap();
         client.get("key", None).await.unwrap().kvs()[0].value().to_vec()

@@ -19,12 +19,12 @@ use crate::{
 #[test]
 fn every_damaged_or_missing_object_fails_the_check() {
     let store = tempfile::tempdir().unwrap();
-    let (url, mut up) = (store.path().to_str().unwrap(), Up::prepare(&binary(Minor::V3_6), 1));
-    up.write_manifest(&format!("{{size: 1, version: {}, {}}}", up.binary.version, policy(store.path())));
+    let (url, mut up) = (store.path().to_str().unwrap(), Up::prepare(&binary(Minor::V3_6), 3));
+    up.write_manifest(&format!("{{size: 3, version: {}, {}}}", up.binary.version, policy(store.path())));
     // Each stop writes a segment. The second backup follows the second segment.
     for round in 0..3 {
         up.run();
-        up.wait_ready(1);
+        up.wait_ready(3);
         wait_for(&up, "Recording", "True", &[]);
         put(&up, "key");
         if round == 1 {

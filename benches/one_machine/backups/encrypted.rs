@@ -29,7 +29,7 @@ pub fn measure(report: &mut Report, binary: &Binary) {
     let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
     report.paragraph("### Encrypted backups");
     report.paragraph(&format!(
-        "etcd {}, one member with JSON values, S3 in {place}. Both sides use zstd level 1. Before: {}.",
+        "etcd {}, three members with JSON values, S3 in {place}. Both sides use zstd level 1. Before: {}.",
         binary.version,
         machine::busy()
     ));
@@ -41,17 +41,17 @@ pub fn measure(report: &mut Report, binary: &Binary) {
         |flag| tree::said(&tree::run(&age.with_file_name("age-keygen"), &[flag, &text(&key)])).unwrap();
     keygen("-o");
     let recipient = keygen("-y").trim().to_owned();
-    let mut up = Up::prepare(binary, 1);
+    let mut up = Up::prepare(binary, 3);
     let policy = format!(
         "store: {{url: {STORE}}}, schedule: 0 0 29 2 *, compression: zstd, encryption: {{recipients: [{recipient}]}}"
     );
     up.write_manifest(&format!(
-        "{{size: 1, version: {}, etcd: {{quotaBackendBytes: {QUOTA}}}, backup: {{{policy}}}}}",
+        "{{size: 3, version: {}, etcd: {{quotaBackendBytes: {QUOTA}}}, backup: {{{policy}}}}}",
         binary.version
     ));
     up.environment = cloud.settings();
     up.run();
-    up.wait_ready(1);
+    up.wait_ready(3);
     let clear = || {
         quorate::files::make_empty(&away.path().join("backups/store")).unwrap();
         [&saved, &sealed].into_iter().for_each(|file| quorate::files::remove(file).unwrap());
