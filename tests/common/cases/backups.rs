@@ -86,12 +86,15 @@ pub fn backups(cases: &mut Vec<Case>) {
         create(&format!("backup: {{store: {{claimName: a}}, {fields}}}"), verdict);
     };
     let key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+    let post_quantum = format!("age1pq1{}tn9x8d", "q".repeat(1946));
     let no_key = Refused("must be an age public key");
     for (fields, verdict) in [
         ("compression: zstd".to_owned(), Accepted),
         ("compression: none".to_owned(), Accepted),
         ("compression: gzip".to_owned(), Refused("must be zstd or none")),
         (format!("encryption: {{recipients: [{key}], includeCredentials: true}}"), Accepted),
+        (format!("encryption: {{recipients: [{post_quantum}]}}"), Accepted),
+        (format!("encryption: {{recipients: [{post_quantum}, {key}]}}"), Refused("cannot be combined")),
         ("encryption: {}".to_owned(), Malformed("recipients: required field is missing")),
         ("encryption: {recipients: []}".to_owned(), Refused("at least one age public key")),
         (format!("encryption: {{recipients: [{key}, {key}q]}}"), no_key),
