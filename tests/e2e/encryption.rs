@@ -30,13 +30,13 @@ fn an_encrypted_backup_brings_back_the_data_and_the_cas() {
     let store_key = |namespace: &TestNamespace| {
         namespace.kubectl.must(&["create", "secret", "generic", "key", "--from-file", key], "");
     };
-    home.apply_spec("demo", "size: 1");
-    home.wait_ready("demo", 1);
+    home.apply_spec("demo", "size: 3");
+    home.wait_ready("demo", 3);
     let (cloud, secret) = s3(&home, buckets.path());
     home.kubectl.must(&["apply", "--filename", "-"], &secret);
     let store = "store: {url: s3://backups/etcd, secretName: s3}";
     let backup =
-        |more: &str| format!("size: 1\nbackup: {{{store}, schedule: 0 0 29 2 *, continuous: true, {more}}}");
+        |more: &str| format!("size: 3\nbackup: {{{store}, schedule: 0 0 29 2 *, continuous: true, {more}}}");
     let recorders =
         || home.kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "");
     home.apply_spec("demo", &backup(""));
@@ -95,8 +95,8 @@ fn an_encrypted_backup_brings_back_the_data_and_the_cas() {
     other.kubectl.must(&["apply", "--filename", "-"], &secret);
     store_key(&other);
     let from = format!("{{{store}, cluster: {of}, identity: {{secretName: key}}}}");
-    other.apply_spec("demo", &format!("size: 1\nbootstrap: {{from: {from}}}"));
-    other.wait_ready("demo", 1);
+    other.apply_spec("demo", &format!("size: 3\nbootstrap: {{from: {from}}}"));
+    other.wait_ready("demo", 3);
     assert_eq!(exec(&other, &["get", "late", "--print-value-only"]), SECRET);
     assert_eq!(authority(&other), trusted, "clients keep their certificates");
 }
