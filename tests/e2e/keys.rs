@@ -3,18 +3,19 @@
 use std::{
     io::{BufRead, BufReader},
     process::{Command, Stdio},
+    sync::Arc,
 };
 
 use jiff::Timestamp;
-use quorate::plan::status::ConditionType;
-use serde_json::Value;
+use quorate::{
+    etcd::{Change, Credentials, Endpoint, KeyRange, MemberClient, http::Http, tls_config},
+    member::guard::protocol::CLIENT_TLS_PORT,
+    pki::{Password, SecretKey},
+    plan::status::ConditionType,
+};
 
 use crate::{
-    adoption::{etcdctl, until},
-    backup::CLAIM,
-    common::SECONDS,
-    namespace::TestNamespace,
-    restore::refused,
+    adoption::until, backup::CLAIM, common::SECONDS, namespace::TestNamespace, restore::refused, tls::secret,
 };
 
 /// An age identity and its recipient, which only tests use.
@@ -24,14 +25,37 @@ const KEYPAIR: (&str, &str) = (
 );
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
-/// Runs an etcdctl command that writes, and returns the resulting revision.
-fn write(namespace: &TestNamespace, args: &[&str]) -> String {
-    let output = etcdctl(namespace, &[args, &["--write-out=json"]].concat());
-    serde_json::from_str::<Value>(&output).unwrap()["header"]["revision"].to_string()
+/// Returns a client with the administrator's credentials. etcdctl in a member's Pod may not read or write keys.
+fn admin(namespace: &TestNamespace) -> MemberClient {
+    let (tls, login) =
+        (secret(namespace, "demo-client").unwrap(), secret(namespace, "demo-login").unwrap_or_default());
+    let key = tls.get("tls.key").map(SecretKey::new);
+    let config =
+        tls_config(&tls["ca.crt"], tls.get("tls.crt").map(String::as_str).zip(key.as_ref())).unwrap();
+    let mut credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
+    credentials.names.client = Some("localhost".try_into().unwrap());
+    let http = Http::with(
+        credentials.with_password(Password::of_login(login.get("username"), login.get("password"))),
+    );
+    let url = format!("https://{}:{CLIENT_TLS_PORT}", namespace.address(&namespace.leader()));
+    MemberClient::new(Endpoint::at(&url), http, None)
+}
+
+/// Puts or deletes keys in one transaction, and returns its revision.
+fn write(namespace: &TestNamespace, changes: &[(&str, Option<&str>)]) -> i64 {
+    let change = |&(key, value): &(&str, Option<&str>)| Change {
+        key: key.into(),
+        value: value.map(Into::into),
+        lease: 0,
+    };
+    let client = admin(namespace);
+    namespace.wait_for(client.replay(0, changes.iter().map(change).collect())).unwrap()
 }
 
 fn values(namespace: &TestNamespace) -> String {
-    etcdctl(namespace, &["get", "--prefix", "/app/", "--print-value-only"])
+    let client = admin(namespace);
+    let (.., page) = namespace.wait_for(client.page(&KeyRange::of_prefix(b"/app/"), 0, 10)).unwrap();
+    page.entries.iter().map(|entry| String::from_utf8_lossy(&entry.value)).collect::<Vec<_>>().join("\n")
 }
 
 fn readers(namespace: &TestNamespace) -> Vec<String> {
@@ -40,11 +64,10 @@ fn readers(namespace: &TestNamespace) -> Vec<String> {
 
 /// Deletes a prefix, restores it from etcd's history, and undoes the restore. Returns the revision with the keys.
 fn restore_from_the_history(namespace: &TestNamespace) -> String {
-    write(namespace, &["put", "/app/a", "one"]);
-    let good = write(namespace, &["put", "/app/b", "two"]);
+    let good = write(namespace, &[("/app/a", Some("one")), ("/app/b", Some("two"))]).to_string();
     let usage = namespace.quorate(&["usage", "demo", "--sample=1"]);
     assert!(usage.contains("/app/    2     18 "), "{usage}");
-    write(namespace, &["del", "--prefix", "/app/"]);
+    write(namespace, &[("/app/a", None), ("/app/b", None)]);
     let diff = namespace.quorate(&["diff", "--from", &good]);
     assert!(diff.contains("0 created, 0 changed, 2 deleted"), "{diff}");
     assert!(refused(namespace, &["restore", "--prefix=/app/", "--at", &good]).contains("again with --yes"));
@@ -83,7 +106,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let good = restore_from_the_history(&namespace);
 
     let (time, key) = (Timestamp::now().to_string(), "--identity-secret=key");
-    let last = write(&namespace, &["put", "/other", "kept"]);
+    let last = write(&namespace, &[("/other", Some("kept"))]);
     let diff = |args: &[&str]| {
         let mut command = Command::new(QUORATE);
         command.args(["diff", key, "--namespace", namespace.kubectl.name()]).args(args);
@@ -96,7 +119,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     );
     assert!(String::from_utf8_lossy(&by_time.stdout).contains(" in etcd's history"), "{by_time:?}");
 
-    etcdctl(&namespace, &["compact", &last]);
+    namespace.wait_for(admin(&namespace).compact(last)).unwrap();
     let said = refused(&namespace, &["restore", "--prefix=/app/", "--at", &good, "--yes"]);
     assert!(said.contains("encrypted"), "{said}");
     let both = namespace.quorate(&["diff", "--from=1", "--to", &good, "--values", key]);

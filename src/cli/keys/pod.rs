@@ -16,7 +16,7 @@ use tokio::{
 
 use super::stored::{Query, Workplace, messages};
 use crate::{
-    backup::{Programs, pod::WORK},
+    backup::Programs,
     cli::{
         exit::{CommandError, ExitCode},
         progress::stoppable,
@@ -52,7 +52,11 @@ pub(in crate::cli) async fn run(args: &ReadBackupArgs) -> Result<(), CommandErro
             accepted.map_err(|_| CommandError::new(ExitCode::TimedOut, "no client has connected"))??;
         let (mut reader, mut writer) = connection.split();
         let workplace = async {
-            Ok(Workplace { programs: Programs::beside(&args.etcd)?, scratch: WORK.into(), guard: () })
+            Ok(Workplace {
+                programs: Programs::beside(&args.etcd)?,
+                scratch: std::env::temp_dir(),
+                guard: (),
+            })
         };
         let mut messages = messages(query, workplace);
         let send = async {
