@@ -104,6 +104,78 @@ spec:
                 maxLength: 253
                 nullable: true
                 type: string
+              password:
+                description: >-
+                  Makes the user log in with a password even if the cluster has client TLS.
+                  Clients of etcd's JSON gateway, such as Patroni and APISIX, need this. Use {} for a
+                  generated password. The user's certificate then has no common name, and grants no
+                  access without the password.
+                nullable: true
+                properties:
+                  file:
+                    description: >-
+                      Absolute path of a file that holds the password, on the machine that runs
+                      `quorate up`. Not supported on Kubernetes.
+                    nullable: true
+                    type: string
+                  key:
+                    description: Key of the password in that Secret. Defaults to password.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                    type: string
+                  secretName:
+                    description: >-
+                      Name of a Secret in the user's namespace that holds the password. Kubernetes
+                      only.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: a name must be 1 to 253 characters
+                      rule: size(self) > 0
+                type: object
+                x-kubernetes-validations:
+                - message: password.key requires password.secretName
+                  rule: "!has(self.key) || has(self.secretName)"
+                - message: password.file is not supported on Kubernetes; use password.secretName
+                  rule: "!has(self.file)"
+              secret:
+                description: Name and keys of the Secret with the user's credentials.
+                nullable: true
+                properties:
+                  keys:
+                    additionalProperties:
+                      maxLength: 253
+                      pattern: ^[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                      type: string
+                    description: "Other names for the keys ca.crt, tls.crt, tls.key, endpoints, hosts, username and password, such as {tls.crt: etcd-client.crt}. In local mode and on hosts, these are the names of the files."
+                    maxProperties: 7
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        only ca.crt, tls.crt, tls.key, endpoints, hosts, username and password can be
+                        renamed
+                      rule: >-
+                        self.all(key, key in ['ca.crt', 'tls.crt', 'tls.key', 'endpoints', 'hosts',
+                        'username', 'password'])
+                    - message: two keys of the Secret would have the same name
+                      rule: >-
+                        self.all(a, self.exists_one(b, self[b] == self[a]) && (self[a] in self ||
+                        !(self[a] in ['ca.crt', 'tls.crt', 'tls.key', 'endpoints', 'hosts', 'username',
+                        'password'])))
+                  name:
+                    description: >-
+                      Name of the Secret. Defaults to <name>-etcd. If you change the name, the
+                      previous Secret is no longer renewed, and is deleted with the EtcdUser. Kubernetes only.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: a name must be 1 to 253 characters
+                      rule: size(self) > 0
+                type: object
             required:
             - access
             - cluster

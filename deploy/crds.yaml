@@ -332,12 +332,58 @@ spec:
                   scheduled.
                 nullable: true
                 properties:
+                  compression:
+                    description: "Compression of new backups and of the change log: zstd or none. Defaults to none."
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: compression must be zstd or none
+                      rule: self in ['zstd', 'none']
                   continuous:
                     description: >-
                       Enables point-in-time recovery by recording every change between backups in a
                       change log in the backup store. Defaults to false.
                     nullable: true
                     type: boolean
+                  encryption:
+                    description: >-
+                      Encrypts new backups and the change log with age before they are uploaded.
+                      Applies to every backup of the cluster, including those on request and those to other
+                      stores. Existing backups are not changed.
+                    nullable: true
+                    properties:
+                      includeCredentials:
+                        description: >-
+                          Adds the CAs that Quorate manages, with their private keys, and the admin
+                          password to each backup, so that clients keep their certificates and passwords after
+                          the loss of the whole cluster. Defaults to false.
+                        nullable: true
+                        type: boolean
+                      recipients:
+                        description: >-
+                          One to 16 age public keys, as `age-keygen -y` prints them. The private key of
+                          any one of them can restore a backup. Post-quantum keys (age1pq1) cannot be
+                          combined with other keys.
+                        items:
+                          maxLength: 1959
+                          type: string
+                        maxItems: 16
+                        type: array
+                    required:
+                    - recipients
+                    type: object
+                    x-kubernetes-validations:
+                    - message: list at least one age public key
+                      rule: size(self.recipients) > 0
+                    - message: >-
+                        a recipient must be an age public key, as `age-keygen -y FILE` prints it; never
+                        put the private key into a manifest
+                      rule: "self.recipients.all(key, key.matches('^age1(pq1)?[02-9ac-hj-np-z]+$') && size(key) == (key.startsWith('age1pq1') ? 1959 : 62))"
+                    - message: post-quantum keys (age1pq1) cannot be combined with other keys
+                      rule: >-
+                        size(self.recipients.filter(key, key.startsWith('age1pq1'))) in [0,
+                        size(self.recipients)]
                   keep:
                     description: >-
                       Retention period in hours, days or weeks, such as 36h, 14d or 2w. The newest
@@ -488,6 +534,32 @@ spec:
                         x-kubernetes-validations:
                         - message: use NAMESPACE/NAME, with _ as the namespace in local mode
                           rule: self.matches('^[^/ ]+/[^/ ]+$')
+                      identity:
+                        description: Private keys for an encrypted backup or change log.
+                        nullable: true
+                        properties:
+                          files:
+                            description: >-
+                              Paths of identity files from `age-keygen`, on the machine that runs `quorate
+                              up`. They are read only when the cluster is created. Not supported on Kubernetes.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
+                          secretName:
+                            description: >-
+                              Name of a Secret in the same namespace. Each of its entries is an identity file
+                              from `age-keygen`. You can delete the Secret after the restore. Kubernetes only.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of secretName and files
+                          rule: has(self.secretName) != (has(self.files) && size(self.files) > 0)
                       nearest:
                         description: >-
                           Restores the nearest earlier point if the store cannot reach the requested one.
@@ -1247,6 +1319,10 @@ spec:
                         x-kubernetes-validations:
                         - message: a name must be 1 to 253 characters
                           rule: size(self) > 0
+                      serverOnly:
+                        description: "Uses TLS only to encrypt connections and to identify the members. Clients present no certificate, and log in with a password. Requires spec.auth.mode: Enabled, and is not allowed when mode is Disabled. Changing this field starts a rolling update. Defaults to false."
+                        nullable: true
+                        type: boolean
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .plaintext
@@ -1364,6 +1440,9 @@ spec:
                 a cluster with emptyDir storage cannot hibernate because all data would be
                 lost; remove asleep
               rule: "!has(self.asleep) || !self.asleep || !has(self.storage) || !has(self.storage.emptyDir)"
+            - fieldPath: .tls.client.serverOnly
+              message: "serverOnly requires client TLS and spec.auth.mode: Enabled, because anyone could connect otherwise"
+              rule: "!(has(self.tls) && has(self.tls.client) && has(self.tls.client.serverOnly) && self.tls.client.serverOnly) || (!has(self.tls.client.mode) || self.tls.client.mode != 'Disabled') && has(self.auth) && has(self.auth.mode) && self.auth.mode == 'Enabled'"
             - fieldPath: .etcd
               message: >-
                 an option is not supported by this etcd version (warningUnaryRequestDuration
@@ -2055,6 +2134,78 @@ spec:
                 maxLength: 253
                 nullable: true
                 type: string
+              password:
+                description: >-
+                  Makes the user log in with a password even if the cluster has client TLS.
+                  Clients of etcd's JSON gateway, such as Patroni and APISIX, need this. Use {} for a
+                  generated password. The user's certificate then has no common name, and grants no
+                  access without the password.
+                nullable: true
+                properties:
+                  file:
+                    description: >-
+                      Absolute path of a file that holds the password, on the machine that runs
+                      `quorate up`. Not supported on Kubernetes.
+                    nullable: true
+                    type: string
+                  key:
+                    description: Key of the password in that Secret. Defaults to password.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                    type: string
+                  secretName:
+                    description: >-
+                      Name of a Secret in the user's namespace that holds the password. Kubernetes
+                      only.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: a name must be 1 to 253 characters
+                      rule: size(self) > 0
+                type: object
+                x-kubernetes-validations:
+                - message: password.key requires password.secretName
+                  rule: "!has(self.key) || has(self.secretName)"
+                - message: password.file is not supported on Kubernetes; use password.secretName
+                  rule: "!has(self.file)"
+              secret:
+                description: Name and keys of the Secret with the user's credentials.
+                nullable: true
+                properties:
+                  keys:
+                    additionalProperties:
+                      maxLength: 253
+                      pattern: ^[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                      type: string
+                    description: "Other names for the keys ca.crt, tls.crt, tls.key, endpoints, hosts, username and password, such as {tls.crt: etcd-client.crt}. In local mode and on hosts, these are the names of the files."
+                    maxProperties: 7
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        only ca.crt, tls.crt, tls.key, endpoints, hosts, username and password can be
+                        renamed
+                      rule: >-
+                        self.all(key, key in ['ca.crt', 'tls.crt', 'tls.key', 'endpoints', 'hosts',
+                        'username', 'password'])
+                    - message: two keys of the Secret would have the same name
+                      rule: >-
+                        self.all(a, self.exists_one(b, self[b] == self[a]) && (self[a] in self ||
+                        !(self[a] in ['ca.crt', 'tls.crt', 'tls.key', 'endpoints', 'hosts', 'username',
+                        'password'])))
+                  name:
+                    description: >-
+                      Name of the Secret. Defaults to <name>-etcd. If you change the name, the
+                      previous Secret is no longer renewed, and is deleted with the EtcdUser. Kubernetes only.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: a name must be 1 to 253 characters
+                      rule: size(self) > 0
+                type: object
             required:
             - access
             - cluster

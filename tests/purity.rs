@@ -11,6 +11,10 @@ const PURE: &[&str] = &[
     "crates/quorate-backup/src/log",
     "crates/quorate-backup/src/schedule.rs",
     "crates/quorate-backup/src/timeline",
+    "crates/quorate-keys/src/compare.rs",
+    "crates/quorate-keys/src/plan.rs",
+    "crates/quorate-keys/src/text.rs",
+    "crates/quorate-keys/src/usage.rs",
     "crates/quorate-plan/src",
     "crates/quorate-member/src/flags.rs",
     "crates/quorate-member/src/guard/judge.rs",
@@ -19,7 +23,10 @@ const PURE: &[&str] = &[
     "crates/quorate-registrator/src/cli",
     "crates/quorate-registrator/src/container.rs",
     "crates/quorate-registrator/src/diff.rs",
+    "crates/quorate-registrator/src/docker/flavor.rs",
+    "crates/quorate-registrator/src/docker/legacy.rs",
     "crates/quorate-registrator/src/etcd/ownership.rs",
+    "crates/quorate-registrator/src/family.rs",
     "crates/quorate-registrator/src/known.rs",
     "crates/quorate-registrator/src/layout",
     "crates/quorate-registrator/src/metadata.rs",
@@ -27,6 +34,7 @@ const PURE: &[&str] = &[
     "crates/quorate-registrator/src/tags.rs",
     "crates/quorate-registrator/src/template",
     "crates/quorate-registrator/src/unread.rs",
+    "src/cli/report/redact",
 ];
 
 /// The only pure code that may use Kubernetes types, because it builds Kubernetes objects.

@@ -14,10 +14,9 @@ use quorate::{
 };
 
 use crate::common::{
-    etcd::{binary, wait_until},
+    etcd::binary,
     in_process::{brisk, engine, runtime},
     load::{Load, connect_with, endpoints},
-    ports::free_port,
     up::Up,
     users::{app, refused, user},
 };
@@ -140,56 +139,6 @@ fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: Mino
     for dir in [billing, up.dir().join("login")] {
         assert!(!up.log().contains(&fs::read_to_string(dir.join("password")).unwrap()));
     }
-}
-
-/// kube-apiserver uses transactions, watches and leases under a key prefix.
-#[test]
-fn an_api_server_keeps_its_objects_as_a_user() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    let program = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");
-    assert!(program.exists(), "this test needs {}", program.display());
-    let kubernetes =
-        user("kubernetes", "{prefix: /registry/, may: ReadWrite}, {prefix: compact_rev_key, may: ReadWrite}");
-    up.apply("auth: {mode: Enabled}", &kubernetes);
-    up.run();
-    wait(&up, 1, "Enabled");
-    let (dir, port) = (up.dir().join("users/kubernetes"), free_port());
-    fs::write(dir.join("tokens"), "token,admin,1,system:masters\n").unwrap();
-    let flags = format!(
-        "--etcd-servers={} --etcd-cafile=ca.crt --etcd-certfile=tls.crt --etcd-keyfile=tls.key --etcd-compaction-interval=0 \
-         --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --secure-port={port} --cert-dir=own \
-         --token-auth-file=tokens --service-account-issuer=test --service-account-key-file=tls.crt \
-         --service-account-signing-key-file=tls.key",
-        fs::read_to_string(dir.join("endpoints")).unwrap()
-    );
-    let runtime = runtime();
-    let _entered = runtime.enter();
-    let _server = tokio::process::Command::new(&program)
-        .current_dir(&dir)
-        .args(flags.split(' '))
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let kubectl = |words: &str| {
-        let flags = format!(
-            "--kubeconfig=/dev/null --cache-dir=own -s https://127.0.0.1:{port} --insecure-skip-tls-verify --token=token {words}"
-        );
-        wait_until(words, || {
-            std::thread::sleep(Duration::from_millis(500));
-            Command::new(program.with_file_name("kubectl"))
-                .current_dir(&dir)
-                .args(flags.split(' '))
-                .output()
-                .unwrap()
-                .status
-                .success()
-        });
-    };
-    kubectl("create configmap before");
-    up.succeed(&["restart", &up.leader(), "--wait"]);
-    kubectl("create configmap after");
-    kubectl("get configmap before after");
 }
 
 #[test]

@@ -3,7 +3,10 @@
 use super::RATE;
 use crate::{
     backup::encryption::{Key, SECRET},
-    common::hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
+    common::{
+        hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
+        users::app,
+    },
 };
 
 #[test]
@@ -66,7 +69,9 @@ fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
     let before = files.map(read);
     hosts.succeed(&["down", "--wipe", "--yes"]);
     std::fs::remove_dir_all(hosts.dir()).unwrap();
-    let manifest = hosts.manifest("size: 3, auth: {mode: Enabled}", 3);
+    std::fs::write(folder.join("password"), "my own").unwrap();
+    let user = app("app", &format!("password: {{file: {}}}", folder.join("password").display()));
+    let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| text + &user);
     let said = hosts.succeed(&[
         "restore",
         "-f",
@@ -81,6 +86,7 @@ fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
     assert!(said.contains("taken from the backup: peer CA, client CA, admin password"), "{said}");
     hosts.wait_well();
     assert_eq!((read(files[0]), read(files[3])), (before[0].clone(), before[3].clone()));
+    hosts.wait_on(1, "grep -qx 'my own' /var/lib/quorate/users/app/password");
     // Connect with the certificate of the lost cluster.
     files.iter().zip(&before).for_each(|(file, text)| std::fs::write(hosts.dir().join(file), text).unwrap());
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);

@@ -72,6 +72,12 @@ impl Creation<'_> {
             return Ok(());
         }
         replica.register.hosts = self.install(hosts, &replica.register.cluster).run(installation).await?;
+        // The users' passwords are sealed with the admin password, which the backup may replace.
+        if let Some(origin) = &origin
+            && let Some(credentials) = origin.credentials(&manifest.name).await?
+        {
+            self.admin().import(&mut replica, credentials)?;
+        }
         self.prepare(&mut replica).await?;
         match origin {
             Some(origin) => {

@@ -16,7 +16,7 @@ use quorate_plan::{
 use serde_json::{Map, Value, json};
 
 use super::{
-    Surroundings, merge, meta,
+    ImagePull, Surroundings, merge, meta,
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
@@ -350,6 +350,7 @@ fn base_pod(
             "volumes": volumes,
         },
     });
+    ImagePull::of(member).apply(&mut pod);
     merge::merge(&mut pod, &json!({"spec": shared(member.spec.pod_template.as_ref())}));
     pod
 }

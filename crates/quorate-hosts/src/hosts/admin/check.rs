@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_api::manifest::hosts::HostSpec;
+use quorate_api::{EtcdClusterSpec, Tls, manifest::hosts::HostSpec};
 use tokio::time::{Instant, sleep};
 
 use super::{Admin, POLL_INTERVAL, all, install::Installation};
@@ -20,6 +20,17 @@ use crate::{
 
 /// How long to wait for an agent to start or to load a new agent CA.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The features of an EtcdUser that an agent of the first release would ignore.
+pub(super) const LOGINS: &str = "spec.password or spec.secret in an EtcdUser";
+
+/// Returns a feature of the spec that an agent of the first release would ignore, if there is one.
+pub(super) fn newer_feature(spec: &EtcdClusterSpec) -> Option<&'static str> {
+    let encodes =
+        spec.backup.as_ref().is_some_and(|policy| policy.encryption.is_some() || policy.compresses());
+    let server_only = Tls::server_only(spec.tls.as_ref()).then_some("spec.tls.client.serverOnly");
+    encodes.then_some("compressed or encrypted backups").or(server_only)
+}
 
 impl Installation {
     /// Returns each host with the ID of its agent. A host that is in the cluster state but unreachable over
@@ -97,8 +108,11 @@ impl Admin {
             register.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
         let has_settings = |host: &&HostEntry| register.site(&host.spec).network != Network::default();
-        if hosts.iter().any(has_settings) || !register.extras.own_cas.is_empty() {
-            self.check_upgraded(&hosts, "listen addresses, DNS names or your own CA").await?;
+        let network = (hosts.iter().any(has_settings) || !register.extras.own_cas.is_empty())
+            .then_some("listen addresses, DNS names or your own CA");
+        let logins = (!register.logins().is_empty()).then_some(LOGINS);
+        if let Some(feature) = network.or(newer_feature(&register.cluster.spec)).or(logins) {
+            self.check_upgraded(&hosts, feature).await?;
         }
         let listen = async |on| {
             let request = Request::Listen(on);

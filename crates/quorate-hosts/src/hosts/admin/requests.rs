@@ -8,7 +8,10 @@ use quorate_pki::Password;
 use quorate_plan::Process;
 use tokio::time::{Instant, sleep};
 
-use super::{Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey};
+use super::{
+    Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey,
+    check::{LOGINS, newer_feature},
+};
 use crate::{
     hosts::{
         error::{HostsError, Result},
@@ -32,6 +35,12 @@ impl Admin {
     /// # Errors
     /// Returns an error if the request is rejected, or if no agent leads before the timeout.
     pub async fn wish(&self, wish: Wish) -> Result<Register> {
+        if let Wish::Apply(Some(spec), added) = &wish
+            && let Some(feature) = newer_feature(spec)
+        {
+            let register = self.survey_patiently().await?.replica.register;
+            self.check_upgraded(&Vec::from_iter(register.hosts.iter().chain(added)), feature).await?;
+        }
         self.submit(Request::Wish(wish), None).await
     }
 
@@ -114,6 +123,7 @@ impl Admin {
         if logins == *register.logins() {
             return Ok(());
         }
+        self.check_upgraded(&Vec::from_iter(&register.hosts), LOGINS).await?;
         self.submit(Request::Amend(Amendment::Logins(logins)), None).await.map(drop)
     }
 
