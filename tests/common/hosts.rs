@@ -212,6 +212,8 @@ impl Hosts {
             .env("NET", &self.net)
             .env_remove("QUORATE_DIR")
             .current_dir("/")
+            // The directory does not exist on the hosts.
+            .env_remove("TMPDIR")
             .stdin(Stdio::null())
             .output()
             .unwrap()

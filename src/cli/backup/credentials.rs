@@ -15,8 +15,8 @@ use crate::{
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  # Create the Secrets of the lost cluster demo, before you apply its manifest
-  quorate backup credentials --from s3://my-bucket/etcd --of prod/demo --identity key.txt > secrets.yaml";
+  # Print the Secrets of the lost cluster demo
+  quorate backup credentials --from s3://etcd --of prod/demo --identity key.txt";
 
 /// The arguments of `quorate backup credentials`.
 #[derive(Debug, Args)]

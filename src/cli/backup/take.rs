@@ -85,7 +85,7 @@ pub enum BackupCommand {
     /// no cluster is needed.
     #[command(after_help = examples::BACKUP_LIST)]
     List(ListArgs),
-    /// Check stored backups and the change log by restoring them into a temporary etcd.
+    /// Check stored backups and the change log with a test restore.
     ///
     /// Exits with 1 if a restore would fail, and with 3 if a private key is missing or wrong. Changes neither the
     /// cluster nor the store. Needs about three times the size of the database in TMPDIR.
@@ -94,7 +94,7 @@ pub enum BackupCommand {
     /// settings in the environment, and no cluster is needed.
     #[command(after_help = verify::EXAMPLES)]
     Verify(VerifyArgs),
-    /// Print the CAs and the admin password in an encrypted backup as Kubernetes Secrets.
+    /// Print the credentials in an encrypted backup as Kubernetes Secrets.
     ///
     /// Create these Secrets before an EtcdCluster with spec.bootstrap.from, so that clients keep their certificates
     /// and passwords. The output contains private keys. In local mode and on hosts, a restore into a new cluster uses

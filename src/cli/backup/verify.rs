@@ -32,7 +32,7 @@ Examples:
   quorate backup verify demo -n prod --identity-secret backup-key
 
   # Check that a key can restore the latest data, without a cluster
-  quorate backup verify --from s3://my-bucket/etcd --of prod/demo --identity key.txt --latest";
+  quorate backup verify --from s3://my-bucket/etcd --identity key.txt --latest";
 
 /// The arguments of `quorate backup verify`.
 #[derive(Debug, Args)]

@@ -1,43 +1,25 @@
 //! Connections to the ports of Pods through the API server, as `kubectl port-forward` makes them.
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::{
-    Api,
-    config::{KubeConfigOptions, Kubeconfig},
-};
+use kube::Api;
 use tokio::{
     io::{DuplexStream, copy_bidirectional},
     net::TcpListener,
     task::JoinSet,
 };
 
-use crate::{
-    cli::{Target, exit::CommandError},
-    etcd::chain,
-    kubernetes::api_server::client,
-    telemetry::metrics::Metrics,
-};
+use super::server::Server;
+use crate::{cli::exit::CommandError, etcd::chain};
 
 /// Forwards ports of the Pods in one namespace.
 #[derive(Clone)]
 pub(super) struct Forwarder(Api<Pod>);
 
 impl Forwarder {
-    pub async fn new(target: &Target, namespace: &str) -> Result<Self, CommandError> {
-        let options = KubeConfigOptions { context: target.context.clone(), ..KubeConfigOptions::default() };
-        let metrics = Arc::new(Metrics::of_operator());
-        let kubeconfig = match (&target.kubeconfig, &target.context) {
-            (None, None) => return Ok(Self(Api::namespaced(client::connect(metrics).await?, namespace))),
-            (None, Some(_)) => Kubeconfig::read()?,
-            (Some(file), _) => Kubeconfig::read_from(file)?,
-        };
-        let client = client::client(client::config(kubeconfig, &options).await?, metrics)?;
-        Ok(Self(Api::namespaced(client, namespace)))
+    pub fn new(server: &Server) -> Self {
+        Self(server.api())
     }
 
     /// Opens a connection. If nothing listens on the port, the connection closes right away.

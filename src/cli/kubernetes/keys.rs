@@ -54,7 +54,7 @@ pub(in crate::cli) struct KubernetesKeys<'s> {
 impl<'s> KubernetesKeys<'s> {
     pub async fn open(server: &'s Server, which: &'s ClusterArgs) -> Result<Self, CommandError> {
         let cluster = server.cluster(which.cluster.as_deref()).await?;
-        let forwarder = Forwarder::new(&which.target, &server.namespace).await?;
+        let forwarder = Forwarder::new(server);
         let (listeners, pods) = Default::default();
         Ok(Self { server, target: &which.target, cluster, forwarder, listeners, pods })
     }

@@ -70,7 +70,7 @@ impl Server {
         Ok(Self { client, url, namespace })
     }
 
-    fn api<K>(&self) -> Api<K>
+    pub(super) fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope>,
         K::DynamicType: Default,
