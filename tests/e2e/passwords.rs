@@ -27,7 +27,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
         home.kubectl.must(
             &APPLY,
             &format!(
-                "{{apiVersion: v1, kind: Secret, metadata: {{name: mine}}, stringData: {{pw: {password}}}}}"
+                "apiVersion: v1\nkind: Secret\nmetadata: {{name: mine}}\nstringData: {{pw: {password}}}"
             ),
         );
     };
