@@ -43,6 +43,7 @@ impl Amendment {
 
     /// Applies the request. `status` is the latest status of the leading agent.
     pub fn apply(self, register: &mut Register, status: Option<&ClusterStatus>) -> Result<()> {
+        let before = register.extras.clone();
         match self {
             Self::Drain(name) if !register.is_drained(&name) => {
                 check_drain(register, &name, status)?;
@@ -57,18 +58,13 @@ impl Amendment {
                 }
             }
             Self::Settings { require_client_certificates, credential_groups } => {
-                let extras = &mut register.extras;
-                // Commands wait until the status reflects the latest generation.
-                if require_client_certificates && std::mem::take(&mut extras.optional_client_certificates) {
-                    register.cluster.generation += 1;
-                }
-                extras.credential_groups = credential_groups;
+                register.extras.optional_client_certificates &= !require_client_certificates;
+                register.extras.credential_groups = credential_groups;
             }
-            Self::Logins(logins) => {
-                register.cluster.generation += i64::from(logins != register.extras.logins);
-                register.set_logins(logins);
-            }
+            Self::Logins(logins) => register.set_logins(logins),
         }
+        // Commands wait until the status reflects the latest generation.
+        register.cluster.generation += i64::from(register.extras != before);
         Ok(())
     }
 }

@@ -43,6 +43,7 @@ pub enum Wish {
 impl Wish {
     /// Applies the request. On error, `register` may be partly changed and must be discarded.
     pub(super) fn apply(self, register: &mut Register, now: Timestamp) -> Result<()> {
+        let hosts_before = register.hosts.clone();
         match self {
             Self::Apply(spec, hosts) => {
                 hosts.into_iter().try_for_each(|host| put_host(register, host))?;
@@ -77,6 +78,8 @@ impl Wish {
             Self::Backups(backups) => register.backups = backups,
         }
         register.drop_left_hosts();
+        // Commands wait until the status reflects the latest generation.
+        register.cluster.generation += i64::from(register.hosts != hosts_before);
         Ok(())
     }
 }

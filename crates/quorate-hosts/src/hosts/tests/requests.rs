@@ -50,6 +50,30 @@ fn a_cluster_without_a_leading_agent_is_never_green() {
 }
 
 #[test]
+fn a_change_to_a_host_makes_the_status_outdated() {
+    let mut register = register();
+    let mut raises = |change: &dyn Fn(&mut Register)| {
+        let before = register.cluster.generation;
+        change(&mut register);
+        register.cluster.generation > before
+    };
+    let put = |host: HostEntry| {
+        move |register: &mut Register| {
+            Wish::Apply(None, vec![host.clone()]).apply(register, Timestamp::now()).unwrap();
+        }
+    };
+    for changed in [host("b=10.0.0.9", "b"), host("d=10.0.0.4", "d")] {
+        assert!(raises(&put(changed.clone())));
+        assert!(!raises(&put(changed)), "the same host again");
+    }
+    for amendment in [Amendment::Drain("d".into()), Amendment::Undrain("d".into())] {
+        let amend = |register: &mut Register| amendment.clone().apply(register, None).unwrap();
+        assert!(raises(&amend));
+        assert!(!raises(&amend), "the same request again");
+    }
+}
+
+#[test]
 fn a_drain_never_costs_the_quorum() {
     let status = |down: &str| {
         let member = |name: &str| MemberStatus {
