@@ -9,8 +9,8 @@ use crate::{
     operator,
 };
 
-/// A new cluster is idle after this time: database sizes are written a minute after the last status update,
-/// by a reconcile pass that runs at most 20 s later.
+/// A new cluster is idle after this time: its last status update may be delayed by a few seconds, and the
+/// database sizes are written a minute after that.
 const IDLE: Duration = Duration::from_secs(85);
 
 #[test]

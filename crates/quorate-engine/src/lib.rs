@@ -224,6 +224,7 @@ impl<P: Platform> Engine<P> {
         }
         self.metrics.pass(started.elapsed(), &world.desired, &status);
         self.publish(status.clone()).await?;
+        let rest = self.until_publishable(&status).map_or(rest, |delay| delay.min(rest));
         Ok(Pass { status, decision, outcomes, rest })
     }
 
@@ -366,17 +367,21 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Returns the platform's error.
     pub async fn publish(&mut self, status: ClusterStatus) -> Result<(), P::Error> {
-        if let Some(published) = &self.published {
-            let due = plan::status::notable::due_after(published, &status, &self.policy);
-            let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
-            if *published == status || waited < due {
-                return Ok(());
-            }
+        if self.until_publishable(&status) != Some(Duration::ZERO) {
+            return Ok(());
         }
         self.platform.publish(&status).await?;
         self.published = Some(status);
         self.published_at = Some(Instant::now());
         Ok(())
+    }
+
+    /// Returns how long `status` must wait before it is published, or `None` if it is already published.
+    fn until_publishable(&self, status: &ClusterStatus) -> Option<Duration> {
+        let Some(published) = &self.published else { return Some(Duration::ZERO) };
+        let due = plan::status::notable::due_after(published, status, &self.policy);
+        let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
+        (published != status).then(|| due.saturating_sub(waited))
     }
 
     /// Stores the result of a finished data comparison.

@@ -97,6 +97,24 @@ async fn steps_are_not_decided_from_kubelet_readiness() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_delayed_status_is_published_when_it_is_due() {
+    let policy = Policy::kubernetes();
+    let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
+    let first = engine.pass().await.unwrap().status;
+    assert_eq!(engine.until_publishable(&first), None);
+    let grown = ClusterStatus { db: "20.00 KiB".into(), ..first.clone() };
+    let elapsed = Duration::from_secs(44);
+    tokio::time::advance(elapsed).await;
+    engine.publish(grown.clone()).await.unwrap();
+    assert_eq!(engine.status(), Some(&first));
+    let delay = engine.until_publishable(&grown).unwrap();
+    assert_eq!(elapsed + delay, policy.sizes);
+    tokio::time::advance(delay).await;
+    engine.publish(grown.clone()).await.unwrap();
+    assert_eq!(engine.status(), Some(&grown));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_leader_ends_the_wait_early() {
     let mut engine = Engine::new(EmptyPlatform::default(), Policy::kubernetes(), Arc::default(), None);
     let pass = engine.pass().await.unwrap();
