@@ -231,10 +231,24 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
 }
 
 #[test]
-fn clients_still_connect_after_a_total_loss() {
+fn clients_still_connect_after_a_total_loss_of_etcd_3_5() {
+    total_loss(Minor::V3_5);
+}
+
+#[test]
+fn clients_still_connect_after_a_total_loss_of_etcd_3_6() {
+    total_loss(Minor::V3_6);
+}
+
+#[test]
+fn clients_still_connect_after_a_total_loss_of_etcd_3_7() {
+    total_loss(Minor::V3_7);
+}
+
+fn total_loss(minor: Minor) {
     let dir = tempfile::tempdir().unwrap();
     let (key, store) = (Key::generate(&dir.path().join("key"), &["-pq"]), dir.path().join("store"));
-    let (url, mut up) = (store.to_str().unwrap(), Up::prepare(&binary(Minor::V3_6), 3));
+    let (url, mut up) = (store.to_str().unwrap(), Up::prepare(&binary(minor), 3));
     let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
     // The same manifest is right on the first day and after the loss.
     let spec = format!(

@@ -14,9 +14,10 @@ use quorate::{
 use serde_json::json;
 
 use crate::{
-    common::keys::assert_told_nowhere,
+    backup::s3,
+    common::{gateway::Gateway, keys::assert_told_nowhere, users::app},
     load_report::planned,
-    namespace::TestNamespace,
+    namespace::{TestNamespace, addresses},
     tls::{eventually, restarts, secret},
 };
 
@@ -291,4 +292,48 @@ fn authentication_beside_external_peer_certificates_keeps_all_members_in_service
     namespace.wait("demo", "the cluster is healthy", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready") && !status.is("Degraded")
     });
+}
+
+#[test]
+fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore() {
+    let home = TestNamespace::new("quorate-tls-server-only");
+    let authority = authority("ours");
+    let operator = Request { common_name: "operator".into(), names: Vec::new() };
+    let operator = authority.issue(&operator, Timestamp::now(), YEAR).unwrap();
+    apply_secret(&home, "my-server", authority.certificate(), &leaf(&home, &authority, "client"));
+    apply_secret(&home, "my-client", authority.certificate(), &operator);
+    let apply = |manifest: &str| home.kubectl.must(&["apply", "--filename", "-"], manifest);
+    apply(&app("app", "secret: {name: for-app}"));
+    let spec = "size: 3\nauth: {mode: Enabled}\ntls:\n  \
+         client: {mode: Secret, secretName: my-server, clientSecretName: my-client, serverOnly: true}";
+    home.apply_spec("demo", spec);
+    home.wait("demo", "the cluster is ready", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready") && status.is("AuthReady")
+    });
+    eventually("the user has credentials", || secret(&home, "for-app").is_some());
+    let held = secret(&home, "for-app").unwrap();
+    let service = format!("demo.{}.svc.cluster.local", home.kubectl.name());
+    let gateway = Gateway::new(&held, &["ca.crt"], Some(service));
+    let can_put = || {
+        let leader = format!("{}:2384", home.address(&home.leader()));
+        gateway.can_put(&leader, ("app", &held["password"]), "/app/a")
+    };
+    assert!(can_put());
+
+    let buckets = tempfile::tempdir().unwrap();
+    let (_cloud, settings) = s3(&home, buckets.path());
+    apply(&settings);
+    let backup = "backup: {store: {url: s3://backups/etcd, secretName: s3}, schedule: 0 0 29 2 *}";
+    home.apply_spec("demo", &format!("{spec}\n{backup}"));
+    assert!(home.quorate(&["backup", "demo"]).contains("verified  yes"));
+    let members = home
+        .endpoints_by("demo", |slice| addresses(slice).map(|address| format!("{address}:2384")).collect());
+    let anonymous = gateway.keep_trying(move || members());
+    let before = home.status("demo").cluster_id;
+    home.quorate(&["restore", "demo", "--yes"]);
+    home.wait("demo", "the restore", ROLLOUT_TIMEOUT, |status| {
+        status.cluster_id != before && status.is("Ready")
+    });
+    assert!(can_put());
+    anonymous.assert_refused();
 }

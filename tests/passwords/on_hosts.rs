@@ -38,10 +38,11 @@ fn every_host_gets_the_password_and_etcd_never_stores_it() {
     );
     log_in("second-password", "");
     assert!(!apply(SERVER_ONLY, "second-password").contains("user app"), "the same manifest changes nothing");
-    hosts.succeed(&[
-        "backup",
-        "--to",
-        &hosts.dir().join("store").display().to_string(),
-        "--skip-verification",
-    ]);
+
+    let store = hosts.dir().join("store").display().to_string();
+    hosts.succeed(&["backup", "--to", &store, "--skip-verification"]);
+    let before = hosts.wait("the cluster ID is known", |status| status.cluster_id.is_some()).cluster_id;
+    hosts.succeed(&["restore", "--from", &store, "--yes"]);
+    hosts.wait("the restore", |status| status.cluster_id != before && status.is("Ready"));
+    log_in("second-password", "");
 }
