@@ -73,8 +73,14 @@ fn the_operator_is_killed_after_each_write_of_a_recovery() {
     let operator = scenario.operator(Script::default());
     let before = scenario.settled(3, SECONDS(120));
     scenario.write();
-    let from = json!({"store": {"claimName": scenario.namespace.leader()}});
+    let survivor = scenario.namespace.leader();
+    let from = json!({"store": {"claimName": survivor}});
     drop(operator);
+    // A recovery is refused while a quorum has its data.
+    for lost in scenario.namespace.names().iter().filter(|name| **name != survivor) {
+        scenario.namespace.kubectl.must(&["delete", "pvc", lost, "--wait=false"], "");
+        scenario.namespace.kubectl.must(&["delete", "pod", lost, "--grace-period=1"], "");
+    }
     // The same request that `quorate restore` and `quorate recover` make. The operator then writes the
     // intent, the seed member, the cluster record and the learners.
     let request = format!("{REPLACE_DATA}={}", json!({"asked": "now", "from": from}));
@@ -85,5 +91,6 @@ fn the_operator_is_killed_after_each_write_of_a_recovery() {
     let after = crash_loop.until("recover", |observed| id(observed) != id(&before) && observed.ready(3));
     scenario.nothing_lost();
     assert!(after.members.is_disjoint(&before.members) && after.members.len() == 3, "{after:#?}");
-    assert!(after.claims.is_superset(&before.claims), "the previous volumes must be kept\n{after:#?}");
+    let kept = after.claims.intersection(&before.claims).any(|(name, _)| *name == survivor);
+    assert!(kept, "the survivor's volume must be kept\n{after:#?}");
 }
