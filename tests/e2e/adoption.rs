@@ -179,9 +179,7 @@ fn a_service_of_another_owner_is_not_modified() {
 #[test]
 fn a_namespace_goes_without_hanging_even_when_etcd_is_dead() {
     let namespace = TestNamespace::with_cluster("quorate-namespace", 3);
-    for name in &namespace.names()[..2] {
-        namespace.delete_with_data(name);
-    }
+    namespace.delete_all_with_data(&namespace.names()[..2]);
     namespace.wait("demo", "QuorumLost", SECONDS(20), |status| status.is("QuorumLost"));
     namespace.kubectl.must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=60s"], "");
 }

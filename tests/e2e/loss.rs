@@ -59,9 +59,7 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     let namespace = TestNamespace::with_cluster("quorate-quorum", 3);
     let mut before = namespace.names();
     before.sort();
-    for name in &before[..2] {
-        namespace.delete_with_data(name);
-    }
+    namespace.delete_all_with_data(&before[..2]);
     let took = namespace.wait("demo", "QuorumLost", SECONDS(15), |status| status.is("QuorumLost"));
     println!("quorum loss reported after {:.1} s", took.as_secs_f64());
     std::thread::sleep(SECONDS(10));

@@ -265,8 +265,15 @@ impl TestNamespace {
 
     /// Deletes a member's Pod and PVC.
     pub fn delete_with_data(&self, name: &str) {
-        self.kubectl.must(&["delete", "pvc", name, "--wait=false"], "");
-        self.kubectl.must(&["delete", "pod", name, "--wait=false", "--grace-period=0", "--force"], "");
+        self.delete_all_with_data(&[name]);
+    }
+
+    /// Deletes the Pods and PVCs of several members with one command. Between two commands, the operator has
+    /// time to replace the first member.
+    pub fn delete_all_with_data(&self, names: &[impl AsRef<str>]) {
+        let mut args = vec!["delete", "pvc,pod", "--wait=false", "--grace-period=0", "--force"];
+        args.extend(names.iter().map(AsRef::as_ref));
+        self.kubectl.must(&args, "");
     }
 
     /// Returns the URLs of a Service's ready endpoints, kept up to date by a watch.

@@ -64,9 +64,7 @@ impl Platform for TestNamespace {
 
     fn lose(&mut self, members: &[&MemberStatus]) {
         let names: Vec<_> = members.iter().map(|one| one.name.as_str()).collect();
-        self.kubectl.must(&[&["delete", "pvc", "--wait=false"], &names[..]].concat(), "");
-        let pods = ["delete", "pod", "--wait=false", "--grace-period=0", "--force"];
-        self.kubectl.must(&[&pods, &names[..]].concat(), "");
+        self.delete_all_with_data(&names);
         self.wait("demo", "the loss of data is reported", SECONDS(30), |status| {
             let lost = status.condition("QuorumLost");
             !status.is("Available") && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")
