@@ -253,6 +253,23 @@ fn an_issuer_of_cert_manager_signs() {
     eventually("the Certificates use the new issuer", || {
         asked().iter().all(|one| one.spec.issuer_ref.kind == "Issuer")
     });
+
+    // With server-side TLS only, a user needs no certificate from the issuer.
+    namespace.kubectl.must(&["apply", "--filename", "-"], &app("app", "secret: {name: for-app}"));
+    let server_only = ISSUED.replace("client: {", "client: {serverOnly: true, ");
+    namespace.apply_spec("demo", &format!("{server_only}\nauth: {{mode: Enabled}}"));
+    eventually("the user has credentials", || secret(&namespace, "for-app").is_some());
+    let held = secret(&namespace, "for-app").unwrap();
+    let gateway = Gateway::new(&held, &["ca.crt"], Some(format!("demo.{}.svc", namespace.kubectl.name())));
+    let members = namespace
+        .endpoints_by("demo", |slice| addresses(slice).map(|address| format!("{address}:2384")).collect());
+    let anonymous = gateway.keep_trying(move || members());
+    namespace.wait("demo", "every member is restarted", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready") && restarts(&namespace).iter().all(|pod| !before.contains(pod))
+    });
+    let leader = format!("{}:2384", namespace.address(&namespace.leader()));
+    assert!(gateway.can_put(&leader, ("app", &held["password"]), "/app/a"));
+    anonymous.assert_refused();
     assert_told_nowhere(&namespace.kubectl, "quorate-system");
 }
 
