@@ -25,7 +25,7 @@ pub fn measure(report: &mut Report) {
     let in_etcd = home.wait("demo", "all users exist in etcd", LIMIT, |status| {
         status.is("AuthReady") && status.observed_generation == Some(3)
     });
-    let reasons = ["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[0].reason}"];
+    let reasons = ["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[*].reason}"];
     while home.kubectl.must(&reasons, "").matches("Granted").count() < USERS {
         assert!(began.elapsed() < LIMIT, "some users have no Secret");
         std::thread::sleep(Duration::from_secs(3));

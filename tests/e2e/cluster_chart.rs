@@ -42,7 +42,7 @@ impl Release {
     fn deploy(&self, values: &[&str]) {
         let upgrade = ["upgrade", "--install", "shop", self.chart.path().to_str().unwrap(), "--wait"];
         self.helm(&[&upgrade, values].concat());
-        let reason = || self.get(&["etcduser/shop-etcd-app"], "{.status.conditions[0].reason}");
+        let reason = || self.get(&["etcduser/shop-etcd-app"], "{.status.conditions[*].reason}");
         until("the user is granted access", reason, |reason| reason == "Granted");
     }
 

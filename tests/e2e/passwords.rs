@@ -35,7 +35,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     home.kubectl.must(&APPLY, &app("app", &format!("password: {{secretName: mine, key: pw}}, {form}")));
     apply("3.5.35", "");
     let reason = || {
-        home.kubectl.must(&["get", "etcduser/app", "--output=jsonpath={.status.conditions[0].reason}"], "")
+        home.kubectl.must(&["get", "etcduser/app", "--output=jsonpath={.status.conditions[*].reason}"], "")
     };
     eventually("the missing Secret is reported", || reason() == "NoPassword");
     assert_eq!(home.status("demo").condition("AuthReady").unwrap().reason, "NoPassword");

@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 fn reasons(namespace: &TestNamespace) -> String {
     namespace
         .kubectl
-        .must(&["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[0].reason}"], "")
+        .must(&["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[*].reason}"], "")
 }
 
 /// Returns a function that reports whether the user `billing` of the namespace `of` may put a key into the
