@@ -1,5 +1,5 @@
-//! Simulates the scheduler, the kubelet and the volume provisioner. Every Pod gets its own loopback address
-//! and runs immediately, and every PVC is bound.
+//! Simulates the scheduler, the kubelet and the volume provisioner. Every Pod is bound to the same node, gets
+//! its own loopback address and runs immediately, and every PVC is bound.
 
 use std::{collections::HashMap, net::Ipv4Addr, sync::Arc};
 
@@ -10,10 +10,10 @@ use super::{
     serve,
 };
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::{
     Api, Client, ResourceExt,
-    api::{Patch, PatchParams},
+    api::{Patch, PatchParams, PostParams},
 };
 use quorate::{
     kubernetes::labels,
@@ -25,6 +25,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 /// The first two octets of the Pod addresses. All of 127.0.0.0/8 is local, and this range is unlikely to be
 /// in use.
 const NETWORK: [u8; 2] = [127, 77];
+const NODE: &str = "node";
 
 /// A running Pod.
 struct RunningPod {
@@ -35,6 +36,8 @@ struct RunningPod {
 
 /// Handles watch events until the channel is closed.
 pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<Seen>) {
+    let node: Node = serde_json::from_value(json!({ "metadata": { "name": NODE } })).unwrap();
+    Api::all(client.clone()).create(&PostParams::default(), &node).await.unwrap();
     let simulated = Arc::new(Pods::default());
     let (pods, claims) = (api::<Pod>(&client), api::<PersistentVolumeClaim>(&client));
     let mut running: HashMap<String, RunningPod> = HashMap::new();
@@ -58,7 +61,7 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<Seen>) {
                     let serving = serve::pod(&simulated, address).await;
                     simulated.begin(address, &cluster, assignment);
                     running.insert(uid, RunningPod { address, ready: false, _serving: serving });
-                    writes.spawn(status(pods.clone(), name, running_status(address)));
+                    writes.spawn(start(pods.clone(), name, address));
                 }
                 // The readiness gate may be set before the phase is Running, so check both.
                 Some(pod)
@@ -105,6 +108,15 @@ fn assignment(seen: &Seen) -> (String, Assignment) {
     let assignment =
         serde_json::from_str(told.expect("the Pod has no assignment")).expect("invalid assignment");
     (seen.object.labels()[labels::CLUSTER].clone(), assignment)
+}
+
+/// Binds a Pod to the node and reports it as running. The operator ignores the guard of a Pod without a node.
+async fn start(pods: Api<Pod>, name: String, address: Ipv4Addr) {
+    let binding = json!({ "metadata": { "name": name }, "target": { "name": NODE } });
+    match pods.create_subresource::<_, Value>("binding", &name, &PostParams::default(), &binding).await {
+        Ok(_) => status(pods, name, running_status(address)).await,
+        Err(error) => eprintln!("cannot bind {name}: {error}"),
+    }
 }
 
 /// Returns the status of a running Pod whose readiness gate is not set yet.
