@@ -80,7 +80,7 @@ extraArgs: []
 # -- Additional environment variables for the operator's container, in the format of a container's `env`.
 extraEnv: []
 
-# -- The operator's resource requests and limits. It uses about 17 MiB for one cluster and 39 MiB for 300 clusters.
+# -- The operator's resource requests and limits. It uses about 20 MiB for one cluster and 46 MiB for 300 clusters.
 resources:
   requests: {cpu: 10m, memory: 32Mi}
   limits: {memory: 128Mi}
