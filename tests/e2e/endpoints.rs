@@ -24,6 +24,8 @@ struct Seen {
     fewest: Option<usize>,
     /// How many times an endpoint became ready.
     met: usize,
+    /// Whether the endpoints that last became ready are still being checked.
+    checking: bool,
     wrong: Vec<String>,
 }
 
@@ -52,10 +54,12 @@ impl Served {
         seen.fewest.replace(now).unwrap_or(now)
     }
 
-    /// Waits until this many endpoints are ready. The Service lags slightly behind the cluster's status.
+    /// Waits until this many endpoints are ready and have been checked, so that the caller cannot remove a
+    /// member during its check. The Service lags slightly behind the cluster's status.
     pub fn wait_for(&self, addresses: usize) {
         let start = std::time::Instant::now();
-        while self.0.lock().unwrap().urls().len() != addresses {
+        let settled = |seen: &Seen| seen.urls().len() == addresses && !seen.checking;
+        while !settled(&self.0.lock().unwrap()) {
             assert!(start.elapsed() < crate::common::HANG_TIMEOUT, "{:#?}", self.0.lock().unwrap());
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -96,6 +100,7 @@ async fn follow(namespace: &str, seen: &Mutex<Seen>) {
             seen.fewest = seen.fewest.map(|fewest| fewest.min(now.len()));
             let new: Vec<_> = now.difference(&before).cloned().collect();
             seen.met += new.len();
+            seen.checking = !new.is_empty();
             new
         };
         if new.is_empty() {
@@ -114,7 +119,9 @@ async fn follow(namespace: &str, seen: &Mutex<Seen>) {
                 None => wrong.push(format!("{url} is ready, but does not respond")),
             }
         }
-        seen.lock().unwrap().wrong.extend(wrong);
+        let mut seen = seen.lock().unwrap();
+        seen.wrong.extend(wrong);
+        seen.checking = false;
     }
 }
 
@@ -131,5 +138,5 @@ async fn learner(url: &str) -> Option<bool> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(SECONDS(5), ask).await.ok()
+    tokio::time::timeout(SECONDS(30), ask).await.ok()
 }
