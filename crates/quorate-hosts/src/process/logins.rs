@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use quorate_api::manifest::read_users;
+use quorate_api::{EtcdUserSpec, manifest::read_users};
 use quorate_pki::{Password, seal, unseal};
 use quorate_plan::auth::{Permission, Users};
 use quorate_util::files::{self, FileError};
@@ -64,17 +64,22 @@ impl Logins<Password> {
     /// # Errors
     /// Returns a message if the manifest is invalid, or if a password cannot be read.
     pub fn of_manifest(text: &str, cluster: &str) -> Result<Self, String> {
+        Self::of_users(&read_users(text, cluster).map_err(|error| error.to_string())?)
+    }
+
+    /// Returns the logins of `users`, with the current contents of their password files.
+    pub(super) fn of_users(users: &BTreeMap<String, EtcdUserSpec>) -> Result<Self, String> {
         let mut all = BTreeMap::new();
-        for (user, spec) in read_users(text, cluster).map_err(|error| error.to_string())? {
-            let (logs_in, source) = (spec.password.is_some(), spec.password.unwrap_or_default());
+        for (user, spec) in users {
+            let (logs_in, source) = (spec.password.is_some(), spec.password.clone().unwrap_or_default());
             let password = match (source.secret_name, source.file) {
                 (Some(_), _) => Err("Secrets exist only on Kubernetes; use password.file".into()),
                 (None, file) => file.map(|file| read_password(file.as_ref())).transpose(),
             };
             let password = password.map_err(|why| format!("EtcdUser {user:?}: {why}"))?;
-            let renamed = spec.secret.unwrap_or_default().keys;
+            let renamed = spec.secret.clone().unwrap_or_default().keys;
             if logs_in || !renamed.is_empty() {
-                all.insert(user, Login { logs_in, password, renamed });
+                all.insert(user.clone(), Login { logs_in, password, renamed });
             }
         }
         Ok(Self(all))

@@ -1,9 +1,12 @@
 //! Derives the effective spec from the manifest. A manifest is accepted if it is valid and is an allowed
 //! change from the last accepted spec.
 
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
 use quorate_api::{
-    EtcdClusterSpec, Kept, Tls,
-    manifest::{self, Manifest},
+    EtcdClusterSpec, EtcdUserSpec, Kept, Tls,
+    manifest::{self, Manifest, ManifestError},
     permissions,
     validate::{self, Problem},
 };
@@ -28,12 +31,41 @@ pub(super) struct Accepted {
     pub(super) logins: Option<Logins<Password>>,
 }
 
+/// A manifest and the complete specs of its users.
+#[derive(Debug)]
+struct Parsed {
+    manifest: Manifest,
+    users: BTreeMap<String, EtcdUserSpec>,
+}
+
+/// The last manifest that was parsed, with its text. Every reconcile pass checks the manifest, and parsing a
+/// thousand users takes longer than the rest of a pass.
+#[derive(Debug, Default)]
+pub(super) struct ParseCache(Mutex<Option<(String, Arc<Parsed>)>>);
+
+impl ParseCache {
+    fn parse(&self, text: &str) -> Result<Arc<Parsed>, ManifestError> {
+        let mut last = self.0.lock();
+        if let Some((_, parsed)) = last.as_ref().filter(|(cached, _)| cached == text) {
+            return Ok(Arc::clone(parsed));
+        }
+        let manifest = manifest::read(text)?;
+        let parsed = Arc::new(Parsed { users: manifest::read_users(text, &manifest.name)?, manifest });
+        *last = Some((text.to_owned(), Arc::clone(&parsed)));
+        Ok(parsed)
+    }
+}
+
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
-pub(super) fn accept(folder: &Folder, record: &RecordFile) -> Result<Accepted, FileError> {
+pub(super) fn accept(
+    folder: &Folder,
+    record: &RecordFile,
+    cache: &ParseCache,
+) -> Result<Accepted, FileError> {
     let checked = match files::read(&folder.manifest()) {
         Ok(None) => Err(vec!["cluster.yaml is missing; the last accepted spec stays in effect".to_owned()]),
-        Ok(Some(text)) => check_manifest(&text, record),
+        Ok(Some(text)) => check_manifest(&text, record, cache),
         Err(FileError::Content { source, .. }) => Err(vec![format!("cluster.yaml: {source}")]),
         Err(error) => return Err(error),
     };
@@ -85,15 +117,15 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     Ok(desired)
 }
 
-fn check_manifest(text: &str, record: &RecordFile) -> Result<Accepted, Vec<String>> {
-    let manifest = manifest::read(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
-    let spec = follow(record, &manifest)
+fn check_manifest(text: &str, record: &RecordFile, cache: &ParseCache) -> Result<Accepted, Vec<String>> {
+    let parsed = cache.parse(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
+    let Parsed { manifest, users } = &*parsed;
+    let spec = follow(record, manifest)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
-    let logins =
-        Logins::of_manifest(text, &manifest.name).map_err(|why| vec![format!("cluster.yaml: {why}")])?;
+    let logins = Logins::of_users(users).map_err(|why| vec![format!("cluster.yaml: {why}")])?;
     let renewed = (spec != record.spec || manifest.users != record.users).then(|| RecordFile {
         spec,
-        users: manifest.users,
+        users: manifest.users.clone(),
         generation: record.generation + 1,
         ..record.clone()
     });
@@ -134,6 +166,38 @@ mod tests {
     use quorate_plan::{ClusterId, Record, version::DEFAULT_VERSION};
 
     use super::*;
+
+    fn with_user(fields: &str) -> String {
+        format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3}}\n---\n\
+             apiVersion: quorate.dev/v1alpha1\nkind: EtcdUser\nmetadata: {{name: app}}\n\
+             spec: {{cluster: demo, access: [{{prefix: /app/, may: Read}}], {fields}}}"
+        )
+    }
+
+    #[test]
+    fn a_manifest_is_parsed_again_only_after_an_edit() {
+        let (cache, text) = (ParseCache::default(), with_user(""));
+        let first = cache.parse(&text).unwrap();
+        assert!(Arc::ptr_eq(&first, &cache.parse(&text).unwrap()));
+        assert!(cache.parse(&with_user("typo: 1")).is_err());
+        assert_eq!(cache.parse(&text.replace("size: 3", "size: 5")).unwrap().manifest.spec.size, 5);
+    }
+
+    #[test]
+    fn a_password_file_is_read_again_although_the_manifest_is_unchanged() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("password");
+        let (cache, text) =
+            (ParseCache::default(), with_user(&format!("password: {{file: {}}}", file.display())));
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster());
+        let logins = |password: &str| {
+            std::fs::write(&file, password).unwrap();
+            check_manifest(&text, &record, &cache).unwrap().logins.unwrap()
+        };
+        assert_eq!(logins("first"), logins("first"));
+        assert_ne!(logins("first"), logins("second"));
+    }
 
     #[test]
     fn an_omitted_version_keeps_the_accepted_version() {

@@ -35,8 +35,8 @@ use parking_lot::Mutex;
 
 pub(crate) use self::certificates::Names;
 use self::{
-    backups::BackupsFile, binaries::Binaries, folder::Folder, logins::Logins, observe::Fingerprint,
-    state::RecordFile, tls::TlsError,
+    backups::BackupsFile, binaries::Binaries, folder::Folder, logins::Logins, manifest::ParseCache,
+    observe::Fingerprint, state::RecordFile, tls::TlsError,
 };
 pub use self::{error::ProcessError, members::Members};
 use quorate_api::Tls;
@@ -71,6 +71,7 @@ pub struct ProcessPlatform {
     pub members: Members,
     first_port: u16,
     seen: Mutex<Fingerprint>,
+    parsed: ParseCache,
     /// The state of the change log recorder, which the recorder keeps up to date.
     pub recording: Arc<Mutex<Option<Recording>>>,
     /// The result of the last check of the backup store.
@@ -87,6 +88,7 @@ impl ProcessPlatform {
             members,
             first_port,
             seen: Mutex::default(),
+            parsed: ParseCache::default(),
             recording: Arc::default(),
             check: Arc::default(),
         }
@@ -120,7 +122,7 @@ impl ProcessPlatform {
     /// Returns an error if a file is unreadable or corrupt.
     pub fn glance(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let accepted = manifest::accept(&self.folder, &record)?;
+        let accepted = manifest::accept(&self.folder, &record, &self.parsed)?;
         self.observe_with(accepted.renewed.unwrap_or(record), accepted.problems)
     }
 
@@ -166,7 +168,8 @@ impl Platform for ProcessPlatform {
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
-        let manifest::Accepted { mut renewed, logins, .. } = manifest::accept(&self.folder, &record)?;
+        let manifest::Accepted { mut renewed, logins, .. } =
+            manifest::accept(&self.folder, &record, &self.parsed)?;
         let has_changed = logins.map(|logins| manifest::store_logins(&self.folder, &logins)).transpose()?;
         if has_changed == Some(true) && record.record.cluster_id.is_some() {
             renewed.get_or_insert_with(|| RecordFile { generation: record.generation + 1, ..record.clone() });
@@ -190,7 +193,7 @@ impl Platform for ProcessPlatform {
     /// yet.
     async fn observe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let problems = manifest::accept(&self.folder, &record)?.problems;
+        let problems = manifest::accept(&self.folder, &record, &self.parsed)?.problems;
         self.observe_with(record, problems)
     }
 
