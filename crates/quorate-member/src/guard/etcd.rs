@@ -20,7 +20,7 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Fails if the binary cannot be executed.
 pub(super) fn spawn(program: &Path, flags: &[String]) -> std::io::Result<Child> {
-    programs::command(program, flags).kill_on_drop(true).env_remove(ASSIGNMENT).spawn()
+    programs::command_in_container(program, flags).kill_on_drop(true).env_remove(ASSIGNMENT).spawn()
 }
 
 /// Stops etcd with SIGTERM, followed by SIGKILL once it has closed its data or the timeout expires. Letting
