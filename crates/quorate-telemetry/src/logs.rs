@@ -1,8 +1,14 @@
 //! Logging to stderr, as text or JSON.
 
-use std::io::{self, IsTerminal, Write};
+use std::{
+    fs::File,
+    io::{self, IsTerminal, Write},
+    os::{fd::AsFd, unix::fs::MetadataExt},
+    sync::LazyLock,
+};
 
 use jiff::Zoned;
+use tracing::{Level, Metadata};
 use tracing_subscriber::{
     EnvFilter,
     fmt::{MakeWriter, format::Writer, time::FormatTime},
@@ -25,7 +31,31 @@ impl<'a> MakeWriter<'a> for Above {
     type Writer = Line;
 
     fn make_writer(&'a self) -> Line {
-        Line { above: self.0.clone(), text: Vec::new() }
+        Line { above: self.0.clone(), text: Vec::new(), priority: None }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line {
+        let mut line = self.make_writer();
+        line.priority = IS_JOURNAL.then(|| priority(*event.level()));
+        line
+    }
+}
+
+/// Whether stderr is connected to systemd's journal. The variable alone does not show that, because a process whose
+/// stderr is redirected inherits it too.
+static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
+    let stderr = io::stderr().as_fd().try_clone_to_owned().and_then(|copy| File::from(copy).metadata());
+    let stream = stderr.map(|stderr| format!("{}:{}", stderr.dev(), stderr.ino()));
+    stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
+});
+
+/// Returns the prefix from which the journal takes the priority of a line. See sd-daemon(3).
+fn priority(level: Level) -> &'static [u8] {
+    match level {
+        Level::ERROR => b"<3>",
+        Level::WARN => b"<4>",
+        Level::INFO => b"<6>",
+        _ => b"<7>",
     }
 }
 
@@ -34,6 +64,7 @@ impl<'a> MakeWriter<'a> for Above {
 pub struct Line {
     above: Option<indicatif::MultiProgress>,
     text: Vec<u8>,
+    priority: Option<&'static [u8]>,
 }
 
 impl Write for Line {
@@ -49,6 +80,10 @@ impl Write for Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
+        if let Some(priority) = self.priority {
+            let lines = self.text.split_inclusive(|byte| *byte == b'\n');
+            self.text = lines.flat_map(|line| [priority, line]).flatten().copied().collect();
+        }
         let print = || io::stderr().write_all(&self.text);
         // A closed stderr must not stop the management of a cluster.
         let _ = match &self.above {

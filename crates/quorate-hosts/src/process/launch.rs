@@ -3,7 +3,10 @@
 use std::{
     fs::{self, File},
     process::Stdio,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -22,7 +25,7 @@ use super::{
     Members, ProcessError,
     child::ProcessId,
     folder::MemberFolder,
-    life::Life,
+    life::{Life, crash},
     network::Site,
     observe::{member_names, running},
     ports, setup,
@@ -123,6 +126,7 @@ impl Members {
         let site = Site::of(&folder, &file)?;
         ports::check(&site, &file.transport).map_err(refuse)?;
         self.prepare_certificates(&folder, &file).map_err(|error| refuse(error.to_string()))?;
+        crash::keep_stack(&folder);
         let errors = File::create(folder.stderr())
             .map_err(|error| FileError::io("creating", &folder.stderr(), error))?;
         let first_start = !file.started;
@@ -174,17 +178,21 @@ impl Members {
         life.process = Some(process.unwrap_or_else(|| ProcessId::ended(pid, Timestamp::now())));
         life.blocked = None;
         life.stopping = false;
+        let exit_requested = Arc::clone(life.exit_requested.insert(Arc::default()));
         drop(lives);
-        self.reap(started);
+        self.reap(started, file.name.clone(), exit_requested);
         Ok(())
     }
 
     /// Waits for a child in the background, so that it does not remain a zombie and its exit is noticed.
-    fn reap(&self, mut started: Child) {
-        let ended = Arc::clone(&self.ended);
+    fn reap(&self, mut started: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
+        let (ended, folder) = (Arc::clone(&self.ended), self.folder.member(&name));
         tokio::spawn(async move {
-            // The exit code carries no information: a removed member exits with 0, 1 or 2.
-            let _ = started.wait().await;
+            // The status is only logged. It decides nothing, because a removed member exits with 0, 1 or 2.
+            let status = started.wait().await.ok();
+            if !exit_requested.load(Ordering::Relaxed) {
+                crash::log_exit(&name, &folder, status);
+            }
             ended.notify_one();
         });
     }
@@ -220,7 +228,7 @@ impl Members {
         let process = {
             let mut lives = self.lives.lock();
             let life = lives.entry(name.clone()).or_default();
-            life.stopping = true;
+            life.request_exit();
             life.process.clone()
         };
         let folder = self.folder.member(name);

@@ -1,10 +1,19 @@
 //! In-memory state of a member's process: how often it exited, and why it could not start. This state is lost
 //! when `up` exits, and counting then starts over.
 
-use std::{path::Path, time::Duration};
+pub(super) mod crash;
+
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use jiff::Timestamp;
-use quorate_plan::{Process, elapsed};
+use quorate_plan::{MemberName, Process, elapsed};
 
 use super::{child::ProcessId, folder::MemberFolder, state::MemberFile};
 
@@ -24,6 +33,8 @@ pub(super) struct Life {
     ended: Option<Timestamp>,
     /// Whether the process was asked to stop.
     pub(super) stopping: bool,
+    /// Tells the task that waits for the process that it was asked to stop. An adopted process has no such task.
+    pub(super) exit_requested: Option<Arc<AtomicBool>>,
     /// Whether this `up` started the member for the first time and has not seen any data from it yet.
     pub(super) unproven: bool,
     /// Whether this `up` started the member to join the cluster, and it has not accepted a client yet.
@@ -38,14 +49,31 @@ impl Life {
         Self { process, ..Self::default() }
     }
 
+    /// Records that the process is being stopped, so that its exit does not count as a crash.
+    pub(super) fn request_exit(&mut self) {
+        self.stopping = true;
+        if let Some(requested) = &self.exit_requested {
+            requested.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Records the exit of the process, once. Returns whether the member's first start failed before it wrote
     /// any data. Such a member has never voted or acknowledged a write, so it may start on an empty directory
     /// again.
-    pub(super) fn record_exit(&mut self, now: Timestamp, data_present: bool) -> bool {
+    pub(super) fn record_exit(
+        &mut self,
+        name: &MemberName,
+        folder: &MemberFolder,
+        now: Timestamp,
+        data_present: bool,
+    ) -> bool {
         let Some(process) = self.process.as_ref().filter(|process| !process.alive()) else {
             self.unproven &= !data_present;
             return false;
         };
+        if self.exit_requested.take().is_none() && !self.stopping {
+            crash::log_exit(name, folder, None);
+        }
         self.failures = match (self.stopping, elapsed(process.started(now), now) >= STABLE_UPTIME) {
             (true, _) => 0,
             (_, true) => 1,

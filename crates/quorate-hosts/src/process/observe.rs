@@ -78,7 +78,7 @@ impl Members {
         let present = folder.data_present();
         let mut lives = self.lives.lock();
         let life = lives.entry(file.name.clone()).or_insert_with(|| Life::of(running(&file.name, &folder)));
-        if life.record_exit(now, present) && file.started {
+        if life.record_exit(&file.name, &folder, now, present) && file.started {
             file.started = false;
             files::write_yaml(&folder.file(), file)?;
         }
