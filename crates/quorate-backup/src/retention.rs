@@ -52,7 +52,7 @@ pub(super) async fn apply(
     let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(life));
     let data = data.chain(log.iter().map(SegmentName::key)).chain(marks);
     store.delete(life, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
-    store.delete_parts(life, abandoned_before(verified))?;
+    store.delete_parts(life, abandoned_before(verified)).await?;
     Ok(expired.len())
 }
 

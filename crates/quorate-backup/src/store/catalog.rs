@@ -101,7 +101,7 @@ impl Store {
         if self.header(directory).await?.is_some() {
             return Ok(());
         }
-        self.create_dir(directory)?;
+        self.create_dir(directory).await?;
         self.put_json(&header_key(directory), header).await
     }
 

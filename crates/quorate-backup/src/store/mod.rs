@@ -1,20 +1,19 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
 mod catalog;
+mod directory;
 mod manifests;
+mod mounts;
 mod open;
 mod owner;
 mod segments;
 mod snapshots;
 
-use std::{
-    collections::BTreeSet, fs, os::unix::fs::DirBuilderExt, path::Path as File, sync::Arc, time::Duration,
-};
+use std::{collections::BTreeSet, path::Path as File, sync::Arc, time::Duration};
 
 use futures::{StreamExt, TryStreamExt};
-use jiff::Timestamp;
 use object_store::{ObjectStore, ObjectStoreExt, path::Path};
-use quorate_util::files::{self, FileError};
+use quorate_util::files::FileError;
 use serde::Serialize;
 
 pub use self::open::environment;
@@ -164,15 +163,8 @@ impl Store {
     /// Writes a small object atomically.
     async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
         self.bounded("writing", key, self.inner.put(&path(key), bytes.into())).await?;
-        self.inherit_owner(key);
+        self.inherit_owner(key).await;
         Ok(())
-    }
-
-    /// Keeps a local store writable for a host's agent after root has taken a backup.
-    fn inherit_owner(&self, key: &str) {
-        if self.base == DISK {
-            owner::inherit(self.named(key).as_ref());
-        }
     }
 
     async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<(), StoreError> {
@@ -193,47 +185,10 @@ impl Store {
         self.bounded("deleting", dir, deleted.try_for_each(async |_| Ok(()))).await
     }
 
-    /// Deletes the temporary files of interrupted uploads that started before `before`. Applies only to local
-    /// directories. A bucket needs a lifecycle rule instead.
-    pub(super) fn delete_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
-        if self.base != DISK {
-            return Ok(());
-        }
-        let names = files::names(self.named(life).as_ref())?;
-        let places = names.iter().filter_map(|name| Place::of_folder(&format!("{life}/{name}")));
-        for place in places.filter(|place| place.time < before) {
-            for key in place.contents().chain([place.manifest()]) {
-                files::remove(self.staged(&key).as_ref())?;
-            }
-            // This fails, as intended, if the directory is not empty.
-            let _ = fs::remove_dir(self.address(&place));
-        }
-        Ok(())
-    }
-
-    /// Returns the temporary path at which `object_store` writes a local object. It neither lists nor deletes
-    /// such files.
-    fn staged(&self, key: &str) -> String {
-        format!("{}#1", self.named(key))
-    }
-
     /// Returns the size of the object that the store's URL itself names, if there is such an object.
     pub(super) async fn object_size(&self) -> Option<u64> {
         let found = self.bounded("reading", self.prefix(), self.inner.head(&self.prefix)).await;
         found.ok().map(|object| object.size).filter(|size| *size > 0)
-    }
-
-    /// Creates a directory if the store is local. Object stores have no directories.
-    fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
-        if self.base != DISK {
-            return Ok(());
-        }
-        let path = self.named(dir);
-        let missing: Vec<_> = File::new(&path).ancestors().take_while(|dir| !dir.exists()).collect();
-        // Restrict access, because backups contain all of a cluster's keys and its users' password hashes.
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
-        missing.into_iter().rev().for_each(owner::inherit);
-        created.map_err(|error| self.failed("creating", dir, error.to_string()))
     }
 
     async fn bounded<T>(
@@ -245,10 +200,12 @@ impl Store {
         match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => Err(self.failed(doing, key, reason(&error))),
-            Err(_) => {
-                Err(self.failed(doing, key, format!("timed out after {} s", REQUEST_TIMEOUT.as_secs())))
-            }
+            Err(_) => Err(self.timed_out(doing, key)),
         }
+    }
+
+    fn timed_out(&self, doing: &'static str, key: &str) -> StoreError {
+        self.failed(doing, key, format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()))
     }
 
     fn failed(&self, doing: &'static str, key: &str, why: String) -> StoreError {

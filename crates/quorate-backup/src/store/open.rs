@@ -1,11 +1,21 @@
 //! Opens a backup store from its URL and settings.
 
-use std::{io, path::Path as File, sync::Arc};
+use std::{collections::BTreeMap, io, path::Path as File, sync::Arc, time::Duration};
 
 use object_store::{ObjectStore, local::LocalFileSystem, path::Path};
+use tokio::{
+    sync::{Mutex, oneshot},
+    time::timeout,
+};
 
 use super::{DISK, Store, StoreError};
 use crate::{cloud::Cloud, keys::Identities};
+
+/// How long [`Store::open_async`] waits for a file system.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A lock for each store, so that a hung file system blocks one thread and not one for each attempt.
+static OPENING: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::const_new(BTreeMap::new());
 
 /// Returns the environment variables as store settings. [`Store::open`] uses those that `object_store` knows,
 /// such as `AWS_ENDPOINT`, `AZURE_STORAGE_ACCOUNT_NAME` and `GOOGLE_APPLICATION_CREDENTIALS`.
@@ -50,6 +60,32 @@ impl Store {
         let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
         Ok(Self::new(inner, prefix, format!("{scheme}://{bucket}/")))
+    }
+
+    /// Like [`Self::open`], for a process that also manages members. Opening a directory on a hung network share
+    /// blocks, so this happens on a thread that nothing waits for, not even the exit of the process.
+    ///
+    /// # Errors
+    /// Returns an error if the URL or the settings are invalid, or if the file system does not respond.
+    pub async fn open_async(url: &str, settings: Vec<(String, String)>) -> Result<Self, StoreError> {
+        let unusable = |why: String| StoreError::Settings { url: url.to_owned(), why };
+        let opened = async {
+            let lock = Arc::clone(OPENING.lock().await.entry(url.to_owned()).or_default());
+            let (turn, url, (sender, receiver)) =
+                (lock.lock_owned().await, url.to_owned(), oneshot::channel());
+            let open = move || {
+                let _ = sender.send(Self::open(&url, &settings));
+                drop(turn);
+            };
+            std::thread::Builder::new().spawn(open).map_err(|error| unusable(error.to_string()))?;
+            receiver.await.map_err(|error| unusable(error.to_string()))?
+        };
+        timeout(OPEN_TIMEOUT, opened).await.unwrap_or_else(|_| {
+            let seconds = OPEN_TIMEOUT.as_secs();
+            Err(unusable(format!(
+                "its file system did not respond within {seconds} s; check the network share"
+            )))
+        })
     }
 
     fn new(inner: Arc<dyn ObjectStore>, prefix: Path, base: String) -> Self {

@@ -44,7 +44,7 @@ impl Store {
     ) -> Result<(u64, String), E> {
         let (size, encoding) = (snapshot.size(), self.protection.encoding.clone());
         let key = place.encoded_snapshot(&encoding.names());
-        self.create_dir(&place.folder)?;
+        self.create_dir(&place.folder).await?;
         let started = self.bounded("writing", &key, self.inner.put_multipart(&path(&key))).await?;
         // Encryption makes data that cannot be compressed slightly larger.
         let part = PART.max((size + size / 100).div_ceil(PARTS));
@@ -237,7 +237,7 @@ impl Upload<'_> {
 
     async fn finish(self) -> Result<(), StoreError> {
         self.store.bounded("writing", &self.key, self.parts.finish()).await?;
-        self.store.inherit_owner(&self.key);
+        self.store.inherit_owner(&self.key).await;
         Ok(())
     }
 

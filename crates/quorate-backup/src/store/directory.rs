@@ -1,0 +1,89 @@
+//! The file operations that only a store in a directory needs.
+//!
+//! They run on other threads. The directory may be on a hung network share, and the calling thread may also manage
+//! members.
+
+use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};
+
+use jiff::Timestamp;
+use quorate_util::files::{self, FileError};
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::{DISK, REQUEST_TIMEOUT, Store, StoreError, mounts, owner};
+use crate::layout::Place;
+
+impl Store {
+    /// Creates a directory if the store is local. Object stores have no directories.
+    pub(super) async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
+        let work = |store: &Self, dir: &str| {
+            create(store.named(dir).as_ref())
+                .map_err(|error| store.failed("creating", dir, error.to_string()))
+        };
+        self.on_disk("creating", dir, work).await
+    }
+
+    /// Keeps a local store writable for a host's agent after root has taken a backup.
+    pub(super) async fn inherit_owner(&self, key: &str) {
+        let inherit = |store: &Self, key: &str| {
+            owner::inherit(store.named(key).as_ref());
+            Ok(())
+        };
+        // The object is intact even if this fails.
+        let _ = self.on_disk("writing", key, inherit).await;
+    }
+
+    /// Deletes the temporary files of interrupted uploads that started before `before`. Applies only to local
+    /// directories. A bucket needs a lifecycle rule instead.
+    pub(crate) async fn delete_parts(&self, life: &str, before: Timestamp) -> Result<(), StoreError> {
+        self.on_disk("deleting", life, move |store, life| Ok(store.remove_parts(life, before)?)).await
+    }
+
+    fn remove_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
+        let names = files::names(self.named(life).as_ref())?;
+        let places = names.iter().filter_map(|name| Place::of_folder(&format!("{life}/{name}")));
+        for place in places.filter(|place| place.time < before) {
+            for key in place.contents().chain([place.manifest()]) {
+                files::remove(self.staged(&key).as_ref())?;
+            }
+            // This fails, as intended, if the directory is not empty.
+            let _ = fs::remove_dir(self.address(&place));
+        }
+        Ok(())
+    }
+
+    /// Returns the temporary path at which `object_store` writes a local object. It neither lists nor deletes
+    /// such files.
+    pub(super) fn staged(&self, key: &str) -> String {
+        format!("{}#1", self.named(key))
+    }
+
+    /// Runs `work` on another thread if the store is a directory.
+    async fn on_disk(
+        &self,
+        doing: &'static str,
+        key: &str,
+        work: impl FnOnce(&Self, &str) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), StoreError> {
+        if self.base != DISK {
+            return Ok(());
+        }
+        let (store, owned_key) = (self.clone(), key.to_owned());
+        match timeout(REQUEST_TIMEOUT, spawn_blocking(move || work(&store, &owned_key))).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(error)) => Err(self.failed(doing, key, error.to_string())),
+            Err(_) => Err(self.timed_out(doing, key)),
+        }
+    }
+}
+
+/// Creates a directory with its parents. Every write to a store begins with this.
+fn create(path: &Path) -> io::Result<()> {
+    if let Some(point) = mounts::unmounted_above(path) {
+        return Err(io::Error::other(format!("{} is not mounted; mount it", point.display())));
+    }
+    let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.exists()).collect();
+    // Restrict access, because backups contain all of a cluster's keys and its users' password hashes.
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+    missing.into_iter().rev().for_each(owner::inherit);
+    created
+}
