@@ -1,24 +1,36 @@
 //! `quorate host run`: runs the agent with logging, metrics, signal handling and scheduled backups.
 
-use std::{fmt, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    ffi::{OsStr, OsString},
+    fmt,
+    future::pending,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::Args;
-use futures::future::OptionFuture;
 use parking_lot::Mutex;
-use tokio::time::timeout;
-use tracing::warn;
+use tokio::{
+    net::TcpListener,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
 
 use crate::{
-    cli::{exit::CommandError, up::listen},
+    cli::exit::CommandError,
     hosts::{
         HostsError, Wish,
         admin::Admin,
         agent::Agent,
         folder::{AGENT, HostFolder, PROGRAMS},
     },
-    process::folder::Folder,
+    process::{Members, binaries::Binaries, folder::Folder},
     shutdown::StopSignals,
     telemetry::{
+        complaint::Complaint,
         http::{self, Program},
         logs::{self, Above, LogFormat},
         metrics::Metrics,
@@ -29,6 +41,8 @@ use crate::{
 const SAFE_STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long to wait for etcd to confirm that this agent has resigned as the leading agent.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait before trying the address of `--http` again.
+const LISTEN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The arguments of `quorate host run`.
 #[derive(Debug, Args)]
@@ -37,20 +51,27 @@ pub struct RunArgs {
     #[arg(long, default_value = AGENT, value_name = "DIR")]
     dir: PathBuf,
     /// The address to serve /metrics, /healthz and /readyz on, such as 0.0.0.0:9180.
+    // Parsed later, so that a mistake in it does not keep the agent from starting etcd.
     #[arg(long, env = "QUORATE_HTTP", value_name = "ADDRESS")]
-    http: Option<SocketAddr>,
+    http: Option<OsString>,
     /// Stop the member gracefully before exiting. Use this in a container, where etcd exits with the agent.
     #[arg(long)]
     stop_member: bool,
+    /// Only stop the member, after the agent has exited (entry point of quorate-shutdown.service).
+    #[arg(long, hide = true, conflicts_with = "stop_member")]
+    shutdown: bool,
 }
 
 pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, Above(None));
-    let mut signals = StopSignals::listen()?;
     let folder = HostFolder(Folder::new(&args.dir));
+    if args.shutdown {
+        Members::new(folder.0, Binaries::default()).stop_all().await?;
+        info!("etcd is stopped");
+        return Ok(());
+    }
+    let mut signals = StopSignals::listen()?;
     let agent = Agent::open(folder.clone(), PROGRAMS.into())?;
-    let pages =
-        listen(args.http).await?.map(|listener| http::serve(listener, Pages(Arc::clone(&agent.metrics))));
     let ended = async {
         signals.received().await;
         if args.stop_member
@@ -61,7 +82,7 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
     };
     tokio::select! {
         Err(error) = agent.run_with_backups() => return Err(error.into()),
-        Some(result) = OptionFuture::from(pages) => return Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
+        never = serve_pages(args.http.as_deref(), &agent, &folder) => match never {},
         () = Box::pin(ended) => {}
     }
     // If resigning fails, the lease expires on its own.
@@ -70,6 +91,27 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
         agent.stop_member().await?;
     }
     Ok(())
+}
+
+/// Serves the HTTP endpoints whenever their address is usable. They are optional, so a failure is only logged.
+async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostFolder) -> Infallible {
+    let Some(address) = address.filter(|address| !address.is_empty()) else { return pending().await };
+    let (address, mut complaint) = (address.to_string_lossy(), Complaint::default());
+    let serve = async || -> Result<(), Box<dyn std::error::Error>> {
+        let address: SocketAddr = address.parse()?;
+        if folder.ports()?.contains(&address.port()) {
+            return Err("etcd or the agent needs this port".into());
+        }
+        Ok(http::serve(TcpListener::bind(address).await?, Pages(Arc::clone(&agent.metrics))).await?)
+    };
+    loop {
+        if let Err(error) = serve().await
+            && complaint.is_new(&error.to_string())
+        {
+            warn!(%address, %error, "cannot serve metrics; set QUORATE_HTTP to a free address such as 0.0.0.0:9180");
+        }
+        sleep(LISTEN_INTERVAL).await;
+    }
 }
 
 /// Stops the member by requesting a restart, so that the reconciler first checks the quorum, drains clients

@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
+    ops::RangeInclusive,
 };
 
 use quorate_api::manifest::hosts::HostSpec;
@@ -13,7 +14,11 @@ use quorate_telemetry::http::everywhere;
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
-use super::{error::Result, folder::HostFolder, register::network};
+use super::{
+    error::Result,
+    folder::HostFolder,
+    register::{agent_port, network, ports},
+};
 
 /// The contents of `listen.json`. Without the file, the agent listens on its standard port on all addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,5 +47,16 @@ impl ListenFile {
             return vec![everywhere(port).to_vec()];
         }
         self.addresses.iter().map(|address| vec![SocketAddr::new(*address, port)]).collect()
+    }
+}
+
+impl HostFolder {
+    /// Returns the ports that the agent of this directory and its member use.
+    ///
+    /// # Errors
+    /// Returns an error if `listen.json` cannot be read.
+    pub fn ports(&self) -> Result<RangeInclusive<u16>> {
+        let first = ListenFile::read(self)?.port;
+        Ok(ports(first).client..=agent_port(first))
     }
 }
