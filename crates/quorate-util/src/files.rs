@@ -45,7 +45,10 @@ fn hint(error: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull => {
             "; free some space on the file system, and Quorate resumes automatically"
         }
-        io::ErrorKind::ReadOnlyFilesystem => "; remount the file system read-write",
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "; if systemd runs Quorate and the disk is writable, add the directory to ReadWritePaths= with \
+             `systemctl edit`; otherwise remount the file system read-write"
+        }
         io::ErrorKind::PermissionDenied => "; grant access to the user that runs Quorate",
         _ => "",
     }
