@@ -3,6 +3,7 @@
 use std::{
     cell::RefCell,
     fs,
+    ops::Range,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     sync::{
@@ -28,17 +29,22 @@ use super::{
     in_process::runtime,
     load::{Load, Outcome},
     tree,
-    up::{command, program},
+    up::program,
 };
 
 pub const MEMBERS: &str = "/var/lib/quorate/members";
+const HOSTS: &str = "scripts/hosts";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Hosts 1 to n, and the admin directory.
 pub struct Hosts {
+    /// The script that creates the hosts.
+    script: &'static str,
     net: String,
     _net_lock: fs::File,
     count: usize,
+    /// The `quorate` binary of the admin's machine.
+    pub program: PathBuf,
     pub binary: Binary,
     pub folder: TempDir,
     /// The host of the leading agent, and the status that it reports.
@@ -55,7 +61,17 @@ impl Hosts {
     }
 
     /// Like `bare`, in the first free network `10.9.N` for an `N` in `nets`.
-    pub fn bare_in(mut nets: std::ops::Range<u8>, count: usize) -> Self {
+    pub fn bare_in(nets: Range<u8>, count: usize) -> Self {
+        Self::create(HOSTS, &[], nets, count)
+    }
+
+    /// Creates the hosts with `script`, whose command `up` gets these environment variables.
+    pub(super) fn create(
+        script: &'static str,
+        variables: &[(&str, &str)],
+        mut nets: Range<u8>,
+        count: usize,
+    ) -> Self {
         assert!(rustix::process::geteuid().is_root(), "test hosts need root");
         let free = |third| {
             let lock = fs::File::create(format!("/run/quorate-test-net-{third}.lock")).unwrap();
@@ -64,10 +80,24 @@ impl Hosts {
         let (net, _net_lock) = nets.find_map(free).unwrap();
         let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
         let (shown, stop, load) = Default::default();
-        let mut hosts = Self { net, _net_lock, count, binary, folder, shown, stop, follower: None, load };
+        let mut hosts = Self {
+            script,
+            net,
+            _net_lock,
+            count,
+            program: program(),
+            binary,
+            folder,
+            shown,
+            stop,
+            follower: None,
+            load,
+        };
         // Remove the hosts that a killed test may have left behind.
         hosts.script(&["down"]);
-        hosts.script(&["up", &count.to_string()]);
+        succeeded(
+            hosts.prepared(&["up", &count.to_string()]).envs(variables.iter().copied()).output().unwrap(),
+        );
         let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.shown), Arc::clone(&hosts.stop));
         hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &shown, &stop))));
         hosts
@@ -174,7 +204,8 @@ impl Hosts {
 
     /// Runs `quorate` on the admin's machine.
     pub fn command(&self, arguments: &[&str]) -> Output {
-        command(arguments, Some(&self.dir()))
+        let mut command = Command::new(&self.program);
+        command.args(arguments).env("QUORATE_DIR", self.dir()).env_remove("QUORATE_ETCD").output().unwrap()
     }
 
     pub fn succeed(&self, arguments: &[&str]) -> String {
@@ -205,8 +236,9 @@ impl Hosts {
         succeeded(command.args(["--endpoints", &urls]).args(arguments).output().unwrap())
     }
 
-    fn try_script(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(tree::path("scripts/hosts"));
+    /// Returns a command of the hosts' script without running it.
+    pub(super) fn prepared(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(tree::path(self.script));
         command
             .args(arguments)
             .env("NET", &self.net)
@@ -214,12 +246,15 @@ impl Hosts {
             .current_dir("/")
             // The directory does not exist on the hosts.
             .env_remove("TMPDIR")
-            .stdin(Stdio::null())
-            .output()
-            .unwrap()
+            .stdin(Stdio::null());
+        command
     }
 
-    fn script(&self, arguments: &[&str]) -> String {
+    fn try_script(&self, arguments: &[&str]) -> Output {
+        self.prepared(arguments).output().unwrap()
+    }
+
+    pub(super) fn script(&self, arguments: &[&str]) -> String {
         succeeded(self.try_script(arguments))
     }
 
@@ -352,8 +387,8 @@ impl Drop for Hosts {
         self.load.take().into_iter().for_each(Load::abandon);
         let _ = self.follower.take().map(JoinHandle::join);
         for host in (1..=self.count).filter(|_| std::thread::panicking()) {
-            let log =
-                self.try_script(&["exec", &host.to_string(), "tail", "-n", "25", "/var/log/quorate.log"]);
+            let tail = "tail -n 25 /var/log/quorate.log || journalctl -n 40 -u 'quorate*'";
+            let log = self.try_script(&["exec", &host.to_string(), "sh", "-c", tail]);
             eprintln!("--- host{host}\n{}", String::from_utf8_lossy(&log.stdout));
         }
         self.try_script(&["down"]);
