@@ -270,6 +270,7 @@ pub const TABLE: &[Row] = &[
         Forbidden,
         "the token has expired, or the member that issued it has restarted",
     ),
+    row(Changes, Begins("bcrypt: password length exceeds"), Refused, "use a shorter password"),
     // Matches "revision of auth store is old" and "revision in header is old".
     row(Any, Begins("revision"), after(100), "users or roles changed during the request"),
     // No quorum, no leader, or a member that is shutting down.

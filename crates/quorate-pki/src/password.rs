@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use quorate_plan::auth::{ADMIN, Permission};
+use quorate_plan::auth::{ADMIN, MAX_PASSWORD_BYTES, Permission};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +41,11 @@ impl Password {
         &self.0
     }
 
+    /// Returns whether etcd would refuse the password because of its length.
+    pub fn is_too_long(&self) -> bool {
+        self.0.len() > MAX_PASSWORD_BYTES
+    }
+
     /// Derives the password of `user` from this admin password.
     pub fn of_user(&self, user: &str) -> Self {
         if user == ADMIN { self.clone() } else { Self(self.derived(user, 16)) }
@@ -53,8 +58,11 @@ impl Password {
     }
 
     /// Returns the mark for a user's password. It is keyed with this admin password, so it does not help to guess a
-    /// weak password.
+    /// weak password. A password that etcd would refuse gets a mark that keeps the planner from setting it.
     pub fn mark(&self, user: &str, password: &Self) -> Permission {
+        if password.is_too_long() {
+            return Permission::overlong_password();
+        }
         Permission::password_mark(&self.derived(&format!(":mark:{user}:{}", password.0), 8))
     }
 

@@ -20,6 +20,8 @@ pub const CLIENT: &str = "client";
 /// The user with a password and the `root` role. The operator, backups and administrators log in as this user
 /// when a client certificate cannot identify them.
 pub const ADMIN: &str = "quorate-admin";
+/// The length of the longest password that etcd accepts, in bytes. The limit is that of bcrypt.
+pub const MAX_PASSWORD_BYTES: usize = 72;
 /// The name prefix of all roles that Quorate creates.
 pub const OWN: &str = "quorate:";
 /// The name prefix of the empty role that records when access was revoked.
@@ -59,6 +61,11 @@ impl Permission {
     /// not created if it does not exist.
     pub fn unknown_password() -> Self {
         Self::password_mark("")
+    }
+
+    /// Like [`Self::unknown_password`], for a password that is longer than [`MAX_PASSWORD_BYTES`].
+    pub fn overlong_password() -> Self {
+        Self::password_mark("overlong")
     }
 
     /// Returns whether this is a password mark. A permission from an EtcdUser always has the end of a range.

@@ -46,14 +46,15 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
     ))
 }
 
-/// Returns the users to reconcile. A user whose password is unknown, or cannot be set safely, keeps the password
-/// that it has, and is left out if it does not exist.
+/// Returns the users to reconcile. A user whose password is unknown, is too long or cannot be set safely keeps the
+/// password that it has, and is left out if it does not exist.
 pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -> Cow<'u, Users> {
     let mut feasible = Cow::Borrowed(users);
-    let unknown = Permission::unknown_password();
+    let unusable = [Permission::unknown_password(), Permission::overlong_password()];
+    let is_unusable = |wanted: &[Permission]| unusable.iter().any(|mark| wanted.contains(mark));
     let mut with_password = users.iter().filter(|(_, wanted)| !password_marks(wanted).is_empty()).peekable();
     let is_hazardous = with_password.peek().is_some() && gateway_hazard(world, store).is_some();
-    for (user, wanted) in with_password.filter(|(_, wanted)| is_hazardous || wanted.contains(&unknown)) {
+    for (user, wanted) in with_password.filter(|(_, wanted)| is_hazardous || is_unusable(wanted)) {
         match store.roles.get(&role_of(user)).filter(|_| store.users.contains_key(user)) {
             Some(held) => {
                 let access = wanted.iter().filter(|permission| !permission.is_password_mark());

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use super::{ConditionType::AuthReady, Reason, fact::Fact};
 use crate::{
     World,
-    auth::{Permission, UserState, password_marks},
+    auth::{MAX_PASSWORD_BYTES, Permission, UserState, password_marks},
     passwords,
     rules::auth,
 };
@@ -34,8 +34,7 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
     let with_password = || users().filter(|(_, wanted)| !password_marks(wanted).is_empty());
     let hazard = with_password().next().and_then(|_| passwords::gateway_hazard(world, store));
-    let unknown = with_password().filter(|(_, wanted)| wanted.contains(&Permission::unknown_password()));
-    let unknown: Vec<_> = unknown.map(|(user, _)| user.as_str()).take(10).collect();
+    let refused = refused_passwords(world);
     if !auth::changes(world, now).is_empty() {
         fact(false, Reason::Changing, "updating etcd users and roles")
     } else if store.revocations().next().is_some() {
@@ -55,11 +54,11 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
         )
     } else if let Some(hazard) = hazard {
         fact(false, Reason::UnsafeGateway, &hazard)
-    } else if !unknown.is_empty() {
+    } else if !refused.is_empty() {
         fact(
             false,
             Reason::NoPassword,
-            &format!("cannot read the passwords of these users: {}", unknown.join(", ")),
+            &format!("{}; an existing user keeps its password", refused.join("; ")),
         )
     } else if store.enabled && desired.auth == Some(false) {
         fact(
@@ -72,4 +71,19 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     } else {
         fact(true, Reason::Disabled, "authentication is disabled, so every client has full access")
     }
+}
+
+/// Returns one message for each reason why passwords cannot be set, with the affected users.
+fn refused_passwords(world: &World) -> Vec<String> {
+    let overlong = format!("etcd accepts at most {MAX_PASSWORD_BYTES} bytes, so it refuses");
+    let causes = [
+        (Permission::unknown_password(), "cannot read".to_owned()),
+        (Permission::overlong_password(), overlong),
+    ];
+    let describe = |(mark, cause): (Permission, String)| {
+        let affected = world.desired.users.iter().flatten().filter(|(_, wanted)| wanted.contains(&mark));
+        let names: Vec<_> = affected.map(|(user, _)| user.as_str()).take(10).collect();
+        (!names.is_empty()).then(|| format!("{cause} the passwords of these users: {}", names.join(", ")))
+    };
+    causes.into_iter().filter_map(describe).collect()
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_pki::{Authorities, UserCredentials};
+use quorate_pki::{Authorities, Password, UserCredentials};
 use quorate_plan::{
     World,
     auth::{AuthStore, Permission, UserState},
@@ -51,13 +51,14 @@ impl UserFiles {
         }
     }
 
-    /// Updates the files of the users that are ready, and deletes the directories of removed users.
+    /// Updates the files of the users that are ready, and deletes the directories of removed users. A failure
+    /// affects no other user, and the first error is returned.
     pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
             (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
         let admin = read_password(folder)?;
-        remove_users(folder, |name| !self.users.contains_key(name))?;
-        for (user, _) in self.users.iter().filter(|(_, state)| **state == UserState::Ready) {
+        let removed = remove_users(folder, |name| !self.users.contains_key(name));
+        let update = |user: &str| -> Result<(), TlsError> {
             let place = all.join(user);
             let held = read_user_files(&place);
             let (logs_in, renamed) = (self.logins.logs_in(user), &self.logins.renamed(user));
@@ -65,14 +66,20 @@ impl UserFiles {
                 true => self.logins.password(user, admin.as_ref()),
                 false => admin.as_ref().filter(|_| self.passwords).map(|admin| admin.of_user(user)),
             };
+            if logs_in && password.as_ref().is_none_or(Password::is_too_long) {
+                // The user keeps its previous password.
+                return Ok(());
+            }
             let credentials =
                 UserCredentials { name: user, endpoints: &endpoints, password, logs_in, renamed };
             let wanted = known.files_of(&credentials, &held, Timestamp::now(), life)?;
             if wanted != held {
                 set::write(&place, &pairs(&wanted))?;
             }
-        }
-        Ok(())
+            Ok(())
+        };
+        let ready = self.users.iter().filter(|(_, state)| **state == UserState::Ready);
+        ready.map(|(user, _)| update(user)).fold(removed.map_err(TlsError::from), Result::and)
     }
 }
 

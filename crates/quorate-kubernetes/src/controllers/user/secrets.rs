@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdUser, EtcdUserStatus};
 use quorate_pki::Password;
 use quorate_plan::{
-    auth::{AuthStore, Permission, UserState},
+    auth::{AuthStore, MAX_PASSWORD_BYTES, Permission, UserState},
     status::{Condition, ConditionType, Reason},
 };
 
@@ -120,6 +120,13 @@ impl Round {
             let admin = certificates.password().await.ok().flatten().ok_or(None)?;
             let own = shared.secrets.user_password(user, source, &admin).await;
             let own = own.map_err(|why| Some(("NoPassword", why)))?;
+            if own.is_too_long() {
+                let why = format!(
+                    "the password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts; an existing user \
+                     keeps its password"
+                );
+                return Err(Some(("NoPassword", why)));
+            }
             wanted.push(admin.mark(&user.name(), &own));
             password = Some(own);
         }
