@@ -36,6 +36,7 @@ mod maintenance;
 mod observe;
 mod platform;
 mod poll_interval;
+mod routing;
 mod run;
 mod source_members;
 mod step_log;
@@ -56,7 +57,8 @@ pub use self::{
     run::{Driver, PassError, Turn},
 };
 use quorate_plan::{
-    self as plan, Decision, MemberName, Policy, Step, World, divergence::Divergence, status::ClusterStatus,
+    self as plan, Decision, MemberName, Policy, Step, World, auth::MAX_PASSWORD_BYTES,
+    divergence::Divergence, status::ClusterStatus,
 };
 use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
 
@@ -77,6 +79,8 @@ pub struct Engine<P> {
     maintenance: Maintenance,
     published: Option<ClusterStatus>,
     settled: bool,
+    /// Whether authentication was last known to be required but not enabled.
+    awaits_authentication: bool,
     published_at: Option<Instant>,
     poll_interval: PollInterval,
     complaint: Complaint,
@@ -137,6 +141,7 @@ impl<P: Platform> Engine<P> {
             maintenance: Maintenance::default(),
             published,
             settled: false,
+            awaits_authentication: false,
             published_at: None,
             poll_interval: PollInterval::default(),
             complaint: Complaint::default(),
@@ -217,8 +222,10 @@ impl<P: Platform> Engine<P> {
             self.platform.refuse_restore(&refusal).await?;
         }
         let Acted { decision, outcomes, rest } = self.act(&world, decision).await;
-        let status = plan::status::describe(&world, &decision, generation, self.published.as_ref(), now);
-        self.serve(&world).await?;
+        let previous = self.published.as_ref();
+        let mut status = plan::status::describe(&world, &decision, generation, previous, now);
+        plan::status::add_failures(&mut status, &self.platform.optional_failures(), previous, now);
+        self.route(&world, &status).await?;
         if let Some(store) = &world.auth {
             self.platform.hand_out(store, &world);
         }
@@ -287,6 +294,12 @@ impl<P: Platform> Engine<P> {
         let spread = self.platform.rotation_window().unwrap_or(self.policy.spread);
         let policy = Policy { spread, ..self.policy };
         let mut world = look(observed, &mut self.clients, policy, self.divergence.clone()).await;
+        if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
+        {
+            let why =
+                format!("the admin password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts");
+            world.desired.not_applied.push(why);
+        }
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
         auth::defer_server_only(&mut world, &self.clients).await;
@@ -330,15 +343,6 @@ impl<P: Platform> Engine<P> {
         Acted { decision, outcomes, rest }
     }
 
-    /// Routes clients to the members that are in service, and away from the others.
-    async fn serve(&self, world: &World) -> Result<(), P::Error> {
-        let Some(open) = plan::status::in_service(world) else { return Ok(()) };
-        let names = world.incarnations.iter().map(|member| member.name.clone());
-        // Only observed members are closed. The next reconcile pass handles any member added since.
-        let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
-        self.platform.serve(&open, &closed).await
-    }
-
     /// Runs one step.
     ///
     /// # Errors
@@ -358,8 +362,10 @@ impl<P: Platform> Engine<P> {
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
     pub fn pass_failed(&self, why: &str) -> ClusterStatus {
+        let status = plan::status::blind(self.status(), why, Timestamp::now());
         self.metrics.failed_pass();
-        plan::status::blind(self.status(), why, Timestamp::now())
+        self.metrics.unobserved(&status);
+        status
     }
 
     /// Publishes a status if it has changed. A minor change may be delayed until a later reconcile pass.

@@ -12,9 +12,16 @@ use quorate_etcd::{Credentials, Endpoint};
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
-    Snapshot, Step, Successor, Transport, World, auth::AuthStore, backups::Backups,
-    certificates::Certificates, hosts::Host, join::Join, restore::Refusal, status::ClusterStatus,
-    transport::AuthorityId, version::Minor,
+    Snapshot, Step, Successor, Transport, World,
+    auth::AuthStore,
+    backups::Backups,
+    certificates::Certificates,
+    hosts::Host,
+    join::Join,
+    restore::Refusal,
+    status::{ClusterStatus, OptionalPart},
+    transport::AuthorityId,
+    version::Minor,
 };
 
 /// A platform's observation of one cluster. The reconciler adds the members' own reports.
@@ -142,6 +149,15 @@ pub trait Platform {
         open: &[MemberName],
         closed: &[MemberName],
     ) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Routes clients to the recreated members among the last known `voters`. Called instead of [`Self::serve`]
+    /// while the cluster cannot be observed, so that restarts do not leave clients without members.
+    fn keep_serving(&self, _voters: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>> {
+        async { Ok(()) }
+    }
+    /// Returns the current failures of optional parts, each with its message.
+    fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
+        Vec::new()
+    }
     /// Issues certificates to the desired users that exist in etcd. A failure must not block the
     /// reconciliation of members.
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World);

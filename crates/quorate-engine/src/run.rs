@@ -5,7 +5,7 @@ use std::{ops::ControlFlow, time::Duration};
 use quorate_plan::status::ClusterStatus;
 use quorate_telemetry::complaint::Complaint;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::error;
+use tracing::{debug, error};
 
 use super::{Engine, Pass, Platform};
 
@@ -115,6 +115,9 @@ impl<P: Platform> Engine<P> {
             error!(error = %message, "reconcile pass failed");
         }
         let status = self.pass_failed(&message);
+        if let Err(error) = self.keep_routing(&status).await {
+            debug!(%error, "failed to route clients to recreated members");
+        }
         if let Err(error) = self.publish(status.clone()).await
             && driver.unpublished(&self.platform, error)
         {

@@ -20,7 +20,7 @@ use prometheus_client::{
 use quorate_plan::{
     Desired, Side,
     maintenance::quota,
-    status::{CertificatesStatus, ClusterStatus, Condition, ConditionType, MemberStatus, SideStatus},
+    status::{CertificatesStatus, ClusterStatus, Condition, ConditionType, MemberStatus, Reason, SideStatus},
 };
 
 /// All managed clusters.
@@ -41,11 +41,11 @@ pub(super) struct Cluster {
     facts: Mutex<Option<Facts>>,
 }
 
-/// The results of the last successful reconcile pass.
-#[derive(Debug)]
+/// The latest status, and the other results of the last successful reconcile pass.
+#[derive(Debug, Default)]
 struct Facts {
-    at: i64,
-    wanted: i64,
+    at: Option<i64>,
+    wanted: Option<i64>,
     quota: Option<i64>,
     leader_changes: u64,
     status: ClusterStatus,
@@ -55,6 +55,11 @@ impl Facts {
     /// Returns the status unless the cluster is asleep, which alerts would mistake for an outage.
     fn awake(&self) -> Option<&ClusterStatus> {
         Some(&self.status).filter(|status| !status.holds(ConditionType::Asleep))
+    }
+
+    /// Like [`Self::awake`], and only if the state of the members is known.
+    fn observed(&self) -> Option<&ClusterStatus> {
+        self.awake().filter(|status| status.reason(ConditionType::Available) != Some(Reason::NotObserved))
     }
 }
 
@@ -83,12 +88,17 @@ impl Cluster {
         let mut facts = self.facts.lock();
         let before = facts.as_ref().map_or(0, |facts| facts.leader_changes);
         *facts = Some(Facts {
-            at: Timestamp::now().as_second(),
-            wanted: i64::try_from(desired.size.get()).unwrap_or(i64::MAX),
+            at: Some(Timestamp::now().as_second()),
+            wanted: i64::try_from(desired.size.get()).ok(),
             quota: quota(&desired.options),
             leader_changes: before + u64::from(leader_changed),
             status: status.clone(),
         });
+    }
+
+    /// Records the status of a failed reconcile pass.
+    pub(super) fn unobserved(&self, status: &ClusterStatus) {
+        self.facts.lock().get_or_insert_default().status.clone_from(status);
     }
 }
 
@@ -99,7 +109,7 @@ impl Collector for Clusters {
         let known = facts.iter().filter_map(|(name, facts)| Some((*name, facts.as_ref()?))).collect();
         let mut page = Page { encoder: &mut encoder, known };
         page.cluster("cluster_size_wanted", "Desired number of members", |facts| {
-            facts.awake().and(Some(facts.wanted))
+            facts.observed().and(facts.wanted)
         })?;
         let quota = "Database size at which etcd rejects writes";
         page.cluster("cluster_quota_bytes", quota, |facts| facts.quota)?;
@@ -117,10 +127,10 @@ impl Collector for Clusters {
                     .checked_div(facts.status.daily_growth?)
             },
         )?;
-        let has_leader = |facts: &Facts| facts.awake().map(|status| i64::from(status.leader.is_some()));
+        let has_leader = |facts: &Facts| facts.observed().map(|status| i64::from(status.leader.is_some()));
         page.cluster("cluster_has_leader", "1 if a member reports a leader, otherwise 0", has_leader)?;
         let last_pass = "Time of the last successful reconcile pass";
-        page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |facts| Some(facts.at))?;
+        page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |facts| facts.at)?;
         page.leader_changes()?;
         page.gauge("cluster_condition", "1 if the cluster's condition is True, otherwise 0", |facts| {
             let of = |condition: &Condition| {
@@ -205,7 +215,7 @@ impl Page<'_, '_> {
     fn member(&mut self, name: &str, help: &str, value: fn(&MemberStatus) -> Option<i64>) -> fmt::Result {
         let of = |member: &MemberStatus| (Some(("etcd_member", member.name.clone())), value(member));
         self.gauge(name, help, |facts| {
-            facts.awake().iter().flat_map(|status| &status.members).map(of).collect()
+            facts.observed().iter().flat_map(|status| &status.members).map(of).collect()
         })
     }
 

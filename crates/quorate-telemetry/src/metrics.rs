@@ -171,13 +171,7 @@ impl Metrics {
             let count = status.members.iter().filter(|member| member.role() == Some(role)).count();
             self.set_members(&mut seen, role.name(), count);
         }
-        let ready = status.members.iter().filter(|member| member.ready).count();
-        self.set_members(&mut seen, "ready", ready);
-        for condition in &status.conditions {
-            let now = i64::from(condition.is_true());
-            let before = seen.conditions.insert(condition.kind.clone(), now).unwrap_or_default();
-            self.condition(&condition.kind).inc_by(now - before);
-        }
+        self.set_health(&mut seen, status);
         let another = status.leader.is_some() && seen.leader != status.leader;
         let changed = another && seen.leader.is_some();
         if another {
@@ -186,6 +180,27 @@ impl Metrics {
         self.counted.leader_changes.inc_by(u64::from(changed));
         if let Some(cluster) = &self.cluster {
             cluster.pass(desired, status, changed);
+        }
+    }
+
+    /// Records the status of a cluster that could not be observed, so that the metrics do not keep showing the
+    /// conditions of the last successful pass.
+    pub fn unobserved(&self, status: &ClusterStatus) {
+        self.set_health(&mut self.seen.lock(), status);
+        if let Some(cluster) = &self.cluster {
+            cluster.unobserved(status);
+        }
+    }
+
+    /// Updates the totals of ready members and of conditions. A condition that has disappeared counts as false.
+    fn set_health(&self, seen: &mut Seen, status: &ClusterStatus) {
+        self.set_members(seen, "ready", status.members.iter().filter(|member| member.ready).count());
+        for condition in &status.conditions {
+            seen.conditions.entry(condition.kind.clone()).or_default();
+        }
+        for (kind, counted) in &mut seen.conditions {
+            let now = i64::from(status.is(kind));
+            self.condition(kind).inc_by(now - std::mem::replace(counted, now));
         }
     }
 

@@ -11,6 +11,7 @@ mod join;
 mod maintenance;
 mod members;
 pub mod notable;
+mod optional;
 mod placement;
 mod typed;
 
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     blind::blind,
+    optional::{OptionalPart, add_failures},
     typed::{ConditionType, Reason, Role},
 };
 use super::{
@@ -89,8 +91,8 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
     /// The conditions Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and
-    /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep and Joined are present only when they
-    /// apply.
+    /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep, Joined, HooksReady and MetricsReady are
+    /// present only when they apply.
     pub conditions: Vec<Condition>,
     /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,

@@ -42,6 +42,10 @@ named_enum! {
         Asleep,
         /// The migration is finished.
         Joined,
+        /// The services on all hosts have their credentials, and their hooks have succeeded.
+        HooksReady,
+        /// Metrics are served at every configured address.
+        MetricsReady,
     }
 }
 

@@ -1,0 +1,39 @@
+//! Decides which members clients are routed to.
+
+use quorate_plan::{
+    MemberName, World,
+    status::{self, ClusterStatus, Role},
+};
+
+use super::{Engine, Platform};
+
+impl<P: Platform> Engine<P> {
+    /// Routes clients to the members that are in service, and away from the others. `status` describes `world`.
+    ///
+    /// No member enters service while the spec asks for authentication that is not enabled yet.
+    pub(super) async fn route(&mut self, world: &World, status: &ClusterStatus) -> Result<(), P::Error> {
+        let is_required = world.desired.auth == Some(true) && world.missing_role.is_none();
+        self.awaits_authentication = is_required
+            && match &world.auth {
+                Some(store) => !store.enabled,
+                // Without credentials, the operator cannot enable authentication. A failed read proves nothing.
+                None => self.clients.user().is_none() || self.awaits_authentication,
+            };
+        let Some(open) = status::in_service(world) else { return self.keep_routing(status).await };
+        let names = world.incarnations.iter().map(|member| member.name.clone());
+        // Only observed members are closed. The next reconcile pass handles any member added since.
+        let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
+        self.platform.serve(if self.awaits_authentication { &[] } else { &open }, &closed).await
+    }
+
+    /// Keeps the voters in `status` in service while no member list is confirmed.
+    pub(super) async fn keep_routing(&self, status: &ClusterStatus) -> Result<(), P::Error> {
+        if status.cluster_id.is_none() || self.awaits_authentication {
+            return Ok(());
+        }
+        let voters =
+            status.members.iter().filter(|member| matches!(member.role(), Some(Role::Leader | Role::Voter)));
+        let voters: Vec<_> = voters.map(|member| MemberName(member.name.clone())).collect();
+        self.platform.keep_serving(&voters).await
+    }
+}

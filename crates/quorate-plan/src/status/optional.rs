@@ -1,0 +1,39 @@
+//! The conditions of the optional parts that the planner knows nothing about. Each is present only while its part
+//! is failing, and none affects `Ready`.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterStatus, ConditionType, Reason, fact::Fact};
+
+/// A part of Quorate that members do not depend on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum OptionalPart {
+    /// Shares credentials with the services on a host, and runs their hooks.
+    Hooks,
+    /// Serves Quorate's metrics.
+    Metrics,
+    /// A part that only a later release knows.
+    #[serde(other)]
+    Unknown,
+}
+
+/// Adds one condition for each part that has `failures`, with all of their messages.
+pub fn add_failures(
+    status: &mut ClusterStatus,
+    failures: &[(OptionalPart, String)],
+    previous: Option<&ClusterStatus>,
+    now: Timestamp,
+) {
+    for (part, kind) in [
+        (OptionalPart::Hooks, ConditionType::HooksReady),
+        (OptionalPart::Metrics, ConditionType::MetricsReady),
+    ] {
+        let messages: Vec<_> = failures.iter().filter(|(of, _)| *of == part).map(|(_, why)| &**why).collect();
+        if !messages.is_empty() {
+            let fact = Fact::new(kind, false, Reason::NotUsable, messages.join("; "));
+            status.conditions.push(fact.into_condition(status.observed_generation, previous, now));
+        }
+    }
+}
