@@ -274,7 +274,11 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
 
 #[tokio::test]
 async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty() {
-    use crate::{api_server::cluster::ClusterObjects, cache::cached::ClaimView, platform::desired::desired};
+    use crate::{
+        api_server::cluster::ClusterObjects,
+        cache::cached::ClaimView,
+        platform::{desired::desired, effective::Effective},
+    };
 
     let from = json!({ "from": { "store": { "claimName": "backups" } } });
     for (case, origin, claims, bootstrap, expected) in [
@@ -314,7 +318,11 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
         match expected {
             Ok(adopts) => {
                 assert!(ensured.is_ok(), "{case}: {ensured:?}");
-                assert_eq!(desired(&objects, &objects.cluster().unwrap()).unwrap().adopt, adopts, "{case}");
+                assert_eq!(
+                    desired(&objects, &Effective::of(&objects).unwrap()).unwrap().adopt,
+                    adopts,
+                    "{case}"
+                );
             }
             Err(words) => assert!(ensured.unwrap_err().to_string().contains(words), "{case}"),
         }

@@ -30,6 +30,13 @@ pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
     }
 }
 
+/// Validates `spec.backup` alone.
+pub fn check_backup(policy: &BackupPolicy) -> Vec<Problem> {
+    let mut problems = Problems::default();
+    check_policy(policy, &mut problems);
+    problems.0
+}
+
 /// No message repeats a recipient, because it may be a private key.
 fn check_recipients(recipients: &[String]) -> Result<(), String> {
     let is_post_quantum = |key: &str| key.starts_with(backup_rules::POST_QUANTUM);

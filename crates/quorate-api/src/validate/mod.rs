@@ -8,7 +8,7 @@ mod tls;
 
 use std::fmt;
 
-pub use self::backup::check_source;
+pub use self::backup::{check_backup, check_source};
 
 use quorate_plan::{
     CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Side, Sides,

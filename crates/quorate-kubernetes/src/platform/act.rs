@@ -15,7 +15,7 @@ use quorate_plan::{
 use serde_json::json;
 use tracing::warn;
 
-use super::{cluster::KubernetesPlatform, desired::desired, formed};
+use super::{cluster::KubernetesPlatform, desired::desired, effective::Effective, formed};
 use crate::{
     api_server::patch,
     cache::{
@@ -61,7 +61,7 @@ impl Platform for KubernetesPlatform {
         recipe: &Recipe,
         admission: Option<&Admission>,
     ) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let cluster = Effective::of(&self.objects)?.cluster;
         let mut member = render::member_spec(&cluster, name, serial, recipe, admission.cloned());
         if let Some(id) = formed::formed(&cluster).filter(|_| member.spec.restores.is_some()) {
             member.annotations_mut().insert(labels::REPLACES.to_owned(), id.to_string());
@@ -75,9 +75,10 @@ impl Platform for KubernetesPlatform {
         alone: bool,
         transport: &Transport,
     ) -> Result<(), KubernetesError> {
-        let desired = desired(&self.objects, &*self.objects.cluster()?)?;
+        let effective = Effective::of(&self.objects)?;
+        let desired = desired(&self.objects, &effective)?;
         let over = OverVolume { desired: &desired, alone, transport };
-        adopt(&self.objects, &self.shared.secrets, name, over).await
+        adopt(&self.objects, &self.shared.secrets, &effective.cluster, name, over).await
     }
 
     async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), KubernetesError> {
@@ -118,7 +119,7 @@ impl Platform for KubernetesPlatform {
     /// Updates the EtcdMember, then deletes the Pod. A crash or a lost response in between leaves a Pod whose
     /// fingerprint does not match its EtcdMember, which the next pass detects.
     async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let cluster = Effective::of(&self.objects)?.cluster;
         let member = self.objects.existing_member(name)?;
         let spec = &member.object.spec;
         let serial = spec.serial.cast_unsigned();
@@ -277,6 +278,19 @@ impl Platform for KubernetesPlatform {
             }
         }
         Ok(())
+    }
+
+    /// Opens only readiness gates that were never set, so a drain in progress is not undone.
+    async fn keep_serving(&self, voters: &[MemberName]) -> Result<(), KubernetesError> {
+        let is_recreated = |name: &&MemberName| {
+            let (Some(member), Some(pod)) = (self.objects.member(name), self.objects.pod(&name.0)) else {
+                return false;
+            };
+            let stays = member.votes() && member.object.spec.draining.is_none();
+            stays && pod.in_service.is_none() && pod.owner.as_ref() == Some(&member.identity.uid)
+        };
+        let recreated: Vec<_> = voters.iter().filter(is_recreated).cloned().collect();
+        self.serve(&recreated, &[]).await
     }
 
     /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.

@@ -88,6 +88,8 @@ pub struct KubernetesPlatform {
     /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
     pub(super) old_guard: Mutex<Option<String>>,
     pub(super) in_place: InPlaceUpdates,
+    /// The number of consecutive passes in which a transient error kept one of the cluster's objects from being written.
+    pub(super) transient_failures: Mutex<u32>,
     pub(super) requests: CertificateRequests,
     /// The member whose restore was last observed to be refused, and the reason. The next pass withdraws the request.
     pub(super) refused: Mutex<Option<(MemberName, String)>>,
@@ -111,6 +113,7 @@ impl KubernetesPlatform {
             user_passwords: Mutex::default(),
             old_guard: Mutex::default(),
             in_place: InPlaceUpdates::default(),
+            transient_failures: Mutex::default(),
             requests: CertificateRequests::default(),
             refused: Mutex::default(),
         }

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, Kept, Tls, validate};
+use quorate_api::{EtcdCluster, Tls, validate};
 use quorate_member as member;
 use quorate_plan::{Admission, Desired, Sides, certificates::Source};
 
-use super::formed::{formed, own_json, record};
+use super::{
+    effective::{Effective, core_spec},
+    formed::{formed, own_json, record},
+};
 use crate::{
     api_server::cluster::ClusterObjects,
     cache::cached::{ClaimView, MemberView},
@@ -21,12 +24,10 @@ pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp>
     cluster.annotations().get(name)?.parse().ok()
 }
 
-/// Validates the spec and returns the desired state.
-pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result<Desired, KubernetesError> {
-    let record = record(cluster);
-    let spec = cluster.spec.completed(
-        kept(objects).unwrap_or_else(|| record.join().map_or_else(Kept::of_new_cluster, Kept::of_join)),
-    );
+/// Validates the spec in effect and returns the desired state.
+pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result<Desired, KubernetesError> {
+    let cluster = &*effective.cluster;
+    let (record, spec) = (record(cluster), core_spec(objects, cluster));
     let mut desired = validate::check(&objects.name, &spec).map_err(|problems| {
         let why = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         KubernetesError::Refused { name: objects.name.clone(), why }
@@ -39,7 +40,7 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
     let created = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);
     desired.rotate = annotation(cluster, labels::ROTATE).filter(|requested| Some(*requested) >= created);
     desired.restores = render::first_data(cluster).is_some();
-    desired.not_applied = render::not_applied(&cluster.spec);
+    desired.not_applied.clone_from(&effective.not_applied);
     if let Some(Err(why)) = render::data_request(cluster) {
         desired.not_applied.push(format!("annotation {} is not applied: {why}", labels::REPLACE_DATA));
     }
@@ -49,24 +50,14 @@ pub(crate) fn desired(objects: &ClusterObjects, cluster: &EtcdCluster) -> Result
         desired.hold_for(join);
     }
     desired.unfit = member::unfit(&desired.options, desired.version);
+    if let Some(options) = &effective.held_options {
+        let server_only = desired.options.is_server_only();
+        desired.options.clone_from(options);
+        desired.options.set_server_only(server_only);
+        desired.unfit.push("the members keep their settings until the spec is corrected".into());
+    }
     desired.not_applied.extend(desired.unfit.iter().cloned());
     Ok(desired)
-}
-
-/// Returns the members' current values for the settings that a spec may omit. The newest version is used,
-/// because only some members run it during an upgrade.
-fn kept(objects: &ClusterObjects) -> Option<Kept> {
-    let members = objects.members();
-    let of_members = members.iter().map(|member| member.object.spec.version);
-    // A PVC records its version even after the member's other objects are gone.
-    let claims = objects.claims();
-    let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
-    let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
-    let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
-    Some(Kept::of_members(
-        version,
-        &oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default(),
-    ))
 }
 
 /// Returns where the peer and client certificates come from.

@@ -9,6 +9,7 @@ use quorate_plan::{Desired, Side, transport::Listen};
 use super::{
     cluster::KubernetesPlatform,
     desired::{desired, sources},
+    effective::Effective,
     formed::formed,
     velero,
 };
@@ -18,6 +19,10 @@ use crate::{
     labels, render,
     resources::ensure::ensure,
 };
+
+/// How many consecutive passes a transient error may fail. After that it is only reported, so that an object such as
+/// the PodDisruptionBudget, whose admission webhook may time out for hours, does not stop the repair of members.
+const TRANSIENT_RETRIES: u32 = 2;
 
 impl KubernetesPlatform {
     /// Creates or updates the cluster's objects. Writes nothing if they are up to date.
@@ -38,7 +43,8 @@ impl KubernetesPlatform {
                 begun => begun?,
             }
         }
-        let cluster = self.objects.cluster()?;
+        let effective = Effective::of(&self.objects)?;
+        let cluster = Arc::clone(&effective.cluster);
         let restored = velero::evidence::former(&cluster);
         let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         if adopts && formed(&cluster).is_none() {
@@ -53,22 +59,31 @@ impl KubernetesPlatform {
         let voters = members.iter().filter(|member| member.votes()).count();
         let surroundings = self.shared.surroundings(&self.objects.namespace);
         let has_no_pod = |member: &MemberView| self.setback(member).is_some();
+        let desired = desired(&self.objects, &effective)?;
         let ensured = [
             ("a running Pod", self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
-            ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster)).await),
-            ("the client Secret", self.ensure_client_secret(&cluster).await),
+            ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, &desired)).await),
+            ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(&desired).await),
             (
                 "the PodDisruptionBudget",
                 ensure(&self.objects, budgets, &render::budget(&cluster, voters)).await,
             ),
         ];
         let mut refused = Vec::new();
+        let is_transient =
+            |error: &KubernetesError| matches!(error, KubernetesError::Call(call) if call.passes());
+        let retries = {
+            let mut failures = self.transient_failures.lock();
+            let has_failed = ensured.iter().any(|(_, result)| result.as_ref().is_err_and(is_transient));
+            *failures = if has_failed { failures.saturating_add(1) } else { 0 };
+            *failures <= TRANSIENT_RETRIES
+        };
         for (what, result) in ensured {
             match result {
                 // `render::not_applied` already reports invalid templates.
                 Ok(()) | Err(KubernetesError::Render(_)) => {}
-                Err(KubernetesError::Call(error)) if error.passes() => return Err(error.into()),
+                Err(error) if retries && is_transient(&error) => return Err(error),
                 Err(error) => refused.push(format!("cannot reconcile {what}: {error}")),
             }
         }
@@ -92,16 +107,12 @@ impl KubernetesPlatform {
         Ok(())
     }
 
-    async fn ensure_client_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let desired = desired(&self.objects, cluster)?;
-        self.shared.certificates(cluster).ensure_client_secret(&desired).await
-    }
-
-    async fn ensure_login_secret(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let desired = Desired {
-            users: Box::pin(self.desired_users(cluster)).await,
-            ..desired(&self.objects, cluster)?
-        };
+    async fn ensure_login_secret(
+        &self,
+        cluster: &EtcdCluster,
+        desired: &Desired,
+    ) -> Result<(), KubernetesError> {
+        let desired = Desired { users: Box::pin(self.desired_users(cluster)).await, ..desired.clone() };
         let known = self.password.lock().clone().flatten();
         if known.is_some() || desired.needs_password() {
             let password = self.shared.certificates(cluster).ensure_password(known).await?;
@@ -125,6 +136,17 @@ impl KubernetesPlatform {
             });
         }
         let services = &self.objects.writer.stores.services;
-        ensure(&self.objects, services, &render::client_service(cluster, &listens)?).await
+        let exists =
+            || services.get(&self.objects.namespace, &labels::client_service(&self.objects.name)).is_some();
+        let service = match render::client_service(cluster, &listens) {
+            // An invalid template leaves an existing Service unchanged, but clients are not left without one.
+            Err(_) if !exists() => {
+                let mut plain = cluster.clone();
+                plain.spec.services = None;
+                render::client_service(&plain, &listens)
+            }
+            rendered => rendered,
+        };
+        ensure(&self.objects, services, &service?).await
     }
 }

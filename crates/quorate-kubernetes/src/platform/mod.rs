@@ -3,6 +3,7 @@
 pub(crate) mod act;
 pub mod cluster;
 pub(crate) mod desired;
+pub(crate) mod effective;
 pub(crate) mod ensure;
 pub(crate) mod formed;
 pub mod guards;

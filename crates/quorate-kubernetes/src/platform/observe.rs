@@ -15,6 +15,7 @@ use quorate_plan::{Incarnation, MemberName, PeerDomain, Process, Record, Scheme,
 use super::{
     cluster::KubernetesPlatform,
     desired::desired,
+    effective::Effective,
     formed::{formed, record},
     observe_member::ObservedMember,
 };
@@ -30,10 +31,11 @@ use crate::{
 impl KubernetesPlatform {
     /// Returns the observed state of the cluster for the reconciler.
     pub(crate) async fn observe_cluster(&self) -> Result<Observed, KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let effective = Effective::of(&self.objects)?;
+        let cluster = Arc::clone(&effective.cluster);
         self.check_join(&cluster)?;
         let members = self.objects.members();
-        let mut desired = desired(&self.objects, &cluster)?;
+        let mut desired = desired(&self.objects, &effective)?;
         let record = record(&cluster);
         let domain = PeerDomain(render::peer_domain(
             &self.objects.name,

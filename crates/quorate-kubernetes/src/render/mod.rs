@@ -43,7 +43,8 @@ pub use template::{check, check_service};
 
 use super::{error::Template, labels};
 pub use quorate_api::DEFAULT_MODE;
-use quorate_api::EtcdClusterSpec;
+use quorate_api::{BackupPolicy, EtcdClusterSpec, validate};
+use quorate_backup::Encoding;
 
 /// The inputs for rendering that do not come from the custom resources' specs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +58,7 @@ pub struct Surroundings {
 }
 
 /// Returns a message for each part of a spec that is not applied: invalid templates, reserved fields, and an
-/// unusable backup schedule or store. Everything else is applied, except for what [`quorate_member::unfit`] reports.
+/// unusable backup policy. Everything else is applied, except for what [`quorate_member::unfit`] reports.
 pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let client = spec.services.as_ref().and_then(|services| services.client.as_ref());
     let message = |template: Template, why: String| format!("{template} is not applied: {why}");
@@ -76,11 +77,26 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     });
     let schedule =
         spec.backup.as_ref().and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
-    let store = spec.backup.as_ref().and_then(|policy| {
-        restore::unmounted(&policy.store, policy.pod_template.as_ref(), labels::BACKUP_CONTAINER)
-    });
-    let store = store.map(|why| format!("spec.backup.store is not applied: {why}"));
-    pods.chain(services).chain(variables).chain(schedule).chain(store).collect()
+    let backup = spec.backup.as_ref().and_then(unusable_policy);
+    pods.chain(services).chain(variables).chain(schedule).chain(backup).collect()
+}
+
+/// Returns why neither backups nor a change log can be written as `policy` defines them.
+pub(crate) fn unusable_policy(policy: &BackupPolicy) -> Option<String> {
+    let template = policy.pod_template.as_ref();
+    let store = || restore::unmounted(&policy.store, template, labels::BACKUP_CONTAINER);
+    let problems: Vec<_> = validate::check_backup(policy).iter().map(ToString::to_string).collect();
+    (!problems.is_empty())
+        .then(|| format!("backups are stopped: {}", problems.join("; ")))
+        .or_else(|| unusable_encryption(policy))
+        .or_else(|| Some(format!("spec.backup.podTemplate is not applied: {}", check(template?).err()?)))
+        .or_else(|| Some(format!("spec.backup.store is not applied: {}", store()?)))
+}
+
+/// Returns why nothing can be encrypted as `policy` requires, which also stops backups on request.
+pub(crate) fn unusable_encryption(policy: &BackupPolicy) -> Option<String> {
+    let error = Encoding::new(false, policy.recipients()).err()?;
+    Some(format!("backups are stopped: spec.backup.encryption: {error}"))
 }
 
 /// Returns a warning for each setting that is applied but can cause an outage later.

@@ -41,18 +41,18 @@ pub(crate) struct OverVolume<'d> {
 pub(crate) async fn adopt(
     objects: &ClusterObjects,
     secrets: &Secrets,
+    cluster: &EtcdCluster,
     name: &MemberName,
     over: OverVolume<'_>,
 ) -> Result<(), KubernetesError> {
-    let cluster = objects.cluster()?;
     let claim = objects.claim(&name.0);
     match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
         // Velero created the EtcdMember during this pass. The next pass deletes it and adopts the PVC.
         (Some(member), _) if is_restored(objects, member) => return Ok(()),
-        (Some(member), _) => adopt_member(objects, secrets, &cluster, member).await?,
+        (Some(member), _) => adopt_member(objects, secrets, cluster, member).await?,
         // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}
-        (None, Some(claim)) => create_on_claim(objects, &cluster, claim, over).await?,
+        (None, Some(claim)) => create_on_claim(objects, cluster, claim, over).await?,
         (None, None) => return Err(KubernetesError::NoSuchMember(name.clone())),
     }
     if let Some(claim) = claim.filter(|claim| claim.cluster_uid.as_ref() != Some(&objects.uid)) {

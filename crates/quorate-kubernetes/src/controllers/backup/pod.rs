@@ -107,13 +107,22 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
     let Some(view) = shared.writer.stores.clusters.get(&namespace, name) else {
         return Ok(Stage::Waits(format!("EtcdCluster {name} not found in namespace {namespace}")));
     };
+    let policy = view.object.as_ref().ok().and_then(|cluster| cluster.spec.backup.as_ref());
+    if let Some(why) = policy.and_then(render::unusable_encryption) {
+        return Ok(Stage::Ended(Err(why)));
+    }
     let rendered = view.object.as_ref().ok().and_then(|cluster| {
         published_id(cluster)?;
         let status = cluster.status.as_ref().filter(|status| status.holds(ConditionType::Available))?;
         let members = caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        let (policy, around) = (cluster.spec.backup.as_ref(), shared.surroundings(&namespace));
-        render::backup_pod_with_status(backup, Some(status), policy, &members, &around)
+        render::backup_pod_with_status(
+            backup,
+            Some(status),
+            policy,
+            &members,
+            &shared.surroundings(&namespace),
+        )
     });
     let pod = match rendered {
         Some(Ok(pod)) => pod,

@@ -8,6 +8,7 @@ use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::pod::{TASK, TASK_DEADLINE};
+use quorate_backup::schedule;
 use quorate_plan::{
     ClusterId,
     backups::{Backups, Recording},
@@ -77,7 +78,10 @@ impl<'p> Policies<'p> {
         let Some(cluster) = self.cluster(&key) else { return Ok(None) };
         let all = self.caches.backups_of(&key);
         let mut known = of_backups(&all, Timestamp::now());
-        if let Err(error) = self.schedule(&cluster, all.clone()).await {
+        let unusable = cluster.spec.backup.as_ref().and_then(render::unusable_policy);
+        if unusable.is_none()
+            && let Err(error) = self.schedule(&cluster, all.clone()).await
+        {
             known.failure = Some(error.to_string());
         }
         let recording = recorder::reconcile(self.caches, &key, &cluster).await;
@@ -89,7 +93,10 @@ impl<'p> Policies<'p> {
                 // A backup in another store says nothing about what this store can restore.
                 let here = all.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
                 known.newest = newest(here.filter_map(|backup| verified(backup)));
-                self.check(&key, &cluster, policy, &all, &known, before).await
+                match unusable {
+                    None => self.check(&key, &cluster, policy, &all, &known, before).await,
+                    Some(_) => None,
+                }
             }
             None => None,
         };
@@ -101,6 +108,9 @@ impl<'p> Policies<'p> {
             }
             None => drop(self.checks.lock().remove(&key)),
         }
+        let schedule =
+            cluster.spec.backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule));
+        known.failure = unusable.or(schedule).or(known.failure);
         if self.caches.shared.backups.lock().insert(key.clone(), known.clone()).unwrap_or_default() != known {
             self.queue.wake(&key);
         }

@@ -60,6 +60,9 @@ pub(super) async fn reconcile(
     if cluster.spec.paused || cluster.spec.asleep || !serves {
         return Ok(state(pods.pop().as_deref()));
     }
+    if let Some(why) = policy.and_then(render::unusable_policy) {
+        return Ok(Some(Recording::Fails(why)));
+    }
     let desired = policy.and_then(|policy| {
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
         render::recorder(cluster, policy, &members, &caches.shared.surroundings(&key.namespace))

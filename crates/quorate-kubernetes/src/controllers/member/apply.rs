@@ -112,8 +112,16 @@ impl MemberController {
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
         }
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
-        if let Ok(cluster) = &cluster.object {
-            self.shared.certificates(cluster).ensure_member_secret(&member).await?;
+        let renewed = match &cluster.object {
+            Ok(cluster) => self.shared.certificates(cluster).ensure_member_secret(&member).await,
+            Err(_) => Ok(()),
+        };
+        // A member that has run gets its Pod with the certificates that it has, if no new ones can be issued.
+        match &renewed {
+            Err(KubernetesError::Leaf(_)) if started => {}
+            Err(KubernetesError::Call(error)) if started && !error.passes() => {}
+            Err(_) => return renewed.map(|()| None),
+            Ok(()) => {}
         }
         // The member may have been discarded in the meantime, and a PVC created for it would be leaked.
         let Some(found) = find(stores, key) else { return Ok(None) };
@@ -122,7 +130,7 @@ impl MemberController {
             let change = json!({ "metadata": { "ownerReferences": owners } });
             self.shared.writer.change::<EtcdMember>(&found.member.identity, change).await?;
         }
-        Ok(delay)
+        renewed.map(|()| delay)
     }
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.

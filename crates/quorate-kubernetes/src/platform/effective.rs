@@ -1,0 +1,161 @@
+//! The spec in effect: the EtcdCluster's spec without its invalid parts, so that a mistake in one part never stops
+//! the repair of members.
+//!
+//! The API server rejects most invalid specs, but its rules cannot check everything. What remains is handled by
+//! section:
+//!
+//! * `backup` and `services` are optional. The planner never sees them, and their own code refuses what is invalid.
+//! * If the member template is invalid, a formed cluster keeps the settings of its members, also for new members.
+//! * `bootstrap` has no effect on a formed cluster. Until then, an invalid source stops the bootstrap.
+//! * Nothing is assumed in place of any other section, such as `tls` or `auth`. The reconcile pass fails, while
+//!   Pods are still recreated and stay in the Service.
+
+use std::sync::Arc;
+
+use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, EtcdMember, Kept, validate};
+use quorate_plan::EtcdOptions;
+
+use super::formed::{formed, record};
+use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, render};
+
+/// An EtcdCluster with the spec that is in effect.
+pub(crate) struct Effective {
+    /// The EtcdCluster that members are rendered from.
+    pub cluster: Arc<EtcdCluster>,
+    /// One message for each part of the user's spec that is not applied.
+    pub not_applied: Vec<String>,
+    /// The etcd options of the members, if they stay in effect because the member template is invalid.
+    pub held_options: Option<EtcdOptions>,
+}
+
+impl Effective {
+    /// Returns the cached EtcdCluster with the spec that is in effect.
+    pub fn of(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
+        let cluster = objects.cluster()?;
+        let model = formed(&cluster).and_then(|_| {
+            let is_ready = |name: &str| objects.pod(name).is_some_and(|pod| pod.ready.is);
+            let members = objects.members().into_iter().filter(|member| member.votes());
+            // A new member gets the lowest version, and a ready Pod proves that its template works.
+            members.min_by_key(|member| {
+                (member.object.spec.version, !is_ready(&member.identity.name), member.object.spec.serial)
+            })
+        });
+        let core = core_spec(objects, &cluster);
+        Ok(Self::isolating(cluster, &core, model.as_ref().map(|member| &member.object)))
+    }
+
+    /// Replaces the invalid sections of `cluster`. `model` is the member whose settings stand in for the member
+    /// template, once the cluster has formed.
+    fn isolating(mut cluster: Arc<EtcdCluster>, core: &EtcdClusterSpec, model: Option<&EtcdMember>) -> Self {
+        let mut not_applied = render::not_applied(&cluster.spec);
+        let Some(model) = model else { return Self { cluster, not_applied, held_options: None } };
+        let mut holds = core.pod_template.as_ref().is_some_and(|template| render::check(template).is_err());
+        for problem in validate::check(&model.spec.cluster, core).err().unwrap_or_default() {
+            match problem.field.split('.').nth(1) {
+                Some("version" | "image" | "imagePullPolicy" | "etcd" | "podTemplate") => holds = true,
+                Some("bootstrap") => {
+                    let token = core.token().map(str::to_owned);
+                    Arc::make_mut(&mut cluster).spec.bootstrap =
+                        Some(Bootstrap { token, ..Bootstrap::default() });
+                }
+                _ => continue,
+            }
+            not_applied.push(problem.to_string());
+        }
+        if holds {
+            let (spec, applied) = (&mut Arc::make_mut(&mut cluster).spec, &model.spec);
+            spec.version = Some(applied.version.to_string());
+            spec.image = Some(applied.image.clone());
+            spec.image_pull_policy.clone_from(&applied.image_pull_policy);
+            spec.pod_template.clone_from(&applied.pod_template);
+            spec.etcd = None;
+        }
+        Self { cluster, not_applied, held_options: holds.then(|| model.spec.options.clone()) }
+    }
+}
+
+/// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
+pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
+    let kept = kept(objects)
+        .unwrap_or_else(|| record(cluster).join().map_or_else(Kept::of_new_cluster, Kept::of_join));
+    EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(kept) }
+}
+
+/// Returns the members' current values for the settings that a spec may omit. The newest version is used,
+/// because only some members run it during an upgrade.
+fn kept(objects: &ClusterObjects) -> Option<Kept> {
+    let members = objects.members();
+    let of_members = members.iter().map(|member| member.object.spec.version);
+    // A PVC records its version even after the member's other objects are gone.
+    let claims = objects.claims();
+    let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
+    let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
+    let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
+    Some(Kept::of_members(
+        version,
+        &oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default(),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns the spec in effect, as JSON, and whether rolling updates are held.
+    fn in_effect(spec: Value, is_formed: bool) -> (Value, bool) {
+        let cluster: EtcdCluster = serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap();
+        let member = json!({
+            "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.5.35", "image": "etcd",
+            "podTemplate": { "spec": { "priorityClassName": "high" } },
+        });
+        let model = EtcdMember::new("demo-a", serde_json::from_value(member).unwrap());
+        let core = cluster.spec.completed(Kept::of_members("3.5.35", &EtcdOptions::default()));
+        let effective = Effective::isolating(Arc::new(cluster), &core, is_formed.then_some(&model));
+        let is_changed = json!(effective.cluster.spec) != spec;
+        assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");
+        (json!(effective.cluster.spec), effective.held_options.is_some())
+    }
+
+    #[test]
+    fn an_invalid_member_template_gives_way_to_the_settings_of_the_members() {
+        let applied = json!({
+            "size": 5, "version": "3.5.35", "image": "etcd", "podTemplate": { "spec": { "priorityClassName": "high" } },
+        });
+        for spec in [
+            json!({ "size": 5, "podTemplate": { "spec": { "nodeSelektor": {} } } }),
+            json!({ "size": 5, "version": "3.6.16", "etcd": { "heartbeatInterval": 900 } }),
+            json!({ "size": 5, "image": "two words" }),
+        ] {
+            assert_eq!(in_effect(spec.clone(), true), (applied.clone(), true));
+            assert_eq!(
+                in_effect(spec.clone(), false),
+                (spec, false),
+                "a new cluster has no settings to keep"
+            );
+        }
+    }
+
+    #[test]
+    fn an_invalid_bootstrap_source_is_ignored_only_once_the_cluster_has_formed() {
+        let from = json!({ "store": { "url": "s3://a" }, "at": "2026-02-31T00:00:00Z" });
+        let spec = json!({ "size": 3, "bootstrap": { "token": "t", "from": from } });
+        assert_eq!(
+            in_effect(spec.clone(), true),
+            (json!({ "size": 3, "bootstrap": { "token": "t" } }), false)
+        );
+        assert_eq!(in_effect(spec.clone(), false), (spec, false));
+    }
+
+    #[test]
+    fn nothing_stands_in_for_invalid_security_settings() {
+        for section in
+            [json!({ "tls": { "peer": { "mode": "Secret" } } }), json!({ "auth": { "mode": "On" } })]
+        {
+            let mut spec = section;
+            spec["size"] = json!(3);
+            assert_eq!(in_effect(spec.clone(), true), (spec, false));
+        }
+    }
+}
