@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
+use serde_json::json;
+
 use super::{
     exit::{self, CommandError, ExitCode},
     manifest,
 };
 use crate::{
-    api::manifest::Manifest,
+    api::{API_VERSION, KIND, manifest::Manifest},
     files,
     process::{folder::Folder, lock::Lock, manifest::follow, setup, state::RecordFile},
 };
@@ -30,19 +32,43 @@ pub(super) fn open(
     Ok((lock, accept(folder, record, text, manifest, file)?))
 }
 
-/// Reads the manifest in `file`, or else the manifest in the cluster directory.
+/// Reads the manifest in `file`, or else the manifest in the cluster directory. If that one is unusable, a formed
+/// cluster gets its last accepted spec, so that a bad edit does not keep the members from starting after a reboot.
 pub(super) fn read_manifest(
     folder: &Folder,
     file: Option<&Path>,
 ) -> Result<(String, Manifest), CommandError> {
+    if let Some(file) = file {
+        return manifest::read(file);
+    }
+    let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
+    let Some(record) = record.filter(|record| record.record.cluster_id.is_some()) else {
+        return read_own_manifest(folder);
+    };
+    let checked = read_own_manifest(folder).and_then(|(text, wanted)| match follow(&record, &wanted) {
+        Ok(_) => Ok((text, wanted)),
+        Err(problems) => Err(manifest::refused(&text, &folder.manifest(), &problems)),
+    });
+    Ok(checked.unwrap_or_else(|error| {
+        error.to_string().lines().for_each(|line| exit::note(&format!("warning: {line}")));
+        exit::note("continuing with the last accepted spec");
+        let RecordFile { name, spec, users, .. } = record;
+        let text =
+            json!({ "apiVersion": API_VERSION, "kind": KIND, "metadata": { "name": name }, "spec": spec });
+        (text.to_string(), Manifest { name, namespace: None, spec, users })
+    }))
+}
+
+/// Reads the manifest in the cluster directory.
+pub(super) fn read_own_manifest(folder: &Folder) -> Result<(String, Manifest), CommandError> {
     let inside = folder.manifest();
-    if file.is_none() && !inside.exists() {
+    if !inside.exists() {
         let path = inside.display();
         let message =
             format!("{path} does not exist; specify a manifest with -f, such as examples/demo.yaml");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
-    manifest::read(file.unwrap_or(&inside))
+    manifest::read(&inside)
 }
 
 /// Checks that the manifest is a valid update of the last accepted spec, and copies it into the directory.

@@ -1,6 +1,10 @@
 //! The long-running part of `quorate up` in local mode: the reconcile loop, the backups and the shutdown.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use quorate_api::Tls;
@@ -66,11 +70,12 @@ pub async fn run(
         (platform.folder().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
     let published = files::read_yaml(&folder.status()).ok().flatten();
     let mut engine = Engine::new(platform, Policy::default(), metrics, published);
-    let backups = Backups::new(&folder, &recording, &check);
+    let backups = Backups::new(&folder, &folder, &recording, &check);
     let (serves, generation) = watch::channel(None);
     let members = async {
         // The driver is dropped only after the members have stopped, because that ends the change log.
-        let mut driver = LocalDriver { lock: &mut lock, health, serves, available: false, show };
+        let mut driver =
+            LocalDriver { lock: &mut lock, health, serves, available: false, stops_backups: false, show };
         tokio::select! {
             () = engine.run(&mut driver) => {}
             () = stop => {}
@@ -106,6 +111,8 @@ struct LocalDriver<'d> {
     serves: watch::Sender<Option<i64>>,
     /// Whether the last successful pass found the cluster available.
     available: bool,
+    /// Whether the manifest stopped the backups in that pass.
+    stops_backups: bool,
     show: &'d mut dyn FnMut(Update<'_>),
 }
 
@@ -145,6 +152,10 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
             }
             self.available = available;
             policy::notify(&self.serves, status);
+            // A rejected edit does not change the generation.
+            let stops_backups = platform.stops_backups.load(Ordering::Relaxed);
+            let has_changed = std::mem::replace(&mut self.stops_backups, stops_backups) != stops_backups;
+            self.serves.send_if_modified(|generation| has_changed && generation.is_some());
         }
         (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status)));
         if platform.folder().down_request().exists() {

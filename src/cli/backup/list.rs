@@ -74,18 +74,8 @@ pub async fn of_store(url: &str, of: Option<&str>) -> Result<(), CommandError> {
         let columns = [owner.to_string(), timeline.id.to_string(), timeline.origin()];
         ranges.extend(range_rows(timeline).into_iter().map(|row| [&columns[..], &row].concat()));
     }
-    let mut header = vec!["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "TIMELINE", "LOCATION"];
-    let all = || clusters.values().flatten().flat_map(|timeline| &timeline.backups);
-    if all().any(|backup| !backup.encoding.is_empty()) {
-        // The location stays the last column.
-        header.insert(header.len() - 1, "ENCODING");
-        for (row, Backup { encoding, .. }) in backups.iter_mut().zip(all()) {
-            row.insert(
-                row.len() - 1,
-                if encoding.is_empty() { "plain".to_owned() } else { encoding.join("+") },
-            );
-        }
-    }
+    let header =
+        ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "TIMELINE", "ENCODING", "LOCATION"];
     let backups = table::columns(&header, &backups);
     let header = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
     exit::print(&format!("{backups}\n{}", table::columns(&header, &ranges)))
@@ -106,7 +96,11 @@ pub(super) async fn clusters_in(
     Ok(clusters)
 }
 
-fn backup_row(store: &Store, timeline: &Timeline, Backup { place, manifest, .. }: &Backup) -> Vec<String> {
+fn backup_row(
+    store: &Store,
+    timeline: &Timeline,
+    Backup { place, manifest, encoding, .. }: &Backup,
+) -> Vec<String> {
     let [revision, size, version, verified] = match manifest {
         Ok(manifest) => [
             manifest.revision.to_string(),
@@ -117,7 +111,18 @@ fn backup_row(store: &Store, timeline: &Timeline, Backup { place, manifest, .. }
         Err(_) => ["-", "-", "-", "DAMAGED"].map(str::to_owned),
     };
     let (owner, time) = (place.owner.to_string(), format!("{:.3}", place.time));
-    vec![owner, time, revision, size, version, verified, timeline.id.to_string(), store.address(place)]
+    let encoding = if encoding.is_empty() { "plain".to_owned() } else { encoding.join("+") };
+    vec![
+        owner,
+        time,
+        revision,
+        size,
+        version,
+        verified,
+        timeline.id.to_string(),
+        encoding,
+        store.address(place),
+    ]
 }
 
 /// Returns the state, the revisions and the times of each restorable range and of each gap.

@@ -22,7 +22,11 @@ use super::{
     register::{HostEntry, MemberEntry, Register, Replica},
 };
 use crate::process::{
-    applied::not_applied, backups::BackupsFile, folder::Folder, manifest::effective_spec, network::Network,
+    applied::{not_applied, unusable_schedule},
+    backups::BackupsFile,
+    folder::Folder,
+    manifest::effective_spec,
+    network::Network,
 };
 
 /// The beginning of [`Incarnation::behind`] for a member whose host has a new address.
@@ -45,6 +49,7 @@ pub(super) fn observed(
 ) -> Result<Observed> {
     let register = &replica.register;
     let BackupsFile { newest, failure, .. } = register.backups.clone();
+    let failure = unusable_schedule(&register.cluster.spec).or(failure);
     let mut desired = desired(register, heard)?;
     register.logins().mark(&mut desired.users, replica.password.as_ref());
     let hosts =

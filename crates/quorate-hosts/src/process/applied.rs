@@ -73,6 +73,11 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
     .into_iter()
     .filter(|(_, set, _)| *set)
     .map(|(field, _, why)| format!("spec.{field} is not applied {here}: {why}"))
-    .chain(backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule)))
+    .chain(unusable_schedule(spec))
     .collect()
+}
+
+/// Returns why the backup schedule is never due.
+pub(crate) fn unusable_schedule(spec: &EtcdClusterSpec) -> Option<String> {
+    schedule::not_applied(&spec.backup.as_ref()?.schedule)
 }

@@ -68,6 +68,11 @@ impl Folder {
         self.root.join("backups.yaml")
     }
 
+    /// Returns the path of the file that counts crashes soon after the start of the backups.
+    pub(crate) fn backup_attempts(&self) -> PathBuf {
+        self.root.join("backups.attempts")
+    }
+
     /// Returns the work directory for verifying a backup.
     pub fn verifying(&self) -> PathBuf {
         self.root.join(".verify")

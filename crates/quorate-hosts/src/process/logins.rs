@@ -64,25 +64,31 @@ impl Logins<Password> {
     /// # Errors
     /// Returns a message if the manifest is invalid, or if a password cannot be read.
     pub fn of_manifest(text: &str, cluster: &str) -> Result<Self, String> {
-        Self::of_users(&read_users(text, cluster).map_err(|error| error.to_string())?)
+        let (logins, problems) =
+            Self::of_users(&read_users(text, cluster).map_err(|error| error.to_string())?);
+        problems.into_iter().next().map_or(Ok(logins), Err)
     }
 
-    /// Returns the logins of `users`, with the current contents of their password files.
-    pub(super) fn of_users(users: &BTreeMap<String, EtcdUserSpec>) -> Result<Self, String> {
-        let mut all = BTreeMap::new();
+    /// Returns the logins of `users`, with the current contents of their password files, and a message for each
+    /// password that cannot be read. Such a password is left empty, which affects no other user.
+    pub(super) fn of_users(users: &BTreeMap<String, EtcdUserSpec>) -> (Self, Vec<String>) {
+        let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
         for (user, spec) in users {
             let (logs_in, source) = (spec.password.is_some(), spec.password.clone().unwrap_or_default());
             let password = match (source.secret_name, source.file) {
                 (Some(_), _) => Err("Secrets exist only on Kubernetes; use password.file".into()),
                 (None, file) => file.map(|file| read_password(file.as_ref())).transpose(),
             };
-            let password = password.map_err(|why| format!("EtcdUser {user:?}: {why}"))?;
+            let password = password.unwrap_or_else(|why| {
+                problems.push(format!("EtcdUser {user:?}: {why}"));
+                Some(Password::new(""))
+            });
             let renamed = spec.secret.clone().unwrap_or_default().keys;
             if logs_in || !renamed.is_empty() {
                 all.insert(user.clone(), Login { logs_in, password, renamed });
             }
         }
-        Ok(Self(all))
+        (Self(all), problems)
     }
 
     /// Like [`Self::sealed`], with the admin password in a cluster directory.
@@ -93,10 +99,11 @@ impl Logins<Password> {
         Ok(self.sealed(files::read(&folder.login().join("password"))?.as_deref().map(Password::new).as_ref()))
     }
 
-    /// Encrypts the own passwords. Without the `admin` password, they become unreadable.
+    /// Encrypts the own passwords. An empty password becomes unreadable, and so do all without the `admin` password.
     pub fn sealed(&self, admin: Option<&Password>) -> Logins {
         let sealed = |(user, login): (&String, &Login<Password>)| {
             let sealed = |own: &Password| {
+                let admin = admin.filter(|_| !own.reveal().is_empty());
                 Sealed(admin.and_then(|admin| seal(admin.reveal(), user, own.reveal())).unwrap_or_default())
             };
             let password = login.password.as_ref().map(sealed);

@@ -23,12 +23,15 @@ use super::{
 /// The result of checking the manifest against the last accepted spec.
 #[derive(Debug)]
 pub(super) struct Accepted {
-    /// The reasons why the manifest was rejected.
+    /// The reasons why the manifest was rejected, or why the passwords of some users were.
     pub(super) problems: Vec<String>,
     /// The cluster record to write, if the manifest has a new spec or new users.
     pub(super) renewed: Option<RecordFile>,
     /// The logins of the users, unless the manifest was rejected.
     pub(super) logins: Option<Logins<Password>>,
+    /// Why nothing may be written to a backup store: the rejected manifest asks for other encryption than the
+    /// accepted spec.
+    pub(super) stops_backups: Option<String>,
 }
 
 /// A manifest and the complete specs of its users.
@@ -58,18 +61,52 @@ impl ParseCache {
 
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
-pub(super) fn accept(
-    folder: &Folder,
-    record: &RecordFile,
-    cache: &ParseCache,
-) -> Result<Accepted, FileError> {
-    let checked = match files::read(&folder.manifest()) {
-        Ok(None) => Err(vec!["cluster.yaml is missing; the last accepted spec stays in effect".to_owned()]),
-        Ok(Some(text)) => check_manifest(&text, record, cache),
-        Err(FileError::Content { source, .. }) => Err(vec![format!("cluster.yaml: {source}")]),
-        Err(error) => return Err(error),
+pub(super) fn accept(folder: &Folder, record: &RecordFile, cache: &ParseCache) -> Accepted {
+    let path = folder.manifest();
+    let (text, problems) = match files::read(&path) {
+        Ok(Some(text)) => match check_manifest(&text, record, cache) {
+            Ok(accepted) => return accepted,
+            Err(problems) => (text, problems),
+        },
+        Ok(None) => {
+            (String::new(), vec!["cluster.yaml is missing; the last accepted spec stays in effect".into()])
+        }
+        Err(FileError::Content { source, .. }) => {
+            let text = String::from_utf8_lossy(&std::fs::read(&path).unwrap_or_default()).into_owned();
+            (text, vec![format!("cluster.yaml: {source}")])
+        }
+        Err(error) => (String::new(), vec![error.to_string()]),
     };
-    Ok(checked.unwrap_or_else(|problems| Accepted { problems, renewed: None, logins: None }))
+    let stops_backups = asks_for_other_encryption(&text, &record.spec, cache).then(|| {
+        format!(
+            "backups are stopped until the encryption in cluster.yaml can be applied: {}",
+            problems.join("; ")
+        )
+    });
+    Accepted { problems, renewed: None, logins: None, stops_backups }
+}
+
+/// Returns whether a rejected manifest asks for encryption that `accepted` does not provide. If the text cannot be
+/// parsed, any mention of encryption counts, unless backups are encrypted already.
+fn asks_for_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &ParseCache) -> bool {
+    let recipients = |spec: &EtcdClusterSpec| spec.backup.as_ref()?.recipients().map(<[String]>::to_vec);
+    match cache.parse(text) {
+        Ok(parsed) => {
+            recipients(&parsed.manifest.spec).is_some_and(|asked| Some(asked) != recipients(accepted))
+        }
+        Err(_) => {
+            let text = text.to_ascii_lowercase();
+            recipients(accepted).is_none()
+                && ["encrypt", "recipient", "age1"].iter().any(|word| text.contains(word))
+        }
+    }
+}
+
+/// Returns the cluster record with the manifest's spec, which `up` may not have accepted yet, or else why no backup
+/// may be written.
+pub(crate) fn for_backups(folder: &Folder, record: RecordFile) -> Result<RecordFile, String> {
+    let Accepted { renewed, stops_backups, .. } = accept(folder, &record, &ParseCache::default());
+    stops_backups.map_or(Ok(renewed.unwrap_or(record)), Err)
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
@@ -83,8 +120,15 @@ pub(super) fn desired(
     let members: Vec<_> = readable_members(folder)?.into_iter().map(|(_, file)| file.transport).collect();
     let mut desired =
         effective_spec(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
-    Logins::read(folder)?.mark(&mut desired.users, tls::read_password(folder)?.as_ref());
     desired.not_applied = problems;
+    match Logins::read(folder) {
+        Ok(logins) => logins.mark(&mut desired.users, tls::read_password(folder)?.as_ref()),
+        Err(error) => {
+            // The users in etcd stay as they are.
+            desired.users = None;
+            desired.not_applied.push(error.to_string());
+        }
+    }
     desired.rotate = requests::rotation_requested(folder);
     desired.join_request = files::read_yaml(&folder.join_request()).ok().flatten();
     // A read-only command has no binaries, so it never reports a missing one.
@@ -122,14 +166,15 @@ fn check_manifest(text: &str, record: &RecordFile, cache: &ParseCache) -> Result
     let Parsed { manifest, users } = &*parsed;
     let spec = follow(record, manifest)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
-    let logins = Logins::of_users(users).map_err(|why| vec![format!("cluster.yaml: {why}")])?;
+    let (logins, unreadable) = Logins::of_users(users);
     let renewed = (spec != record.spec || manifest.users != record.users).then(|| RecordFile {
         spec,
         users: manifest.users.clone(),
         generation: record.generation + 1,
         ..record.clone()
     });
-    Ok(Accepted { problems: Vec::new(), renewed, logins: Some(logins) })
+    let problems = unreadable.iter().map(|why| format!("cluster.yaml: {why}")).collect();
+    Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })
 }
 
 /// Stores the accepted logins, and returns whether they have changed.
@@ -197,6 +242,46 @@ mod tests {
         };
         assert_eq!(logins("first"), logins("first"));
         assert_ne!(logins("first"), logins("second"));
+    }
+
+    #[test]
+    fn an_unreadable_password_does_not_reject_the_rest_of_the_manifest() {
+        let text = with_user("password: {file: /missing}");
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster());
+        let accepted =
+            check_manifest(&text.replace("size: 3", "size: 5"), &record, &ParseCache::default()).unwrap();
+        assert_eq!(accepted.renewed.unwrap().spec.size, 5);
+        assert!(
+            accepted.problems.concat().contains("/missing is missing or empty"),
+            "{:?}",
+            accepted.problems
+        );
+        let admin = Password::generate();
+        assert_eq!(accepted.logins.unwrap().sealed(Some(&admin)).password("app", Some(&admin)), None);
+    }
+
+    #[test]
+    fn a_rejected_manifest_stops_backups_only_if_it_asks_for_other_encryption() {
+        let text = |fields: &str| {
+            let backup = format!("backup: {{schedule: '@daily', store: {{url: /b}}, {fields}}}");
+            with_user("").replace("size: 3", &format!("size: 4, {backup}"))
+        };
+        let (old, new) = ("encryption: {recipients: [age1old]}", "encryption: {recipients: [age1new]}");
+        for (accepted, rejected, stops) in [
+            ("", "", false),
+            ("", "typo: 1", false),
+            ("", new, true),
+            ("", "encrytion: {recipients: [age1new]}", true),
+            ("", "encryption: {recipients: [", true),
+            (old, old, false),
+            (old, new, true),
+            (old, "", false),
+            (old, "encryption: {recipients: [", false),
+        ] {
+            let spec = manifest::read(&text(accepted)).unwrap().spec;
+            let found = asks_for_other_encryption(&text(rejected), &spec, &ParseCache::default());
+            assert_eq!(found, stops, "{accepted:?} → {rejected:?}");
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ pub mod binaries;
 mod certificates;
 mod child;
 mod error;
+mod failures;
 pub mod folder;
 mod launch;
 mod life;
@@ -28,17 +29,31 @@ pub mod state;
 pub mod tls;
 pub mod work;
 
-use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
 pub(crate) use self::certificates::Names;
 use self::{
-    backups::BackupsFile, binaries::Binaries, folder::Folder, logins::Logins, manifest::ParseCache,
-    observe::Fingerprint, state::RecordFile, tls::TlsError,
+    backups::BackupsFile,
+    binaries::Binaries,
+    folder::Folder,
+    logins::Logins,
+    manifest::{Accepted, ParseCache},
+    observe::Fingerprint,
+    state::RecordFile,
+    tls::TlsError,
 };
-pub use self::{error::ProcessError, members::Members};
+pub use self::{error::ProcessError, failures::Failures, members::Members};
 use quorate_api::Tls;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
@@ -47,7 +62,7 @@ use quorate_plan::{
     auth::AuthStore,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
-    status::ClusterStatus,
+    status::{ClusterStatus, OptionalPart},
     transport::{AuthorityId, Listen},
     version::Minor,
 };
@@ -76,6 +91,9 @@ pub struct ProcessPlatform {
     pub recording: Arc<Mutex<Option<Recording>>>,
     /// The result of the last check of the backup store.
     pub(crate) check: Arc<Mutex<Option<StoreCheck>>>,
+    /// Whether the manifest stopped the backups at the last observation.
+    pub(crate) stops_backups: AtomicBool,
+    failures: Failures,
 }
 
 impl ProcessPlatform {
@@ -91,12 +109,19 @@ impl ProcessPlatform {
             parsed: ParseCache::default(),
             recording: Arc::default(),
             check: Arc::default(),
+            stops_backups: AtomicBool::default(),
+            failures: Failures::default(),
         }
     }
 
     /// Sets the policy that determines the lifetimes of certificates.
     pub fn with_policy(self, policy: Policy) -> Self {
         Self { members: Members { policy, ..self.members }, ..self }
+    }
+
+    /// Returns the failures of optional parts, which the status reports.
+    pub fn failures(&self) -> &Failures {
+        &self.failures
     }
 
     /// Returns the cluster directory.
@@ -122,15 +147,18 @@ impl ProcessPlatform {
     /// Returns an error if a file is unreadable or corrupt.
     pub fn glance(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let accepted = manifest::accept(&self.folder, &record, &self.parsed)?;
-        self.observe_with(accepted.renewed.unwrap_or(record), accepted.problems)
+        let mut accepted = manifest::accept(&self.folder, &record, &self.parsed);
+        self.observe_with(accepted.renewed.take().unwrap_or(record), accepted)
     }
 
-    fn observe_with(&self, record: RecordFile, problems: Vec<String>) -> Result<Observed, ProcessError> {
+    fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, ProcessError> {
+        let Accepted { problems, stops_backups, .. } = accepted;
+        self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
         let desired = manifest::desired(&self.folder, &record, &self.members.binaries.lock(), problems)?;
         let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
+        let failure = stops_backups.or_else(|| applied::unusable_schedule(&record.spec)).or(failure);
         let backups = Backups { newest, failure, recording: self.recording.lock().clone() };
         let backups = backups.checked(record.record.cluster_id, self.check.lock().as_ref());
         Ok(Observed {
@@ -168,8 +196,7 @@ impl Platform for ProcessPlatform {
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
-        let manifest::Accepted { mut renewed, logins, .. } =
-            manifest::accept(&self.folder, &record, &self.parsed)?;
+        let Accepted { mut renewed, logins, .. } = manifest::accept(&self.folder, &record, &self.parsed);
         let has_changed = logins.map(|logins| manifest::store_logins(&self.folder, &logins)).transpose()?;
         if has_changed == Some(true) && record.record.cluster_id.is_some() {
             renewed.get_or_insert_with(|| RecordFile { generation: record.generation + 1, ..record.clone() });
@@ -193,12 +220,16 @@ impl Platform for ProcessPlatform {
     /// yet.
     async fn observe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let problems = manifest::accept(&self.folder, &record, &self.parsed)?.problems;
-        self.observe_with(record, problems)
+        let accepted = manifest::accept(&self.folder, &record, &self.parsed);
+        self.observe_with(record, accepted)
     }
 
     fn rotation_window(&self) -> Option<Duration> {
         Tls::rotation_window(self.record_file().ok()?.spec.tls.as_ref())
+    }
+
+    fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
+        self.failures.all()
     }
 
     fn user_password(&self, user: &str) -> Option<Password> {

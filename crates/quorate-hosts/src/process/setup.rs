@@ -90,7 +90,14 @@ pub fn wipe(folder: &Folder) -> Result<(), FileError> {
     }
     tls::remove_users(folder, |_| true)?;
     // The record is deleted last, because it identifies the cluster of any remaining members.
-    for path in [folder.status(), folder.backups(), folder.logins(), folder.down_request(), folder.record()] {
+    for path in [
+        folder.status(),
+        folder.backups(),
+        folder.backup_attempts(),
+        folder.logins(),
+        folder.down_request(),
+        folder.record(),
+    ] {
         files::remove(&path)?;
     }
     Ok(())

@@ -36,7 +36,9 @@ impl Agent {
             match Admin::open(self.folder.clone()) {
                 Ok(admin) => {
                     let cluster = Leading { platform, admin };
-                    Backups::new(&cluster, recording, &cluster.platform.check).follow(generation).await;
+                    Backups::new(&cluster, &self.folder, recording, &cluster.platform.check)
+                        .follow(generation)
+                        .await;
                 }
                 Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
             }

@@ -1,5 +1,6 @@
 //! Backups in local mode and on hosts, on request and as `spec.backup` defines them.
 
+mod attempts;
 pub(crate) mod policy;
 pub(in crate::hosts) mod secrets;
 

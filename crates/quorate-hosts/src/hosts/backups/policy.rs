@@ -3,7 +3,7 @@
 //! The process that runs the reconciler also takes the scheduled backups, records the change log and checks the
 //! backup store.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{convert::Infallible, future::pending, path::PathBuf, time::Duration};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -26,8 +26,15 @@ use tokio::{
 };
 use tracing::{error, info, warn};
 
-use super::{BackupAccess, back_up, check, open, source};
-use crate::{hosts::HostsError, process::state::RecordFile};
+use super::{
+    BackupAccess,
+    attempts::{self, Attempt},
+    back_up, check, open, source,
+};
+use crate::{
+    hosts::HostsError,
+    process::{folder::Folder, state::RecordFile},
+};
 
 /// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
 /// suspended.
@@ -48,13 +55,25 @@ pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
 struct Wanted {
     name: String,
     policy: BackupPolicy,
-    /// Why nothing is written to the store.
-    halted: Option<&'static str>,
+    halted: Option<Halt>,
+}
+
+/// Why nothing is written to the store.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum Halt {
+    #[error("no changes are recorded and no backups are taken while spec.paused is true")]
+    Paused,
+    #[error("the cluster is asleep, so there are no changes to record")]
+    Asleep,
+    /// The requested encryption cannot be applied.
+    #[error("{0}")]
+    Unprotected(String),
 }
 
 /// Runs the backups of one cluster, and publishes their state for its status.
 pub struct Backups<'b, C> {
     cluster: &'b C,
+    attempts: PathBuf,
     recording: &'b Mutex<Option<Recording>>,
     check: &'b Mutex<Option<StoreCheck>>,
     /// The flusher of the running recorder.
@@ -67,11 +86,13 @@ pub struct Backups<'b, C> {
 impl<'b, C: BackupAccess> Backups<'b, C> {
     pub fn new(
         cluster: &'b C,
+        folder: &Folder,
         recording: &'b Mutex<Option<Recording>>,
         check: &'b Mutex<Option<StoreCheck>>,
     ) -> Self {
         Self {
             cluster,
+            attempts: folder.backup_attempts(),
             recording,
             check,
             flusher: Mutex::default(),
@@ -95,7 +116,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                     |wanted: &Option<Wanted>| wanted.as_ref()?.policy.recipients().map(<[String]>::to_vec);
                 let rekeyed =
                     next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&wanted));
-                if let Some(flusher) = flusher.filter(|_| !rekeyed) {
+                let is_unprotected =
+                    matches!(next, Ok(Some(Wanted { halted: Some(Halt::Unprotected(_)), .. })));
+                if let Some(flusher) = flusher.filter(|_| !rekeyed && !is_unprotected) {
                     flusher.flush().await;
                 }
                 next
@@ -142,11 +165,13 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 continue;
             };
             let halted = match (spec.paused, spec.asleep) {
-                (true, _) => {
-                    Some("no changes are recorded and no backups are taken while spec.paused is true")
-                }
-                (_, true) => Some("the cluster is asleep, so there are no changes to record"),
-                _ => None,
+                _ if spec.backup.is_none() => None,
+                (true, _) => Some(Halt::Paused),
+                (_, true) => Some(Halt::Asleep),
+                _ => match self.cluster.protection().await {
+                    Err(HostsError::Refused(why)) => Some(Halt::Unprotected(why)),
+                    _ => None,
+                },
             };
             let wanted = spec.backup.map(|policy| Wanted { name, policy, halted });
             if wanted.as_ref() != current {
@@ -157,6 +182,14 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     async fn run(&self, wanted: Option<&Wanted>) -> Infallible {
         let Some(Wanted { name, policy, halted }) = wanted else { return pending().await };
+        let attempt = Attempt::begin(self.attempts.clone());
+        if let Some(why) = attempt.suspension() {
+            self.suspend(policy, why).await;
+        }
+        let proven = async {
+            sleep(attempts::INTERVAL).await;
+            drop(attempt);
+        };
         let spec = policy.backup_of(name.clone());
         let scheduled = async {
             let mut closed = self.closed.subscribe();
@@ -168,11 +201,24 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let recorded = async {
             match halted {
                 _ if !policy.continuous => {}
-                Some(why) => *self.recording.lock() = Some(Recording::Fails((*why).to_owned())),
+                Some(why) => *self.recording.lock() = Some(Recording::Fails(why.to_string())),
                 None => self.record(&spec).await,
             }
         };
-        tokio::join!(self.check_regularly(policy), scheduled, recorded).0
+        tokio::join!(self.check_regularly(policy), scheduled, recorded, proven).0
+    }
+
+    /// Reports `why` in the status, and leaves the store alone for a while.
+    async fn suspend(&self, policy: &BackupPolicy, why: String) {
+        warn!("{why}");
+        let newest = self.cluster.observed().await.ok().and_then(|observed| observed.backups?.newest);
+        *self.recording.lock() = policy.continuous.then(|| Recording::Fails(why.clone()));
+        *self.check.lock() = Some(StoreCheck {
+            expected: newest.map(|backup| backup.place),
+            newest: None,
+            problem: Some(why),
+        });
+        sleep(attempts::INTERVAL).await;
     }
 
     async fn check_regularly(&self, policy: &BackupPolicy) -> Infallible {

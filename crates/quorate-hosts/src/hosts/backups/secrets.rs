@@ -5,7 +5,7 @@ use quorate_plan::{Side, Sides};
 
 use crate::{
     hosts::{HostsError, access::ClusterAccess, admin::Admin, register::Replica},
-    process::{folder::Folder, state::RecordFile, tls::read_password},
+    process::{folder::Folder, manifest, state::RecordFile, tls::read_password},
 };
 
 /// Access to a cluster for writing its backups.
@@ -16,7 +16,7 @@ pub trait BackupAccess: ClusterAccess {
 
 impl BackupAccess for Folder {
     async fn protection(&self) -> Result<Protection, HostsError> {
-        let record = self.read_record().await?;
+        let record = manifest::for_backups(self, self.read_record().await?).map_err(HostsError::Refused)?;
         protection(&record, record.uid.clone(), || {
             let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
             let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
