@@ -28,6 +28,7 @@ mod formats;
 mod gitops;
 mod guard;
 mod hosts;
+mod isolation;
 mod join;
 mod keys;
 mod leader_election;

@@ -247,9 +247,14 @@ pub async fn connect_as(url: &str, config: ClientConfig) -> Option<Client> {
 /// Connects to a member over TLS. `name` overrides the server name to verify.
 pub async fn connect_to(
     url: &str,
-    mut config: ClientConfig,
+    config: ClientConfig,
     name: Option<ServerName<'static>>,
 ) -> Option<Client> {
+    Client::from_channel(channel_to(url, config, name)?, None).await.ok()
+}
+
+/// Returns the channel of [`connect_to`], which connects on first use.
+pub fn channel_to(url: &str, mut config: ClientConfig, name: Option<ServerName<'static>>) -> Option<Channel> {
     config.alpn_protocols = vec![b"h2".to_vec()];
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
@@ -260,8 +265,7 @@ pub async fn connect_to(
         None => HttpsConnector::from((tcp, Arc::new(config))),
     };
     let channel = endpoint.connect_with_connector_lazy(connector);
-    let channel = Channel::Custom(BoxCloneSyncService::new(channel.map_err(tower::BoxError::from)));
-    Client::from_channel(channel, None).await.ok()
+    Some(Channel::Custom(BoxCloneSyncService::new(channel.map_err(tower::BoxError::from))))
 }
 
 struct Shared {

@@ -19,9 +19,9 @@ metadata: {name: backups}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ";
 
-/// A backup to an unreachable store. The Secret has access keys so that the S3 client does not query an
+/// The settings of an unreachable store. The Secret has access keys so that the S3 client does not query an
 /// instance metadata service for credentials.
-const UNREACHABLE_BACKUP: &str = "
+pub const UNREACHABLE_STORE: &str = "
 apiVersion: v1
 kind: Secret
 metadata: {name: away}
@@ -31,7 +31,9 @@ stringData:
   AWS_REGION: us-east-1
   AWS_ACCESS_KEY_ID: test
   AWS_SECRET_ACCESS_KEY: a-secret-key
----
+";
+
+const UNREACHABLE_BACKUP: &str = "
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdBackup
 metadata: {name: nowhere}
@@ -138,7 +140,7 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     until("the recorder was deleted", recorders, String::is_empty);
     let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
     until("no backup is running", all, |all| all.iter().all(over));
-    kubectl.must(&["apply", "--filename", "-"], UNREACHABLE_BACKUP);
+    kubectl.must(&["apply", "--filename", "-"], &[UNREACHABLE_STORE, UNREACHABLE_BACKUP].join("---"));
     namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| !status.is("BackedUp"));
     let status = namespace.status("demo");
     let message = &status.condition("BackedUp").unwrap().message;

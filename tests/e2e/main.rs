@@ -27,6 +27,7 @@ mod external_certificates;
 mod free_node;
 mod gitops;
 mod invalid_specs;
+mod isolation;
 mod join;
 mod keys;
 mod lease;

@@ -9,7 +9,7 @@ use std::{
 use etcd_client::{Client, ConnectOptions, Error, GetOptions, GetResponse};
 use quorate::{etcd::tls_config, pki::SecretKey};
 
-use crate::common::{SECONDS, in_process::runtime, load::connect_to};
+use crate::common::{SECONDS, in_process::runtime, load::channel_to};
 
 /// The error of a request that timed out.
 pub const NO_ANSWER: &str = "no answer";
@@ -45,6 +45,8 @@ pub enum Login {
     Tls {
         ca: String,
         own: Option<(String, SecretKey)>,
+        /// The user name and the password, if the client logs in.
+        user: Option<(String, String)>,
     },
 }
 
@@ -55,13 +57,20 @@ impl Login {
 
     pub fn certificate(files: &Files) -> Result<Self, String> {
         let own = (file(files, "tls.crt")?, SecretKey::new(file(files, "tls.key")?));
-        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(own) })
+        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(own), user: None })
+    }
+
+    /// Returns the login of a user that has `spec.password`, under TLS.
+    pub fn certificate_and_password(files: &Files) -> Result<Self, String> {
+        let own = (file(files, "tls.crt")?, SecretKey::new(file(files, "tls.key")?));
+        let user = (file(files, "username")?, file(files, "password")?);
+        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(own), user: Some(user) })
     }
 
     /// Returns a client of the same cluster that has no credentials.
     pub fn anonymous(&self) -> Self {
         match self {
-            Self::Tls { ca, .. } => Self::Tls { ca: ca.clone(), own: None },
+            Self::Tls { ca, .. } => Self::Tls { ca: ca.clone(), own: None, user: None },
             _ => Self::None,
         }
     }
@@ -105,11 +114,17 @@ impl Login {
             Self::Password { user, password } => {
                 Client::connect([url], Some(ConnectOptions::new().with_user(user, password))).await
             }
-            Self::Tls { ca, own } => {
+            Self::Tls { ca, own, user } => {
                 let config =
                     tls_config(ca, own.as_ref().map(|(certificate, key)| (certificate.as_str(), key)));
                 let name = server_name.clone().map(|name| name.try_into().unwrap());
-                Ok(connect_to(url, config.unwrap(), name).await.expect("the URL is valid"))
+                let options =
+                    user.as_ref().map(|(user, password)| ConnectOptions::new().with_user(user, password));
+                Client::from_channel(
+                    channel_to(url, config.unwrap(), name).expect("the URL is valid"),
+                    options,
+                )
+                .await
             }
         }
     }

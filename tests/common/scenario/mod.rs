@@ -3,6 +3,7 @@
 //! Features that work alone can fail together, so each platform runs the scenario with every [`Setup`].
 
 pub mod client;
+pub mod isolation;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -319,14 +320,15 @@ impl Scenario<'_> {
     }
 
     fn command(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new("timeout");
-        command
-            .arg(TIMEOUT.to_string())
-            .arg(program())
-            .args(arguments)
-            .args(self.platform.flags(arguments[0]));
-        command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()
+        command(self.platform, arguments)
     }
+}
+
+/// Runs `quorate` on the cluster.
+fn command(platform: &dyn Platform, arguments: &[&str]) -> Output {
+    let mut command = Command::new("timeout");
+    command.arg(TIMEOUT.to_string()).arg(program()).args(arguments).args(platform.flags(arguments[0]));
+    command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()
 }
 
 /// Returns the ID of each member by name.

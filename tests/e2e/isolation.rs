@@ -1,0 +1,188 @@
+//! The isolation table on Kubernetes.
+
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::ListParams;
+use quorate::plan::status::{ClusterStatus, MemberStatus};
+
+use crate::{
+    backup::{CLAIM, UNREACHABLE_STORE},
+    common::{
+        SECONDS,
+        etcd::wait_until,
+        scenario::isolation::{Cluster, Isolated, MISTYPED_KEY},
+    },
+    namespace::{TestNamespace, addresses},
+    operator,
+};
+
+const APPLY: [&str; 3] = ["apply", "--filename", "-"];
+
+crate::test_isolation!(kubernetes());
+
+fn kubernetes() -> TestNamespace {
+    TestNamespace::new("quorate-isolation")
+}
+
+/// Returns the number of ready endpoints of the client Service.
+fn endpoints(namespace: &TestNamespace) -> usize {
+    let own = ListParams::default().labels("kubernetes.io/service-name=demo");
+    namespace
+        .wait_for(namespace.api::<EndpointSlice>().list(&own))
+        .unwrap()
+        .iter()
+        .flat_map(addresses)
+        .count()
+}
+
+impl Isolated for TestNamespace {
+    fn prepare(&mut self) -> String {
+        self.kubectl.must(&APPLY, &[CLAIM, UNREACHABLE_STORE].join("---"));
+        "{claimName: backups}".into()
+    }
+
+    fn store_password(&mut self, password: &str) -> String {
+        let secret = format!(
+            "{{apiVersion: v1, kind: Secret, metadata: {{name: own}}, stringData: {{password: {password}}}}}"
+        );
+        self.kubectl.must(&APPLY, &format!("---\n{secret}"));
+        "{secretName: own}".into()
+    }
+
+    fn edit(&mut self, fields: &[&str], users: &str) {
+        self.kubectl.must(&APPLY, users);
+        self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
+    }
+
+    /// Deletes the Pods, as a node upgrade does.
+    fn reboot(&mut self, members: &[&MemberStatus]) {
+        let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
+        self.kubectl.must(&[&["delete", "pod", "--grace-period=1"], &names[..]].concat(), "");
+        wait_until("the new Pods are ready", || names.iter().all(|name| self.pod_ready(name)));
+    }
+
+    fn wipe(&mut self, member: &MemberStatus) {
+        self.delete_with_data(&member.name);
+    }
+
+    fn in_service(&self, status: &ClusterStatus) -> usize {
+        endpoints(self).min(status.members.iter().filter(|member| self.pod_ready(&member.name)).count())
+    }
+
+    fn metrics(&self) -> Option<String> {
+        let (all, own) = (operator::metrics(&self.kubectl), format!("\"{}\"", self.kubectl.name()));
+        Some(all.split_inclusive('\n').filter(|line| line.contains(&own)).collect())
+    }
+}
+
+#[test]
+fn a_mistyped_recipient_stops_only_the_backups() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    cluster.edit_backup(&format!("schedule: '* * * * *', encryption: {{recipients: [{MISTYPED_KEY}]}}"));
+    for condition in ["SpecApplied", "BackedUp", "Recording"] {
+        cluster.reports(condition, "recipient 1");
+    }
+    let kubectl = &cluster.survives().platform.kubectl;
+    let spec = "{cluster: demo, store: {claimName: backups}}";
+    kubectl.must(
+        &APPLY,
+        &format!("apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: now}}\nspec: {spec}"),
+    );
+    kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Failed", "--timeout=90s"], "");
+    assert_eq!(kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], ""), "");
+    cluster.recovers();
+}
+
+#[test]
+fn an_object_store_that_is_down() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    cluster.edit_backup("schedule: '@daily', store: {url: 's3://backups/etcd', secretName: away}");
+    cluster.reports("Recording", "").survives();
+}
+
+#[test]
+fn a_backup_pod_template_that_is_invalid() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    cluster.edit_backup("schedule: '@daily', podTemplate: {spec: {nodeSelektor: {a: b}}}");
+    cluster.reports("BackedUp", "nodeSelektor").reports("Recording", "nodeSelektor").survives().recovers();
+}
+
+#[test]
+fn a_password_secret_that_is_missing() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    cluster.platform.kubectl.must(&["delete", "secret", "own"], "");
+    cluster.reports("AuthReady", "cannot read the passwords").survives();
+}
+
+#[test]
+fn templates_and_a_bootstrap_source_that_are_invalid() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    let pods = cluster.platform.pod_uids();
+    let fields = [
+        "podTemplate: {spec: {nodeSelektor: {a: b}}}",
+        "services: {client: {spec: {tpye: NodePort}}}",
+        "bootstrap: {from: {store: {claimName: backups}, at: '2026-02-31T00:00:00Z'}}",
+    ];
+    cluster.edit(&fields, "");
+    for words in ["nodeSelektor", "tpye", "spec.bootstrap.from.at"] {
+        cluster.reports("SpecApplied", words);
+    }
+    cluster.platform.kubectl.must(&["delete", "service", "demo"], "");
+    cluster.wait("the Service is recreated", |_| endpoints(&cluster.platform) == 3);
+    assert_eq!(cluster.platform.pod_uids(), pods, "a member was restarted");
+    cluster.survives().recovers();
+}
+
+#[test]
+fn members_stay_in_service_while_the_cluster_cannot_be_reconciled() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    // The operator must not change a peer Service that another object controls.
+    let kubectl = &cluster.platform.kubectl;
+    let uid = kubectl.must(&["get", "secret", "own", "--output=jsonpath={.metadata.uid}"], "");
+    let owner = serde_json::json!({ "apiVersion": "v1", "kind": "Secret", "name": "own", "uid": uid, "controller": true });
+    let patch = serde_json::json!({ "metadata": { "ownerReferences": [owner] } }).to_string();
+    kubectl.must(&["patch", "service", "demo-peers", "--type=merge", "--patch", &patch], "");
+    cluster.reports("Ready", "Service demo-peers").survives_restarts();
+}
+
+/// Applies a new cluster that must not serve, and waits until a condition says why.
+fn assert_fails_closed(namespace: &TestNamespace, spec: &str, words: &str) {
+    namespace.apply("demo", &format!("size: 3\n{spec}"));
+    namespace.wait("demo", words, SECONDS(45), |status| {
+        assert!(!status.is("Ready") && endpoints(namespace) == 0, "the cluster serves");
+        status.conditions.iter().any(|condition| condition.message.contains(words))
+    });
+}
+
+#[test]
+fn a_missing_certificate_fails_closed() {
+    let tls = "tls: {client: {mode: Secret, secretName: missing}}";
+    assert_fails_closed(&kubernetes(), tls, "Secret missing is missing");
+}
+
+#[test]
+fn a_bootstrap_source_that_is_down_fails_closed() {
+    let mut namespace = kubernetes();
+    namespace.prepare();
+    let from = "bootstrap: {from: {store: {url: 's3://backups/etcd', secretName: away}, optional: true}}";
+    assert_fails_closed(&namespace, from, "127.0.0.1:1");
+}
+
+#[test]
+fn authentication_that_cannot_be_enabled_fails_closed() {
+    let namespace = kubernetes();
+    namespace
+        .kubectl
+        .must(&["create", "secret", "generic", "demo-login", "--from-literal=owner=another"], "");
+    assert_fails_closed(&namespace, "auth: {mode: Enabled}", "Secret demo-login");
+    namespace.wait("demo", "the members run", SECONDS(45), |status| status.ready_members == 3);
+    let gates = "--output=jsonpath={.items[*].status.conditions[?(@.type=='quorate.dev/in-service')].status}";
+    assert_eq!(
+        namespace.kubectl.must(&["get", "pods", gates], "").trim(),
+        "",
+        "clients are routed to a member"
+    );
+    namespace.kubectl.must(&["delete", "secret", "demo-login"], "");
+    namespace.wait("demo", "the cluster serves", SECONDS(45), |status| {
+        status.is("AuthReady") && endpoints(&namespace) == 3
+    });
+}
