@@ -37,7 +37,7 @@ pub async fn back_up(
 ) -> Result<Outcome, HostsError> {
     let work = Work::begin_in_turn(cluster.scratch()).await?;
     let outcome = async {
-        let store = &open(&spec.store)?.protected(cluster.protection().await?);
+        let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let (member, client) = source(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
         let restored = cluster.read_record().await?.restored;
@@ -70,7 +70,7 @@ pub async fn back_up(
 pub async fn check(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<StoreCheck, HostsError> {
     let observed = cluster.observed().await?;
     let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
-    Ok(match (open(store), observed.record.cluster_id) {
+    Ok(match (open(store).await, observed.record.cluster_id) {
         (Ok(store), Some(id)) => check_store(&store, &Owner::named(&observed.cluster), id, expected).await,
         (Ok(_), None) => StoreCheck::default(),
         (Err(error), _) => StoreCheck::failed(expected, &error),
@@ -90,8 +90,8 @@ pub fn store_url(store: &BackupStore) -> Result<String, HostsError> {
     Ok(store.address(""))
 }
 
-fn open(store: &BackupStore) -> Result<Store, HostsError> {
-    Ok(Store::open(&store_url(store)?, &environment())?)
+async fn open(store: &BackupStore) -> Result<Store, HostsError> {
+    Ok(Store::open_async(&store_url(store)?, environment()).await?)
 }
 
 /// Returns the member to take a backup from, or if possible the `leader`, and a client for it.

@@ -279,12 +279,10 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     async fn record(&self, spec: &EtcdBackupSpec) {
         let store = loop {
-            match self
-                .cluster
-                .protection()
-                .await
-                .and_then(|protection| Ok(open(&spec.store)?.protected(protection)))
-            {
+            let opened = async {
+                Ok::<_, HostsError>(open(&spec.store).await?.protected(self.cluster.protection().await?))
+            };
+            match opened.await {
                 Ok(store) => break store,
                 Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
             }
