@@ -31,7 +31,7 @@ RUN packages="ca-certificates gcc libc6-dev"; \
 # Compile the dependencies before copying the source code, so that this layer stays cached until a manifest changes.
 COPY --from=manifests /quorate ./
 COPY packaging packaging
-COPY scripts/static scripts/
+COPY scripts/compile scripts/static scripts/
 RUN TARGETARCH=${TARGETARCH} scripts/static quorate quorate-registrator
 
 COPY src src

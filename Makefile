@@ -109,7 +109,7 @@ site: ## build the manual as a website with search, in target/site
 image: setup ## build the container images, target/images/quorate.tar and registrator.tar (Docker is optional)
 	@scripts/image
 
-package: setup ## build a Debian package, an archive for any Linux distribution and the chart, in target/package
+package: setup ## build a Debian package, an archive for other Linux distributions and the chart, in target/package
 	@scripts/package
 
 sbom: setup ## generate a CycloneDX SBOM for the binary in each image, in target/sbom

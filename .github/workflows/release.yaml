@@ -81,6 +81,7 @@ jobs:
       - name: Build the Linux packages
         run: |
           rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+          # This installs zig with pip, to link against an older glibc than the runner's.
           make package
       - uses: actions/upload-artifact@v4
         with:
