@@ -21,7 +21,8 @@ jobs:
     runs-on: ${{ github.event_name == 'schedule' && vars.NIGHTLY_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 240
     env:
-      QUORATE_TEST_ALLOWED_SKIPS: kubernetes coredns kube-apiserver
+      # Hosts with systemd are built from the machine's Debian mirror, which Ubuntu does not have.
+      QUORATE_TEST_ALLOWED_SKIPS: kubernetes coredns kube-apiserver systemd
     steps:
       - uses: actions/checkout@v4
         # The upgrade tests build a released commit.

@@ -1,9 +1,9 @@
 //! Measures a cluster on hosts: bootstrap, planned changes under 200 puts per second, a power loss compared
-//! with bare etcd, and the agents' footprint compared with `quorate up`. It takes eight minutes, and requires
-//! root and the script named in `tests/common/hosts.rs`.
+//! with bare etcd, and the agents' footprint compared with `quorate up`. It requires
+//! root, `scripts/hosts` and `scripts/systemd-hosts`.
 //!
 //! The hosts share this machine's CPUs and keep their disks in memory. `QUORATE_BENCH_PROGRAM` selects the
-//! binary to measure.
+//! binary to measure. The argument `reboot` selects only the reboots under systemd.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,6 +15,7 @@
 
 #[path = "../../tests/common/mod.rs"]
 mod common;
+mod reboot;
 #[path = "../report/mod.rs"]
 mod report;
 
@@ -45,7 +46,11 @@ const IDLE: Duration = Duration::from_secs(60);
 fn main() {
     // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
     if std::env::args().any(|one| one == "--bench") {
-        measure(&mut Report::open());
+        let mut report = Report::open();
+        if std::env::args().all(|one| one != "reboot") {
+            measure(&mut report);
+        }
+        reboot::measure(&mut report);
     }
 }
 

@@ -3,7 +3,7 @@
 #
 #   inspect           prints the state of the host without changing anything
 #   put PATH SUM      installs the binary from standard input if its `cksum` output is SUM
-#   start UNIT        stores the agent CA from standard input, and starts the agent now and at every boot
+#   start UNIT UNIT   stores the agent CA from standard input, and starts the agent now and at every boot
 #   withdraw          deletes the agent CA, unless the host belongs to a cluster
 #   uninstall         stops the agent and its member, deletes what Quorate created, and prints what remains
 #   PROGRAM ...       runs any other program
@@ -11,6 +11,7 @@ set -eu
 umask 022
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 program=/usr/local/bin/quorate lib=/usr/local/lib/quorate dir=/var/lib/quorate unit=/etc/systemd/system/quorate.service
+shutdown_unit=/etc/systemd/system/quorate-shutdown.service
 # Lists what the host had before the first installation, which `uninstall` keeps.
 preexisting=$lib/preexisting
 
@@ -18,7 +19,7 @@ die() { echo "$*" >&2; exit 1; }
 runs() { [ -e $dir/lock ] && ! flock -sn $dir/lock true; }
 # Succeeds if the binary of a running process has been replaced since it started.
 outdated() { [ "$(readlink "/proc/$1/exe")" = "$program (deleted)" ]; }
-has_service() { [ -e $unit ] || [ -e $lib/agent ]; }
+has_service() { [ -e $unit ] || [ -e $shutdown_unit ] || [ -e $lib/agent ]; }
 created() { ! grep -qsxF "$1" $preexisting; }
 
 record_preexisting() {
@@ -67,26 +68,47 @@ start() {
     id quorate >/dev/null 2>&1 || useradd --system $group --home-dir $dir --shell /usr/sbin/nologin quorate
     mkdir -p $dir
     chmod 700 $dir
-    chown -h quorate: $dir
+    # Root follows only its own symlinks, and the agent can replace `members` once it owns the directory.
+    if [ -e $dir/members ] && [ "$(stat -Lc %u $dir)" = 0 ]; then chown quorate: $dir/members; fi
+    chown quorate: $dir
     [ ! -e $dir/members ] || chown -h quorate: $dir/members
   fi
   # Write as the directory's owner, so that root never follows a symlink that another user could create.
-  setpriv --reuid "$(stat -c %u $dir)" --regid "$(stat -c %g $dir)" --clear-groups sh -ec \
+  setpriv --reuid "$(stat -Lc %u $dir)" --regid "$(stat -Lc %g $dir)" --clear-groups sh -ec \
     "umask 077; cd $dir; cat >agents.new; grep -q 'END PRIVATE KEY' agents.new; sync agents.new; mv agents.new agents.pem"
-  if [ -z "$ours" ]; then return; elif [ -d /run/systemd/system ]; then by_systemd "$1"; else by_rc_local; fi
+  if [ -z "$ours" ]; then return; elif [ -d /run/systemd/system ]; then by_systemd "$@"; else by_rc_local; fi
 }
 
 withdraw() { [ -e $dir/register.json ] || rm -f $dir/agents.pem; }
 
-by_systemd() {
-  verb=start
-  if [ "$(cat $unit 2>/dev/null)" != "$(printf %s "$1")" ]; then
-    printf %s "$1" >$unit
+# Succeeds if a unit differs from what Quorate installed. The sums are those of the releases that kept no copy.
+is_edited() {
+  [ -e "$1" ] || return 1
+  case $(cksum <"$1") in
+    "$(cksum 2>/dev/null <"$lib/${1##*/}")" | '3456048195 1226' | '3114238985 1271' | '501007378 1590') return 1 ;;
+  esac
+}
+
+# Installs the text $2 as the unit $1, unless an administrator has edited that unit.
+put_unit() {
+  if ! is_edited "$1" && [ "$(cat "$1" 2>/dev/null)" != "$(printf %s "$2")" ]; then
+    printf %s "$2" >"$1.new"
+    mv "$1.new" "$1"
     systemctl daemon-reload
     verb=restart
   fi
+  printf %s "$2" >"$lib/${1##*/}"
+}
+
+by_systemd() {
+  verb=start
+  mkdir -p $lib
+  put_unit $unit "$1"
+  put_unit $shutdown_unit "$2"
   if ! runs || outdated "$(systemctl show --property MainPID --value quorate)"; then verb=restart; fi
-  systemctl enable --quiet quorate
+  systemctl enable --quiet quorate quorate-shutdown
+  # Never restart this unit, because that stops etcd.
+  systemctl start quorate-shutdown
   systemctl $verb quorate
 }
 
@@ -100,8 +122,11 @@ flock -n 9 || exit 0
 cd /
 set -a
 while :; do
-  [ ! -e /etc/default/quorate ] || . /etc/default/quorate
-  setpriv --reuid quorate --regid quorate --clear-groups --no-new-privs $program host run 9>&- &
+  (
+    # With \`command\`, a syntax error in the file does not end the shell.
+    [ ! -e /etc/default/quorate ] || command . /etc/default/quorate
+    exec $(command -v setpriv) --reuid quorate --regid quorate --clear-groups --no-new-privs $program host run
+  ) 9>&- &
   echo \$! >/run/quorate-agent.pid
   wait
   sleep 1
@@ -129,22 +154,29 @@ uninstall() {
   touch $preexisting
   stop_service
   end agent_processes
-  rm -f $unit $lib/agent $lib/agent.new /run/quorate-agent.pid /run/quorate-agent.lock /var/log/quorate.log
+  for file in $unit $shutdown_unit; do
+    rm -f "$file" "$file.d/zz-quorate.conf" "$lib/${file##*/}"
+    rmdir "$file.d" "$file.wants" 2>/dev/null || true
+  done
+  rm -f $lib/agent $lib/agent.new /run/quorate-agent.pid /run/quorate-agent.lock /var/log/quorate.log
   [ ! -d /run/systemd/system ] || systemctl daemon-reload
   delete_state
   if created user && [ "$(getent passwd quorate | cut -d: -f6)" = $dir ]; then
     # The next user with the same ID must not inherit the files that remain.
-    [ ! -e $dir ] || chown -hR --from=quorate root: $dir/
+    for path in $dir $dir/members; do [ ! -e "$path" ] || chown -hR --from=quorate root: "$path/"; done
     userdel quorate
   fi
   ! created $program || rm -f $program
   rm -f $program.new $lib/etcd/*/etcd $lib/etcd/*/etcdutl $lib/etcd/*/etcdctl $lib/etcd/*/*.new $preexisting
   rmdir $lib/etcd/* $lib/etcd $lib 2>/dev/null || true
-  for path in $program $lib $dir /etc/default/quorate $unit.d; do [ ! -e "$path" ] || echo "kept $path"; done
+  for path in $program $lib $dir /etc/default/quorate $unit.d $shutdown_unit.d; do [ ! -e "$path" ] || echo "kept $path"; done
 }
 
 stop_service() {
-  if [ -e $unit ] && [ -d /run/systemd/system ]; then systemctl disable --quiet --now quorate; fi
+  if [ -d /run/systemd/system ]; then
+    [ ! -e $unit ] || systemctl disable --quiet --now quorate
+    [ ! -e $shutdown_unit ] || systemctl disable --quiet --now quorate-shutdown
+  fi
   if grep -qsxF "setsid -f $lib/agent" /etc/rc.local; then
     sed -i --follow-symlinks "\\|^setsid -f $lib/agent\$|d" /etc/rc.local
     if created /etc/rc.local && [ ! -L /etc/rc.local ] && [ "$(cat /etc/rc.local)" = '#!/bin/sh' ]; then rm /etc/rc.local; fi

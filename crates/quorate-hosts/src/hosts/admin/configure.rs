@@ -1,5 +1,7 @@
 //! The settings of a host that need SSH: where its agent listens, and who can read users' credentials.
 
+mod directories;
+
 use std::{collections::BTreeMap, net::IpAddr};
 
 use futures::future::join_all;
@@ -121,6 +123,13 @@ impl Installation {
                 report(&format!(
                     "warning: {} has no group {group}; if a service there needs the credentials, create the \
                      group and run `quorate up`",
+                    host.name
+                ));
+            }
+            for unit in output.lines().filter_map(|line| line.strip_prefix("edited ")) {
+                report(&format!(
+                    "warning: {unit} on {} was edited, so it is not updated; move your changes to a drop-in with \
+                     `systemctl edit`, delete the file and run `quorate up`",
                     host.name
                 ));
             }

@@ -8,11 +8,17 @@ drop_in=/etc/systemd/system/quorate.service.d/users.conf
 listen=$1
 shift
 
+# install.sh keeps a copy of each unit that it was last asked to install.
+for copy in /usr/local/lib/quorate/*.service; do
+  unit=/etc/systemd/system/${copy##*/}
+  [ ! -e "$unit" ] || [ "$(cksum <"$unit")" = "$(cksum <"$copy")" ] || echo "edited $unit"
+done
+
 if [ -z "$listen" ]; then
   rm -f $dir/listen.json
 else
   # Write as the directory's owner, so that root never follows a symlink that another user could create.
-  printf '%s\n' "$listen" | setpriv --reuid "$(stat -c %u $dir)" --regid "$(stat -c %g $dir)" --clear-groups \
+  printf '%s\n' "$listen" | setpriv --reuid "$(stat -Lc %u $dir)" --regid "$(stat -Lc %g $dir)" --clear-groups \
     sh -ec "cd $dir; cat >listen.new; sync listen.new; mv listen.new listen.json"
 fi
 
@@ -39,7 +45,7 @@ mkdir -p $shared
 for pair; do
   if getent group "${pair#*:}" >/dev/null; then
     # With the setgid bit, the agent's files get the group although the agent is not a member of it.
-    install -d -m 2750 -o "$(stat -c %u $dir)" -g "${pair#*:}" "$shared/${pair%%:*}"
+    install -d -m 2750 -o "$(stat -Lc %u $dir)" -g "${pair#*:}" "$shared/${pair%%:*}"
   else
     echo "no-group ${pair#*:}"
   fi

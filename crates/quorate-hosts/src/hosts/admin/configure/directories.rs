@@ -1,0 +1,49 @@
+//! Gives the agents access to the directories outside their own: the backup store, and the target of a symlink at `members`.
+
+use futures::future::join_all;
+use quorate_api::{BackupPolicy, manifest::hosts::HostSpec};
+
+use super::{Installation, all, shell};
+use crate::hosts::error::Result;
+
+const SANDBOX: &str = include_str!("sandbox.sh");
+const STORE: &str = include_str!("store.sh");
+/// Runs a script with a deadline, because every access to a hung network share blocks.
+const WITH_TIMEOUT: &str = r#"timeout 10 sh -ec "$@" && exit
+[ $? != 124 ] || echo 'its file system does not respond' >&2
+exit 1"#;
+
+impl Installation {
+    /// Adjusts each agent's sandbox, and makes a backup store in a directory writable for the agent. A store that is
+    /// unusable only causes a warning.
+    ///
+    /// Root creates the store's directory only if `backup` is `from_manifest`. Any agent can change the cluster state.
+    ///
+    /// # Errors
+    /// Returns an error that lists the hosts on which the sandbox could not be changed.
+    pub async fn grant_directories(
+        &self,
+        backup: Option<&BackupPolicy>,
+        from_manifest: bool,
+        report: &dyn Fn(&str),
+    ) -> Result<()> {
+        let url = backup.map(|policy| policy.store.address("")).unwrap_or_default();
+        let store = Some(url.strip_prefix("file://").unwrap_or(&url)).filter(|path| path.starts_with('/'));
+        let create = if from_manifest { "create" } else { "" };
+        let on = async |host: &HostSpec| {
+            let output = shell(host, SANDBOX, &[store.unwrap_or_default()]).await?;
+            for change in
+                output.lines().filter(|line| line.starts_with("wrote /") || line.starts_with("deleted /"))
+            {
+                report(&format!("{change} on {}", host.name));
+            }
+            if let Some(store) = store
+                && let Err(error) = shell(host, WITH_TIMEOUT, &[STORE, "store", store, create]).await
+            {
+                report(&format!("warning: backups to {store} will fail on {error}"));
+            }
+            Ok(())
+        };
+        all(join_all(self.named().filter(|host| self.has_reached(host)).map(on)).await).map(drop)
+    }
+}

@@ -1,0 +1,57 @@
+//! Reboots and power losses, with the data on the root disk, on a mounted disk and behind a symlink.
+
+use super::{ALL, RATE, assert_stays_stopped, etcd_pids, on_all, reboot_cleanly, reboot_leader};
+use crate::common::hosts::{Hosts, MEMBERS, succeeded};
+
+#[test]
+fn members_stop_cleanly_and_start_only_when_they_should() {
+    let hosts = Hosts::with_systemd(3);
+    // Without a dependency, nothing orders a mount with `nofail` before the agent.
+    let disk = |at: &str| {
+        format!(
+            "mkdir -p /srv/disk {at}; echo '/srv/disk {at} none bind,nofail' >>/etc/fstab; systemctl daemon-reload; mount {at}"
+        )
+    };
+    hosts.sh(1, &disk(MEMBERS));
+    hosts.sh(2, &format!("{}; mkdir /data/etcd /var/lib/quorate; ln -s /data/etcd {MEMBERS}", disk("/data")));
+    hosts.up("size: 3", 3);
+    let members = hosts.wait_well();
+    hosts.sh(2, "ls /data/etcd/demo-*/data/member");
+    hosts.begin_load(RATE);
+
+    let pids = etcd_pids(&hosts);
+    on_all(&hosts, "systemctl restart quorate");
+    assert_eq!((hosts.wait_well(), etcd_pids(&hosts)), (members.clone(), pids));
+
+    reboot_leader(&hosts);
+    for host in ALL {
+        reboot_cleanly(&hosts, &[host]);
+        assert_eq!(hosts.wait_well(), members);
+    }
+
+    hosts.succeed(&["host", "drain", "host1"]);
+    reboot_cleanly(&hosts, &[1]);
+    assert_stays_stopped(&hosts, 1);
+    hosts.carry_out(&["host", "undrain", "host1"]);
+    hosts.end_load("one host at a time");
+
+    hosts.begin_load(RATE);
+    reboot_cleanly(&hosts, &ALL);
+    assert_eq!(hosts.wait_well(), members);
+    for off in [&[hosts.leader()][..], &ALL] {
+        hosts.turn("off", off);
+        hosts.turn("on", off);
+        assert_eq!(hosts.wait_well(), members);
+    }
+    hosts.end_load("all hosts at once, and power losses");
+
+    succeeded(hosts.try_up("size: 3, asleep: true", 3, 120));
+    hosts.reboot(&[2]);
+    assert_stays_stopped(&hosts, 2);
+
+    hosts.up("size: 1", 3);
+    let status = hosts.wait("one member is left", |status| status.members.len() == 1 && status.is("Ready"));
+    let spare = ALL.into_iter().find(|host| status.members[0].node != format!("host{host}")).unwrap();
+    hosts.reboot(&[spare]);
+    assert_stays_stopped(&hosts, spare);
+}
