@@ -56,7 +56,7 @@ pub use self::{
     origin::{Fetched, Origin, RestoreError, SelectError},
     past_state::PastState,
     protection::{ClusterCredentials, Protection},
-    restore::{Restored, Seed, SourceError, check, restore},
+    restore::{Restored, Seed, SourceError, check, database::cluster_version, restore},
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,
     take::{BackupError, source},

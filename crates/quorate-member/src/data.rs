@@ -5,6 +5,8 @@ use std::{
     path::Path,
 };
 
+use quorate_plan::version::Minor;
+
 /// Returns whether the data directory has both a write-ahead log and a database. If either is missing, the
 /// member has lost state that it acknowledged to its peers.
 pub fn data_present(data: &Path) -> bool {
@@ -17,6 +19,11 @@ pub fn has_log(data: &Path) -> bool {
     fs::read_dir(data.join("member/wal")).is_ok_and(|mut entries| {
         entries.any(|entry| entry.is_ok_and(|entry| entry.path().extension().is_some_and(|ext| ext == "wal")))
     })
+}
+
+/// Returns the cluster version that a stopped member has recorded. An older etcd cannot start on the data.
+pub fn data_minor(data: &Path) -> Option<Minor> {
+    Minor::of(&quorate_backup::cluster_version(&data.join("member/snap/db")).ok()??)
 }
 
 /// Detects when a stopping etcd has closed its data.

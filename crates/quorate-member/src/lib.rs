@@ -11,6 +11,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+pub mod binary;
 mod data;
 mod flags;
 pub mod guard;
@@ -20,7 +21,7 @@ mod spelling;
 pub mod v2;
 mod word;
 
-pub use data::{Closing, data_present, has_log};
+pub use data::{Closing, data_minor, data_present, has_log};
 pub use flags::{Addresses, CertificateFiles, Launch, render};
 pub use joining::is_unheard;
 pub use snapshots::Snapshots;

@@ -69,7 +69,7 @@ impl Creation<'_> {
         let mut replica = Replica::from(Register::new(cluster, Vec::new()));
         replica.import_cas(&access, Timestamp::now())?;
         if !self.announce("creating", hosts).await? {
-            return Ok(());
+            return self.install(hosts, &replica.register.cluster).preview(installation).await;
         }
         replica.register.hosts = self.install(hosts, &replica.register.cluster).run(installation).await?;
         // The users' passwords are sealed with the admin password, which the backup may replace.
@@ -98,7 +98,7 @@ impl Creation<'_> {
             changes::check_users(self.manifest, &self.settings()).map_err(refused)?;
         }
         if !self.announce("adopting", &hosts).await? {
-            return Ok(());
+            return self.install(&hosts, &running.cluster).preview(installation).await;
         }
         let entries = self.install(&hosts, &running.cluster).run(installation).await?;
         let mut replica = running.replica(entries, access)?;

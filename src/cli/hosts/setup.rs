@@ -4,7 +4,7 @@
 //! again after an interruption at any point.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
@@ -22,7 +22,8 @@ use crate::{
         folder::HostFolder,
         register::{HostEntry, Register},
     },
-    process::{folder::Folder, state::RecordFile},
+    plan::EtcdVersion,
+    process::{binaries::Binaries, folder::Folder, state::RecordFile},
 };
 
 /// The hosts that a command acts on.
@@ -82,15 +83,25 @@ pub(super) struct Install<'a> {
 impl Install<'_> {
     /// Installs and starts the agents, with the desired etcd version and every version that a member still runs.
     pub async fn run(self, installation: &Installation) -> Result<Vec<HostEntry>, CommandError> {
-        let Self { hosts, cluster, register, credential_groups, etcd } = self;
-        let running = register.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
-        let versions = running.chain([data::version(cluster)?]).collect();
-        let binaries = data::binaries(&installation.admin, etcd).await?;
+        let (binaries, versions) = self.binaries(installation).await?;
+        let Self { hosts, register, credential_groups, .. } = self;
         installation.install(&binaries, &versions, &exit::note).await?;
         let groups =
             credential_groups.or(register.map(Register::credential_groups)).cloned().unwrap_or_default();
         installation.configure(hosts, &groups, &exit::note).await?;
         let entries = installation.entries(register).await?.into_iter().zip(hosts);
         Ok(entries.map(|(entry, host)| HostEntry { spec: host.clone(), ..entry }).collect())
+    }
+
+    /// Prints the binaries that [`Self::run`] would install, or returns the reason why it cannot.
+    pub async fn preview(self, installation: &Installation) -> Result<(), CommandError> {
+        let (binaries, versions) = self.binaries(installation).await?;
+        Ok(installation.preview(&binaries, &versions, &exit::note).await?)
+    }
+
+    async fn binaries(&self, installation: &Installation) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
+        let running = self.register.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
+        let versions = running.chain([data::version(self.cluster)?]).collect();
+        Ok((data::binaries(&installation.admin, self.etcd).await?, versions))
     }
 }

@@ -66,13 +66,6 @@ pub(super) async fn update(
         let unasked = risks.is_empty() || args.yes || args.dry_run || !stdin().is_terminal();
         confirm(&format!("{} {}", file.display(), risks.join(" and ")), unasked)?;
     }
-    if args.dry_run {
-        return Ok(installation.check_kept(&register)?);
-    }
-    if let Err(error) = installation.check_kept(&register) {
-        installation.withdraw(&exit::note).await;
-        return Err(error.into());
-    }
     let credential_groups = settings.as_ref().map(|settings| &settings.credential_groups);
     let install = Install {
         hosts: &hosts,
@@ -81,6 +74,14 @@ pub(super) async fn update(
         credential_groups,
         etcd: &args.etcd,
     };
+    if args.dry_run {
+        installation.check_kept(&register)?;
+        return install.preview(installation).await;
+    }
+    if let Err(error) = installation.check_kept(&register) {
+        installation.withdraw(&exit::note).await;
+        return Err(error.into());
+    }
     let mut entries = install.run(installation).await?;
     // Skip unchanged hosts, so that a pending removal is not canceled.
     entries

@@ -81,17 +81,26 @@ pub async fn leased_keys(file: &Path) -> Result<HashMap<Vec<u8>, i64>, FileError
 
 /// Returns the storage version, which etcd records since 3.6. The `etcdutl` of 3.5 does not report it.
 pub async fn storage_version(file: &Path) -> Result<Option<String>, FileError> {
-    with(file, false, |bolt| {
-        let mut version = None;
-        bolt.read("meta", |key, value| {
-            if key == b"storageVersion" {
-                version = Some(String::from_utf8_lossy(value).into_owned());
-            }
-            Ok(())
-        })?;
-        Ok(version)
-    })
-    .await
+    with(file, false, |bolt| text(&bolt, "meta", "storageVersion")).await
+}
+
+/// Returns the cluster version in a stopped etcd's database, such as `3.6.0`. It reads only a few pages.
+///
+/// # Errors
+/// Fails if the file is missing or damaged.
+pub fn cluster_version(file: &Path) -> io::Result<Option<String>> {
+    text(&Bolt::open(File::open(file)?)?, "cluster", "clusterVersion")
+}
+
+fn text(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<String>> {
+    let mut text = None;
+    bolt.read(bucket, |key, value| {
+        if key == name.as_bytes() {
+            text = Some(String::from_utf8_lossy(value).into_owned());
+        }
+        Ok(())
+    })?;
+    Ok(text)
 }
 
 /// Turns a database into a snapshot by appending its checksum.

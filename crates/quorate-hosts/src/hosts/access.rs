@@ -21,7 +21,8 @@ pub trait ClusterAccess {
     /// Observes the cluster without changing it.
     fn observed(&self) -> impl Future<Output = Result<Observed, HostsError>>;
 
-    /// Returns the path of a local etcd binary with the exact version that `member` runs.
+    /// Returns the path of a local etcd binary with the version that `member` runs, or else with another patch
+    /// release of its minor version.
     ///
     /// # Errors
     /// Returns an error if no such binary is known.
@@ -47,10 +48,12 @@ impl ClusterAccess for Folder {
         Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).glance()?)
     }
 
-    fn etcd(&self, Incarnation { name, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
-        Members::new(self.clone(), Binaries::default()).program(name).ok_or_else(|| {
+    fn etcd(&self, Incarnation { name, version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
+        let path = Members::new(self.clone(), Binaries::default()).program(name).ok_or_else(|| {
             HostsError::Failed(format!("the etcd process of member {name} has just exited; try again"))
-        })
+        })?;
+        let binaries = Binaries::at(*version, path);
+        binaries.compatible(*version).map(PathBuf::from).ok_or_else(|| HostsError::Failed(binaries.missing(*version)))
     }
 
     fn scratch(&self) -> PathBuf {
@@ -72,7 +75,7 @@ impl ClusterAccess for Admin {
     }
 
     fn etcd(&self, Incarnation { version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
-        self.folder.binaries().get(*version).map(PathBuf::from).ok_or_else(|| {
+        self.folder.binaries().compatible(*version).map(PathBuf::from).ok_or_else(|| {
             HostsError::Failed(format!(
                 "no etcd {version} binary is known for this cluster directory; add one with \
                  `quorate up --etcd PATH`, or run this command on a host"

@@ -4,7 +4,7 @@
 //! agents.pem               the agent CA and its key, which grants full control of the cluster
 //! register.json            the newest known cluster state; on a host, with the keys of etcd's CAs
 //! tls/                     as in local mode: ca.crt, client.crt and client.key are for clients
-//! etcd/VERSION/            administrator only: links to the binaries that were passed to `up`
+//! etcd/VERSION/            administrator only: copies of the binaries that were passed to `up`
 //! agent.yaml               agent only: the agent ID and the member that was created last
 //! listen.json              agent only: its port and addresses, unless they are the defaults
 //! members/                 may be a separate disk
@@ -60,7 +60,7 @@ impl HostFolder {
         self.agent().exists()
     }
 
-    /// Returns the etcd binaries that are installed for an agent or linked for an administrator.
+    /// Returns the etcd binaries that are installed for an agent or kept for an administrator.
     pub fn binaries(&self) -> Binaries {
         Binaries::installed(&if self.is_of_agent() { PROGRAMS.into() } else { self.links() })
     }

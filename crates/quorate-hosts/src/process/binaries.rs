@@ -1,22 +1,42 @@
-//! Finds the etcd binaries on this machine and indexes them by version.
+//! Finds the etcd binaries on this machine, and chooses the binary for a member.
+//!
+//! Only a binary's own output counts as its version. The output is cached until the file changes.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
+use quorate_member::{
+    binary::{VERSION_TIMEOUT, version_in, version_line},
+    data_minor,
+};
 use quorate_plan::{EtcdVersion, evidence::shorten, version::VersionError};
-use tokio::process::Command;
 
-/// How long a binary may take to print its version. etcd takes 20 ms.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait before a binary that reported no version is run again. It may block the process every time.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The available etcd binaries, by version.
+/// The last result of running each binary.
+static PROBES: Mutex<BTreeMap<PathBuf, Probe>> = Mutex::new(BTreeMap::new());
+
+struct Probe {
+    file: FileStamp,
+    at: Instant,
+    version: Option<EtcdVersion>,
+}
+
+/// The device, inode, size and change time of a file. They differ after any replacement or write.
+type FileStamp = (u64, u64, u64, i64, i64);
+
+/// The available etcd binaries.
 #[derive(Debug, Clone, Default)]
 pub struct Binaries {
-    by_version: BTreeMap<EtcdVersion, PathBuf>,
+    /// Each path with the version that is expected there, in order of preference.
+    paths: Vec<(EtcdVersion, PathBuf)>,
 }
 
 /// The reason why an etcd binary cannot be used.
@@ -48,54 +68,97 @@ impl Binaries {
     /// # Errors
     /// Returns an error if a binary is unusable, or if `paths` is empty and `PATH` has no etcd.
     pub async fn find(paths: &[PathBuf]) -> Result<Self, BinaryError> {
-        let mut by_version = BTreeMap::new();
+        let mut found = Vec::new();
         if paths.is_empty() {
             let path = in_path("etcd").ok_or(BinaryError::None)?;
-            by_version.insert(version_of(&path).await?, path);
+            found.push((probe(&path)?, path));
         }
         for path in paths {
             let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-            by_version.insert(version_of(&path).await?, path);
+            // The last binary of a version takes precedence.
+            found.insert(0, (probe(&path)?, path));
         }
-        Ok(Self { by_version })
+        Ok(Self { paths: found })
     }
 
     /// Returns the binaries in a directory that contains `VERSION/etcd` for each version.
     pub fn installed(dir: &Path) -> Self {
         let names = quorate_util::files::names(dir).unwrap_or_default();
         let found = names.iter().filter_map(|name| Some((name.parse().ok()?, dir.join(name).join("etcd"))));
-        Self { by_version: found.filter(|(_, path)| is_program(path)).collect() }
+        Self { paths: found.filter(|(_, path)| is_program(path)).collect() }
+    }
+
+    /// Returns a single binary, which is expected to have this version.
+    pub(crate) fn at(version: EtcdVersion, path: PathBuf) -> Self {
+        Self { paths: vec![(version, path)] }
     }
 
     /// Adds the binaries from `others` for the versions that `self` lacks.
-    pub fn or(self, mut others: Self) -> Self {
-        others.by_version.extend(self.by_version);
-        others
+    pub fn or(mut self, others: Self) -> Self {
+        self.paths.extend(others.paths);
+        self
     }
 
     /// Returns the available versions.
     pub fn versions(&self) -> impl Iterator<Item = EtcdVersion> {
-        self.by_version.keys().copied()
+        self.paths.iter().filter_map(|(_, path)| version_of(path)).collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Returns the binary for exactly this version.
     pub fn get(&self, version: EtcdVersion) -> Option<&Path> {
-        self.by_version.get(&version).map(PathBuf::as_path)
+        let expected_here = self.paths.iter().filter(|(expected, _)| *expected == version);
+        let mut paths = expected_here.chain(&self.paths).map(|(_, path)| path.as_path());
+        paths.find(|path| version_of(path) == Some(version))
     }
 
-    /// Returns whether some binaries are available but none has this version.
+    /// Returns the binary for this version, or else for the newest patch release of its minor version. All patch
+    /// releases use the same data format.
+    pub(crate) fn compatible(&self, version: EtcdVersion) -> Option<&Path> {
+        let fits = |other: &EtcdVersion| other.minor() == version.minor() && other.never_ready().is_none();
+        self.get(version).or_else(|| self.get(self.versions().filter(fits).max()?))
+    }
+
+    /// Returns the binary that may open the data directory of a member with this version, or the reason why there
+    /// is none.
+    pub(crate) fn for_member(&self, version: EtcdVersion, data: &Path) -> Result<&Path, String> {
+        // If etcd was upgraded without Quorate, the member's configured version can no longer read its data.
+        let upgraded = data_minor(data).filter(|minor| *minor > version.minor());
+        let choose = || {
+            let newer =
+                upgraded.and_then(|minor| self.versions().filter(|other| other.minor() == minor).max());
+            let path = self.compatible(newer.unwrap_or(version))?;
+            Some((path, version_of(path)?))
+        };
+        // A wrapper script stays the same when the binary behind it is replaced, so the cache is not enough.
+        let (path, found) = choose()
+            .filter(|(path, cached)| probe(path).is_ok_and(|found| found == *cached))
+            .ok_or_else(|| self.missing(version))?;
+        if found != version {
+            let path = path.display();
+            tracing::warn!(%path, %found, configured = %version, "using another etcd version than configured");
+        }
+        Ok(path)
+    }
+
+    /// Returns whether some binaries are known but none has this version.
     pub fn lacks(&self, version: EtcdVersion) -> bool {
-        !self.by_version.is_empty() && self.get(version).is_none()
+        !self.paths.is_empty() && self.get(version).is_none()
     }
 
     /// Returns the error message for a version that has no binary.
     pub fn missing(&self, version: EtcdVersion) -> String {
-        let known: Vec<_> = self.by_version.keys().map(ToString::to_string).collect();
+        let known: Vec<_> = self.versions().map(|version| version.to_string()).collect();
         let or_spec = if known.is_empty() { "" } else { ", or set spec.version to an available version" };
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        let replaced = self.paths.iter().find(|(expected, _)| *expected == version).map(|(_, path)| {
+            let now = version_of(path).map_or("no longer works".into(), |now| format!("is now etcd {now}"));
+            format!(", because {} {now}", path.display())
+        });
         format!(
-            "no etcd binary found for version {version} (available: {known}); specify one with --etcd PATH \
-             (download it with `quorate-get-etcd {version}`, or scripts/etcd in the source tree){or_spec}"
+            "no etcd binary found for version {version} (available: {known}){}; specify one with `quorate up \
+             --etcd PATH` (download it with `quorate-get-etcd {version}`, or scripts/etcd in the source \
+             tree){or_spec}",
+            replaced.unwrap_or_default()
         )
     }
 }
@@ -107,26 +170,36 @@ fn in_path(program: &str) -> Option<PathBuf> {
 
 /// Returns whether the path is an executable file.
 fn is_program(file: &Path) -> bool {
-    use std::os::unix::fs::PermissionsExt;
-    file.metadata().is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
+    file.metadata().is_ok_and(|meta| meta.is_file() && meta.mode() & 0o111 != 0)
 }
 
-/// Runs `etcd --version` and reads its first line, `etcd Version: 3.6.16`.
-async fn version_of(path: &Path) -> Result<EtcdVersion, BinaryError> {
-    let output = Command::new(path)
-        .arg("--version")
-        .stdin(Stdio::null())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .output();
-    let output = tokio::time::timeout(VERSION_TIMEOUT, output)
-        .await
-        .map_err(|_| BinaryError::Silent(path.to_owned()))?
-        .map_err(|source| BinaryError::NotRunnable(path.to_owned(), source))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let first = text.lines().next().unwrap_or_default();
-    let version = first
-        .strip_prefix("etcd Version: ")
-        .ok_or_else(|| BinaryError::NotEtcd(path.to_owned(), shorten(first)))?;
-    version.trim().parse().map_err(|source| BinaryError::Unsupported(path.to_owned(), source))
+fn stamp(path: &Path) -> io::Result<FileStamp> {
+    path.metadata().map(|meta| (meta.dev(), meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()))
+}
+
+/// Returns the version of a binary, from the cache if the file has not changed.
+fn version_of(path: &Path) -> Option<EtcdVersion> {
+    let file = stamp(path).ok()?;
+    let holds =
+        |probe: &&Probe| probe.file == file && (probe.version.is_some() || probe.at.elapsed() < RETRY_INTERVAL);
+    let cached = PROBES.lock().get(path).filter(holds).map(|probe| probe.version);
+    cached.unwrap_or_else(|| probe(path).ok())
+}
+
+/// Runs `etcd --version`, and updates the cache.
+fn probe(path: &Path) -> Result<EtcdVersion, BinaryError> {
+    let not_runnable = |source| BinaryError::NotRunnable(path.to_owned(), source);
+    let file = stamp(path).map_err(not_runnable)?;
+    let found = match version_line(path, "--version") {
+        Ok(line) => match version_in(&line) {
+            Some(text) => text.parse().map_err(|source| BinaryError::Unsupported(path.to_owned(), source)),
+            None => Err(BinaryError::NotEtcd(path.to_owned(), shorten(&line))),
+        },
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(BinaryError::Silent(path.to_owned())),
+        // This is not cached, because it takes no time and may be temporary.
+        Err(error) => return Err(not_runnable(error)),
+    };
+    let version = found.as_ref().ok().copied();
+    PROBES.lock().insert(path.to_owned(), Probe { file, at: Instant::now(), version });
+    found
 }

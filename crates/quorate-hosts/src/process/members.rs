@@ -113,10 +113,12 @@ impl Members {
         Ok(())
     }
 
-    /// Returns the path of the binary that a member is currently running.
+    /// Returns the path that a running member was started from. The file may have been replaced since.
     pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
         let process = running(name, &self.folder.member(name))?;
-        fs::read_link(format!("/proc/{}/exe", process.pid)).ok()
+        let path = fs::read_link(format!("/proc/{}/exe", process.pid)).ok()?;
+        let replaced = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
+        Some(replaced.unwrap_or(path))
     }
 
     /// Stops all members and keeps their data. The leader stops last, so that leadership moves at most once.

@@ -21,6 +21,7 @@ mod restore;
 mod run;
 mod server;
 mod state;
+mod version;
 
 pub use command::{addresses, everywhere, flags};
 pub use install::{InstallError, install};

@@ -18,6 +18,7 @@ use super::{
     readiness::Readiness,
     server,
     state::SharedState,
+    version,
 };
 use crate::{Addresses, has_log, is_unheard};
 
@@ -164,6 +165,7 @@ impl Guard {
     async fn until_startable(&self) -> Ready {
         let mut report: Option<PeerReport> = None;
         let mut resolved = None;
+        let image = version::of_image(&self.etcd);
         loop {
             let verdict = self.state.judge(report.map_or(Peers::NotAsked, |report| report.peers));
             if let (Verdict::Ask | Verdict::Start { .. }, Err(why)) =
@@ -173,6 +175,12 @@ impl Guard {
                 // requests.
                 let first = verdict != Verdict::Start { first: false };
                 self.back_off(if first { Phase::Waiting } else { Phase::Refused }, why).await;
+                continue;
+            }
+            if let (Verdict::Start { .. }, Some(found)) = (&verdict, &image)
+                && let Err(why) = version::check(found, self.state.assignment.version, &self.state.markers.data())
+            {
+                self.back_off(Phase::Refused, why).await;
                 continue;
             }
             match (verdict, report.take()) {

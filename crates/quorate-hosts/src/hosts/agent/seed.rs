@@ -28,7 +28,7 @@ impl Agent {
     fn programs(&self, version: EtcdVersion) -> Result<Programs> {
         let binaries = Binaries::installed(&self.programs);
         Ok(Programs::beside(
-            binaries.get(version).ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
+            binaries.compatible(version).ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
         )?)
     }
 

@@ -48,7 +48,7 @@ impl fmt::Display for Build {
 pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()> {
     let is_newer = |build: &&Build| Version::parse(VERSION).is_ok_and(|own| build.version > own);
     match found.build.as_ref().filter(is_newer) {
-        Some(build) if found.architecture == ARCH => Err(HostsError::Refused(format!(
+        Some(build) if found.has_own_architecture() => Err(HostsError::Refused(format!(
             "{} has Quorate {}, which is newer than {VERSION} on this machine: upgrade Quorate on this machine; to \
              downgrade the host instead, run `ssh {} sudo rm {PROGRAM}` and then this command again",
             host.name,

@@ -1,13 +1,12 @@
 //! Installs the binaries and the agent CA on hosts, and starts their agents.
 
 mod build;
+mod etcd;
 mod program;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     env::consts::ARCH,
-    fs,
-    os::unix::fs::symlink,
     path::Path,
 };
 
@@ -16,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_pki::SecretKey;
 use quorate_plan::{CLOCKS_DIFFER, EtcdVersion};
-use quorate_util::files::{self, FileError};
+use quorate_util::files;
 use tokio::io::empty;
 
 use self::{build::Build, program::Program};
@@ -25,7 +24,7 @@ use crate::{
     hosts::{
         authority::AgentAuthority,
         error::{HostsError, Result},
-        folder::{AGENT, HostFolder, PROGRAMS},
+        folder::{AGENT, HostFolder},
         register::Register,
     },
     process::binaries::Binaries,
@@ -51,6 +50,13 @@ struct Inspection {
     pem: Option<SecretKey>,
     /// The data directory of a member, if the host has one.
     data: Option<String>,
+}
+
+impl Inspection {
+    /// Returns whether the host can run the binaries of this machine.
+    fn has_own_architecture(&self) -> bool {
+        self.architecture == ARCH
+    }
 }
 
 /// A set of hosts that have been inspected over SSH but not changed yet.
@@ -213,54 +219,61 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        let mut programs = vec![Program::read(Path::new(OWN_PROGRAM), PROGRAM.into()).await?];
-        for version in versions {
-            let place = |name| format!("{PROGRAMS}/{version}/{name}");
-            let Some(etcd) = binaries.get(*version) else {
-                if self.reached().all(|(_, found)| found.programs.contains_key(&place("etcd"))) {
-                    continue;
-                }
-                return Err(HostsError::Failed(binaries.missing(*version)));
-            };
-            let tools = ["etcdutl", "etcdctl"].map(|name| (name, etcd.with_file_name(name)));
-            for (name, path) in [("etcd", etcd.to_owned())].into_iter().chain(tools) {
-                // Backups report a missing etcdutl, and only administrators use etcdctl.
-                let Ok(path) = path.canonicalize() else { continue };
-                self.link(&path, *version, name)?;
-                programs.push(Program::read(&path, place(name)).await?);
+        let programs = self.programs(binaries, versions, report).await?;
+        if !self.admin.folder.is_of_agent() {
+            for program in &programs {
+                program.keep_copy(&self.admin.folder.links()).await?;
             }
         }
-        let foreign: Vec<_> = self.reached().filter(|(_, found)| found.architecture != ARCH).collect();
-        if !foreign.is_empty() {
-            let own = Build::own().await?;
-            let checked =
-                foreign.iter().map(|(host, found)| build::check_foreign(host, found, &programs, &own));
-            all(checked)?.iter().flatten().for_each(|warning| report(&format!("warning: {warning}")));
-        }
         let on = async |(host, found): (&HostSpec, &Inspection)| {
-            for program in programs.iter().filter(|_| found.architecture == ARCH) {
-                program.put(host, found, report).await?;
+            for program in programs.iter().filter(|program| program.is_due(found)) {
+                report(&format!("installing {} on {}", program.place, host.name));
+                program.put(host).await?;
             }
             ssh::run(host, &["start", UNIT], self.admin.pem.reveal().as_bytes()).await
         };
         all(join_all(self.reached().map(on)).await).map(drop)
     }
 
-    /// Links a binary into the local directory. Later commands use the link to verify backups and to install
-    /// the binary on more hosts.
-    fn link(&self, program: &Path, version: EtcdVersion, name: &str) -> Result<()> {
-        if self.admin.folder.is_of_agent() {
-            return Ok(());
+    /// Reports the binaries that [`Self::install`] would install, without changing anything.
+    ///
+    /// # Errors
+    /// Returns the error that [`Self::install`] would return before it changes a host.
+    pub async fn preview(
+        &self,
+        binaries: &Binaries,
+        versions: &BTreeSet<EtcdVersion>,
+        report: &dyn Fn(&str),
+    ) -> Result<()> {
+        for program in self.programs(binaries, versions, report).await? {
+            let due = self.reached().filter(|(_, found)| program.is_due(found));
+            let hosts: Vec<_> = due.map(|(host, _)| host.name.as_str()).collect();
+            if !hosts.is_empty() {
+                report(&format!("would install {} on {}", program.place, hosts.join(", ")));
+            }
         }
-        let folder = self.admin.folder.links().join(version.to_string());
-        let link = folder.join(name);
-        if link.canonicalize().is_ok_and(|linked| linked == program) {
-            return Ok(());
+        Ok(())
+    }
+
+    /// Returns the binaries that the hosts must have, and checks that they can get them.
+    async fn programs(
+        &self,
+        binaries: &Binaries,
+        versions: &BTreeSet<EtcdVersion>,
+        report: &dyn Fn(&str),
+    ) -> Result<Vec<Program>> {
+        let mut programs = vec![Program::read(Path::new(OWN_PROGRAM), PROGRAM.into()).await?];
+        for version in versions {
+            programs.extend(self.etcd_programs(binaries, *version, versions, report).await?);
         }
-        files::remove(&link)?;
-        Ok(fs::create_dir_all(&folder)
-            .and_then(|()| symlink(program, &link))
-            .map_err(|error| FileError::io("creating", &link, error))?)
+        let foreign: Vec<_> = self.reached().filter(|(_, found)| !found.has_own_architecture()).collect();
+        if !foreign.is_empty() {
+            let own = Build::own().await?;
+            let checked =
+                foreign.iter().map(|(host, found)| build::check_foreign(host, found, &programs, &own));
+            all(checked)?.iter().flatten().for_each(|warning| report(&format!("warning: {warning}")));
+        }
+        Ok(programs)
     }
 
     /// Returns whether the host was reachable over SSH.

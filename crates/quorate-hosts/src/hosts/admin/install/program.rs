@@ -2,15 +2,17 @@
 
 use std::{
     fs, io,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_util::files::FileError;
+use quorate_util::files::{self, FileError};
+use rustix::fs::{Access, access};
 use tokio::{io::BufReader, process::Command};
 
 use super::{Inspection, ssh};
-use crate::hosts::error::{HostsError, Result};
+use crate::hosts::{error::{HostsError, Result}, folder::PROGRAMS};
 
 /// A local binary and its installation path on the hosts.
 pub(super) struct Program {
@@ -34,13 +36,44 @@ impl Program {
         Ok(Self { path: path.to_owned(), sum, place })
     }
 
-    /// Uploads the binary unless the host already has it.
-    pub async fn put(&self, host: &HostSpec, found: &Inspection, report: &dyn Fn(&str)) -> Result<()> {
-        let Self { path, sum, place } = self;
-        if found.programs.get(place) == Some(sum) {
+    /// Returns whether the host has this binary.
+    pub fn is_on(&self, found: &Inspection) -> bool {
+        found.programs.get(&self.place) == Some(&self.sum)
+    }
+
+    /// Returns whether the host lacks this binary and can run it.
+    pub fn is_due(&self, found: &Inspection) -> bool {
+        found.has_own_architecture() && !self.is_on(found)
+    }
+
+    /// Copies an etcd binary or tool to `VERSION/NAME` in `dir`. Later commands need exactly this version to
+    /// restore backups and to add hosts, even after a package upgrade has replaced the original.
+    pub async fn keep_copy(&self, dir: &Path) -> Result<()> {
+        let Ok(name) = Path::new(&self.place).strip_prefix(PROGRAMS) else { return Ok(()) };
+        let (copy, new) = (dir.join(name), dir.join(name).with_extension("new"));
+        let is_file = copy.symlink_metadata().is_ok_and(|meta| meta.is_file());
+        if is_file && Self::read(&copy, String::new()).await?.sum == self.sum {
             return Ok(());
         }
-        report(&format!("installing {place} on {}", host.name));
+        let write = || {
+            copy.parent().map(fs::create_dir_all).transpose()?;
+            let original = self.path.canonicalize()?;
+            fs::copy(&original, &new)?;
+            if access(&new, Access::EXEC_OK).is_ok() {
+                return fs::File::open(&new)?.sync_all();
+            }
+            // The file system is mounted with noexec.
+            fs::remove_file(&new)?;
+            symlink(original, &new)
+        };
+        files::remove(&new)?;
+        write().map_err(|error| FileError::io("creating", &new, error))?;
+        Ok(files::rename(&new, &copy)?)
+    }
+
+    /// Uploads the binary.
+    pub async fn put(&self, host: &HostSpec) -> Result<()> {
+        let Self { path, sum, place } = self;
         let file =
             tokio::fs::File::open(path).await.map_err(|error| FileError::io("reading", path, error))?;
         ssh::run(host, &["put", place, sum], BufReader::with_capacity(1 << 20, file)).await.map(drop)

@@ -1,0 +1,118 @@
+//! Chooses the etcd binaries to install, and checks the binaries that the hosts have.
+
+use std::{collections::BTreeSet, path::Path};
+
+use futures::future::join_all;
+use quorate_api::manifest::hosts::HostSpec;
+use quorate_member::binary::{version_in, version_line};
+use quorate_plan::{EtcdVersion, version::Minor};
+use tokio::io::empty;
+
+use super::{Inspection, Installation, Program, all, ssh};
+use crate::{
+    hosts::{
+        error::{HostsError, Result},
+        folder::PROGRAMS,
+    },
+    process::binaries::Binaries,
+};
+
+impl Installation {
+    /// Returns the local binaries to install for `version`, which is one of `versions`. Returns none if this
+    /// machine lacks the version and the hosts do not need it.
+    pub(super) async fn etcd_programs(
+        &self,
+        binaries: &Binaries,
+        version: EtcdVersion,
+        versions: &BTreeSet<EtcdVersion>,
+        report: &dyn Fn(&str),
+    ) -> Result<Vec<Program>> {
+        let etcd = binaries.get(version);
+        let programs = match etcd {
+            Some(etcd) => with_tools(etcd, version, report).await?,
+            None => Vec::new(),
+        };
+        let place = place(version, "etcd");
+        let on = async |(host, found): (&HostSpec, &Inspection)| {
+            let local = programs.first();
+            if local.is_some_and(|local| local.is_on(found) || !found.programs.contains_key(&place)) {
+                return Ok(());
+            }
+            let installed = installed(host, found, &place).await;
+            if installed == Some(version) {
+                return Ok(());
+            }
+            // A change to that version is under way, so the planner decides what the members run.
+            let is_wanted = installed.is_some_and(|installed| versions.contains(&installed));
+            let other_minor = installed.filter(|installed| installed.minor() != version.minor());
+            if let Some(installed) = other_minor.filter(|_| !is_wanted) {
+                self.check_not_upgraded(version, installed).await?;
+            }
+            let is = installed.map_or("is missing or does not run".into(), |other| format!("is etcd {other}"));
+            let problem = format!("{place} on {} {is}", host.name);
+            let remedy = match (local.is_some(), found.has_own_architecture()) {
+                (true, true) => {
+                    report(&format!("warning: {problem}"));
+                    return Ok(());
+                }
+                (false, true) => binaries.missing(version),
+                (_, false) => format!("install a build of etcd {version} for {} there", found.architecture),
+            };
+            if installed.is_none() || other_minor.is_some() && !is_wanted {
+                return Err(HostsError::Failed(format!("{problem}: {remedy}")));
+            }
+            report(&format!("warning: {problem}: {remedy}"));
+            Ok(())
+        };
+        all(join_all(self.reached().map(on)).await)?;
+        Ok(programs)
+    }
+
+    /// Checks that a wrong binary has not upgraded the cluster already. etcd converts the data once all members
+    /// run the newer minor version, and the configured version then fails to start.
+    async fn check_not_upgraded(&self, configured: EtcdVersion, installed: EtcdVersion) -> Result<()> {
+        let Ok(survey) = self.admin.survey().await else { return Ok(()) };
+        let members = self.admin.world(&survey.replica).await?.incarnations;
+        let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
+        if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
+            return Ok(());
+        }
+        Err(HostsError::Refused(format!(
+            "the members already run etcd {installed}, and etcd {configured} cannot read their data: set \
+             spec.version to {installed} and run `quorate up -f FILE`"
+        )))
+    }
+}
+
+fn place(version: EtcdVersion, name: &str) -> String {
+    format!("{PROGRAMS}/{version}/{name}")
+}
+
+/// Returns `etcd`, followed by the tools in its directory that have the same minor version.
+async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) -> Result<Vec<Program>> {
+    let mut programs = vec![Program::read(etcd, place(version, "etcd")).await?];
+    for name in ["etcdutl", "etcdctl"] {
+        let path = etcd.with_file_name(name);
+        // Backups report a missing etcdutl, and only administrators use etcdctl.
+        if !path.exists() {
+            continue;
+        }
+        // The line is `etcdutl version: 3.6.16`.
+        let line = version_line(&path, "version").unwrap_or_default();
+        if line.split_once(" version: ").and_then(|(_, found)| Minor::of(found)) == Some(version.minor()) {
+            programs.push(Program::read(&path, place(version, name)).await?);
+        } else {
+            let (path, minor) = (path.display(), version.minor());
+            report(&format!("warning: not installing {path}, because it is not {name} {minor}"));
+        }
+    }
+    Ok(programs)
+}
+
+/// Returns the version that the binary at `place` on a host reports.
+async fn installed(host: &HostSpec, found: &Inspection, place: &str) -> Option<EtcdVersion> {
+    found.programs.get(place)?;
+    let output = ssh::run(host, &[place, "--version"], empty()).await.ok()?;
+    // The login shell may have printed something first.
+    output.lines().find_map(version_in)?.parse().ok()
+}

@@ -1,0 +1,45 @@
+//! Asks an etcd binary for its version. A path says nothing about the version, because a package upgrade or a
+//! new image puts another release there.
+
+use std::{
+    io::{self, BufRead, BufReader, Read},
+    path::Path,
+    process::Stdio,
+    sync::mpsc,
+    thread,
+    time::Duration,
+};
+
+use quorate_util::programs;
+
+/// How long a binary may take to print its version. etcd takes 20 ms.
+pub const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of bytes that are read from a binary's output.
+const MAX_LINE: u64 = 4096;
+
+/// Runs `program` with one argument, and returns the first line of its output. Blocks until then.
+///
+/// # Errors
+/// Fails if the program cannot be executed, and with [`io::ErrorKind::TimedOut`] after [`VERSION_TIMEOUT`].
+pub fn version_line(program: &Path, argument: &str) -> io::Result<String> {
+    let mut command = programs::command(program, &[argument.to_owned()]);
+    let mut child = command.as_std_mut().stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
+    let read = move || {
+        let mut line = Vec::new();
+        let read = stdout.map(|stdout| BufReader::new(stdout.take(MAX_LINE)).read_until(b'\n', &mut line));
+        sender.send(read.transpose().map(|_| String::from_utf8_lossy(&line).trim().to_owned()))
+    };
+    let line = thread::Builder::new()
+        .spawn(read)
+        .and_then(|_| receiver.recv_timeout(VERSION_TIMEOUT).unwrap_or(Err(io::ErrorKind::TimedOut.into())));
+    // The program has usually exited already.
+    let _ = child.kill();
+    let _ = child.wait();
+    line
+}
+
+/// Returns the version in the first line of `etcd --version`, such as `etcd Version: 3.6.16`.
+pub fn version_in(line: &str) -> Option<&str> {
+    line.strip_prefix("etcd Version: ").map(str::trim)
+}

@@ -1,0 +1,32 @@
+//! Keeps an image with the wrong etcd away from a member's data. A newer minor version would convert the data
+//! without the upgrade procedure, or crash on it.
+
+use std::path::Path;
+
+use quorate_plan::{EtcdVersion, version::Minor};
+
+use crate::{
+    binary::{version_in, version_line},
+    data_minor, has_log,
+};
+
+/// Returns the version that the image's etcd reports. Returns `None` if it reports none, as a wrapper script
+/// might. A binary that cannot be executed is reported when it is started.
+pub(super) fn of_image(etcd: &Path) -> Option<String> {
+    version_in(&version_line(etcd, "--version").ok()?).map(str::to_owned)
+}
+
+/// Checks that etcd `found` may start on `data`, for a member that is configured for version `configured`.
+///
+/// A cluster whose image has never matched `spec.version` keeps working: its data has the minor version of the
+/// image, and its new members have no data.
+pub(super) fn check(found: &str, configured: EtcdVersion, data: &Path) -> Result<(), String> {
+    let fits = |minor| minor == configured.minor() || data_minor(data) == Some(minor);
+    if Minor::of(found).is_some_and(fits) || !has_log(data) {
+        return Ok(());
+    }
+    Err(format!(
+        "the image contains etcd {found}, but the member is configured for {configured} and its data is from \
+         another minor version: set spec.version and spec.image to the same version"
+    ))
+}
