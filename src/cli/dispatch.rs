@@ -21,7 +21,7 @@ use super::{
     inspect,
     keys::{self, KeyCommand, access::Direct},
     kubernetes::{self, KubernetesKeys, KubernetesRestorer, server::Server},
-    manifest, manual, operator, report, requests, status,
+    manifest, manual, operator, report, requests, scratch, status,
     target::Place::{Hosts, Kubernetes, Local},
     up, version,
 };
@@ -37,6 +37,13 @@ use crate::{
 /// # Errors
 /// Returns an error with the exit code to use if the command fails.
 pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
+    match &cli.command {
+        Command::Backup(args) => scratch::clear(args.target()),
+        Command::Restore(args) => scratch::clear(&args.which.target),
+        Command::Recover(args) => scratch::clear(&args.which.target),
+        Command::Diff(args) => scratch::clear(&args.which.target),
+        _ => {}
+    }
     match cli.command {
         Command::Up(args) => Box::pin(up(args, cli.log_format)).await,
         Command::Host(command) => Box::pin(hosts::run(command, cli.log_format)).await,

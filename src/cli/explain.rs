@@ -32,7 +32,8 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
     let (observed, shown) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let compared = shown.map(|status| compared(&status));
-    let world = look(observed, &mut clients, Policy::default(), compared).await;
+    let mut world = look(observed, &mut clients, Policy::default(), compared).await;
+    plan::server_only::restrict(&mut world);
     let now = Timestamp::now();
     let Ruling { rule, decision } = plan::apply_rules(&world, now);
     let status = plan::status::describe(&world, &decision, None, None, now);

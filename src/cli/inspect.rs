@@ -13,7 +13,7 @@ use crate::{
     api::is_client_url,
     files::FileError,
     join::{Access, Inspected, Inspection},
-    plan::status::amount,
+    plan::{advisories, status::amount},
 };
 
 /// The sampling period for client requests, in seconds.
@@ -187,6 +187,8 @@ async fn facts(old: &Inspection) -> Result<Vec<(&'static str, String)>, CommandE
         ("leases", old.client.lease_ids().await?.len().to_string()),
         ("prefixes", listed(old.client.prefixes().await?.iter().map(named).collect())),
     ];
+    let versions = old.reports().filter_map(|report| advisories::release(&report.version));
+    facts.extend(advisories::warning(versions).map(|warning| ("advisories", warning)));
     let clients = old.members.iter().filter_map(|member| member.answer.as_ref());
     if join_all(clients.map(|(client, _)| client.serves_v2()))
         .await

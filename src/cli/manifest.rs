@@ -16,7 +16,9 @@ use crate::{
     },
     hosts::changes::{self, Change},
     kubernetes::render,
-    member, yaml,
+    member,
+    plan::{advisories, server_only},
+    yaml,
 };
 
 /// Prints the changes that a manifest makes to a cluster.
@@ -105,10 +107,20 @@ pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -
     CommandError::refused(&problems.iter().map(placed).collect::<Vec<_>>())
 }
 
-/// Warns about settings in a valid manifest that would prevent members from serving.
+/// Warns about settings in a valid manifest that would prevent members from serving, or that the etcd version
+/// makes unsafe. These are not errors, because the manifest of an existing cluster must stay valid.
 pub(super) fn warn(manifest: &Manifest, file: &Path) {
     let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return };
     for warning in member::unfit(&desired.options, desired.version) {
+        note(&warning, file);
+    }
+    if let Some(why) = server_only::refusal(desired.version).filter(|_| desired.options.is_server_only()) {
+        note(
+            &format!("{why}; it is not turned on, and a cluster that already has it is open to anyone"),
+            file,
+        );
+    }
+    if let Some(warning) = advisories::warning([desired.version]).filter(|_| desired.auth == Some(true)) {
         note(&warning, file);
     }
 }

@@ -24,6 +24,7 @@ mod output;
 mod progress;
 mod report;
 mod requests;
+mod scratch;
 mod status;
 mod table;
 mod target;

@@ -9,7 +9,13 @@ use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
 use super::exit::{self, CommandError};
-use crate::{backup::progress_text, shutdown::StopSignals};
+use crate::{
+    backup::progress_text,
+    shutdown::{AbortSignals, StopSignals},
+};
+
+/// The error of a command that a signal ended before it changed anything.
+pub(super) const UNCHANGED: &str = "interrupted; the cluster's data was not changed";
 
 /// A progress indicator on standard error. The spinner is cleared on drop.
 #[derive(Debug)]
@@ -52,28 +58,31 @@ impl Drop for Progress {
     }
 }
 
-/// Runs `work` and cancels it on a stop signal, so that its destructors can clean up before the process
+/// Runs `work` and cancels it on SIGINT, SIGTERM, SIGHUP or SIGQUIT, so that its destructors can clean up before the process
 /// exits.
 pub(super) async fn stoppable<T>(
     work: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
-    until_signal(work, "interrupted; the cluster's data was not changed").await
+    until_signal(work, || UNCHANGED.to_owned()).await
 }
 
 /// Runs `wait` until a stop signal arrives. After [`stoppable`], a signal no longer ends the process by itself.
 pub(super) async fn detachable(
     wait: impl Future<Output = Result<(), CommandError>>,
 ) -> Result<(), CommandError> {
-    until_signal(wait, "interrupted; the restored cluster continues to start").await
+    until_signal(wait, || "interrupted; the restored cluster continues to start".to_owned()).await
 }
 
-async fn until_signal<T>(
+/// Like [`stoppable`], with the `message` for an interruption.
+pub(super) async fn until_signal<T>(
     work: impl Future<Output = Result<T, CommandError>>,
-    message: &str,
+    message: impl FnOnce() -> String,
 ) -> Result<T, CommandError> {
-    let mut signals = StopSignals::listen()?;
+    let (mut stop, mut abort) = (StopSignals::listen()?, AbortSignals::listen()?);
     tokio::select! {
-        done = work => done,
-        () = signals.received() => Err(CommandError::failed(message)),
+        done = work => return done,
+        () = stop.received() => {}
+        () = abort.received() => {}
     }
+    Err(CommandError::failed(message()))
 }

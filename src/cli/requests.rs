@@ -7,7 +7,10 @@ use super::{
     kubernetes::KubernetesClient,
     target::Place,
 };
-use crate::{hosts::admin::Admin, plan::join::JoinRequest};
+use crate::{
+    hosts::admin::Admin,
+    plan::{Side, join::JoinRequest},
+};
 
 impl Target {
     /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
@@ -39,15 +42,24 @@ pub(super) async fn run(
             return exit::print("nothing to do: the migration has already ended as requested\n");
         }
     }
+    let (warnings, rotated) = match client.situation(&request).await {
+        Ok(situation) => {
+            (situation.check(&request).map_err(|why| CommandError::refused(&[why]))?, situation.rotated())
+        }
+        Err(error) if matches!(request, Request::RotateCertificates) => return Err(error),
+        // The other requests need no status, and may be what repairs the cluster.
+        Err(_) => Default::default(),
+    };
     let receipt = client.submit(&request, args).await?;
-    exit::print(&format!("{}\n", confirmation(&request, &receipt)))?;
-    if let Some(remark) = &receipt.remark {
-        exit::print(&format!("{remark}\n"))?;
+    exit::print(&format!("{}\n", confirmation(&request, &receipt, &rotated)))?;
+    let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
+    for line in receipt.remark.clone().into_iter().chain(warnings) {
+        exit::print(&format!("{line}\n"))?;
     }
     wait::until_done(client.as_mut(), &request, &receipt, args).await
 }
 
-fn confirmation(request: &Request, receipt: &Receipt) -> String {
+fn confirmation(request: &Request, receipt: &Receipt, rotated: &[Side]) -> String {
     match request {
         Request::Scale(size) => {
             let (cluster, before) = &receipt.resized;
@@ -59,10 +71,16 @@ fn confirmation(request: &Request, receipt: &Receipt) -> String {
             let names: Vec<_> = receipt.members.iter().map(|name| name.0.as_str()).collect();
             format!("members {} will be restarted one at a time", names.join(", "))
         }
-        Request::RotateCertificates => "requested a CA rotation: a rolling restart adds the new CAs, \
-                                        certificates are reissued, and a second rolling restart removes the \
-                                        old CAs\nfollow the progress with `quorate status`"
-            .to_owned(),
+        Request::RotateCertificates => {
+            let (what, cas) = match rotated {
+                [side] => (format!("a rotation of the {side} CA only"), "CA"),
+                _ => ("a CA rotation".to_owned(), "CAs"),
+            };
+            format!(
+                "requested {what}: a rolling restart adds the new {cas}, certificates are reissued, and a second \
+                 rolling restart removes the old {cas}\nfollow the progress with `quorate status`"
+            )
+        }
         Request::Join(JoinRequest::Finish) => {
             "the source members will be removed once all new members are ready".to_owned()
         }

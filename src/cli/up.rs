@@ -27,7 +27,7 @@ use crate::{
         ProcessPlatform, binaries::Binaries, folder::Folder, logins::Logins, manifest::follow,
         restore::clear_abandoned, setup, state::RecordFile,
     },
-    shutdown::StopSignals,
+    shutdown::{AbortSignals, StopSignals},
     telemetry::{
         health::Health,
         http,
@@ -69,12 +69,14 @@ pub(super) async fn run(
         (Some(view), Update::Stopping) => view.in_progress("stopping the members".into()),
         (None, _) => {}
     };
-    let mut signals = StopSignals::listen()?;
+    let (mut signals, mut abort) = (StopSignals::listen()?, AbortSignals::listen()?);
     let platform = ProcessPlatform::new(folder, binaries, args.port);
     let telemetry = (metrics, Arc::new(Health::default()));
     let pages = listener.map(|listener| http::serve(listener, telemetry.clone()));
     tokio::select! {
         result = Box::pin(daemon::run(platform, lock, telemetry, signals.received(), &mut show)) => result?,
+        // Exiting this way deletes the temporary data of a scheduled backup.
+        () = abort.received() => return Err(CommandError::failed("interrupted; the members keep running until you run `quorate down`")),
         // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
         Some(result) = OptionFuture::from(pages) => return Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
     }

@@ -13,6 +13,7 @@ mod restorable;
 mod restore;
 mod retention;
 mod schedule;
+mod signals;
 mod store_settings;
 mod stores;
 mod strict_stores;

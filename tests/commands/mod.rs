@@ -4,6 +4,7 @@ mod etcdctl;
 mod live;
 mod offline;
 mod proxy;
+mod requests;
 mod running;
 
 use crate::bad_input::{ends, says};

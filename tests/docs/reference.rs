@@ -4,7 +4,11 @@
 use std::{fmt::Write, path::Path, process::Command};
 
 use clap::{Arg, ArgAction, CommandFactory};
-use quorate::{api::crds, cli::Cli, plan::RULES};
+use quorate::{
+    api::crds,
+    cli::Cli,
+    plan::{RULES, advisories::ADVISORIES},
+};
 use serde_json::Value;
 
 use crate::{
@@ -232,6 +236,16 @@ fn the_page_of_the_architecture_has_the_rules() {
             .unwrap();
     }
     check_part("docs/development/architecture.md", "rules", &table);
+}
+
+#[test]
+fn the_page_of_the_security_model_lists_the_advisories() {
+    let mut table = "| Advisory | Effect | Fixed in |\n| --- | --- | --- |\n".to_owned();
+    for advisory in ADVISORIES {
+        let fixed = Vec::from_iter(advisory.fixed.iter().map(ToString::to_string)).join(", ");
+        writeln!(table, "| {} | {} | {fixed} |", advisory.ids, advisory.effect).unwrap();
+    }
+    check_part("docs/concepts/security.md", "advisories", &table);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Password logins under TLS in local mode and on hosts, tested through etcd's JSON gateway.
 
+mod advisories;
 mod on_hosts;
+mod rotation;
 
 use std::{fs, path::PathBuf, time::Duration};
 

@@ -172,7 +172,7 @@ impl Alone {
         let [client_port, peer_port] =
             free_ports().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
         let client_url = format!("https://127.0.0.1:{client_port}");
-        let peer_url = format!("http://127.0.0.1:{peer_port}");
+        let peer_url = format!("https://127.0.0.1:{peer_port}");
         let file = |name: &str| private_dir.join(name).display().to_string();
         let flags = [
             ("name", name.0.clone()),
@@ -184,6 +184,11 @@ impl Alone {
             ("key-file", file("server.key")),
             ("trusted-ca-file", file("ca.crt")),
             ("client-cert-auth", "true".to_owned()),
+            // Another user of the machine could otherwise send Raft messages.
+            ("peer-cert-file", file("server.crt")),
+            ("peer-key-file", file("server.key")),
+            ("peer-trusted-ca-file", file("ca.crt")),
+            ("peer-client-cert-auth", "true".to_owned()),
             // Disable the quota, so that a database of any size can be opened.
             ("quota-backend-bytes", "-1".to_owned()),
             ("logger", "zap".to_owned()),

@@ -8,8 +8,7 @@ use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     self as plan, ClusterId, Membership, World,
-    auth::{ADMIN, AuthChange, AuthStore, OWN},
-    passwords,
+    auth::{AuthChange, AuthStore, OWN},
 };
 use tokio::time::Instant;
 use tracing::debug;
@@ -105,23 +104,6 @@ impl AuthCache {
         }
         result
     }
-}
-
-/// Defers `spec.tls.client.serverOnly` until authentication is enabled and the admin password is known to work.
-/// Otherwise the first updated member would admit everyone, or lock out the operator.
-pub(super) async fn defer_server_only(world: &mut World, clients: &Clients) {
-    if !world.desired.options.is_server_only() || passwords::has_server_only_member(world) {
-        return;
-    }
-    let is_ready = world.auth.as_deref().is_some_and(passwords::admin_is_ready);
-    if let Some(client) = preferred_client(clients, world, None).filter(|_| is_ready) {
-        if Box::pin(client.can_log_in()).await {
-            return;
-        }
-        let why = format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
-        world.desired.not_applied.push(why);
-    }
-    world.desired.options.set_server_only(false);
 }
 
 /// Returns the password for a user that `change` adds, if the user has `spec.password`.

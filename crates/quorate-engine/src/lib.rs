@@ -38,6 +38,7 @@ mod platform;
 mod poll_interval;
 mod routing;
 mod run;
+mod server_only;
 mod source_members;
 mod step_log;
 #[cfg(test)]
@@ -63,7 +64,7 @@ use quorate_plan::{
 use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
+    auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval, server_only::ServerOnlyGate,
 };
 
 /// The reconciler of one cluster.
@@ -76,6 +77,7 @@ pub struct Engine<P> {
     divergence: Option<Divergence>,
     comparing: Option<JoinHandle<Divergence>>,
     auth: AuthCache,
+    server_only: ServerOnlyGate,
     maintenance: Maintenance,
     published: Option<ClusterStatus>,
     settled: bool,
@@ -138,6 +140,7 @@ impl<P: Platform> Engine<P> {
             divergence: None,
             comparing: None,
             auth: AuthCache::default(),
+            server_only: ServerOnlyGate::default(),
             maintenance: Maintenance::default(),
             published,
             settled: false,
@@ -302,7 +305,7 @@ impl<P: Platform> Engine<P> {
         }
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
-        auth::defer_server_only(&mut world, &self.clients).await;
+        self.server_only.apply(&mut world, &self.clients, &self.platform).await;
         self.compare(&world);
         Ok(Observation { world, generation, first_starts })
     }

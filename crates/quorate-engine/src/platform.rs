@@ -86,6 +86,11 @@ pub trait Platform {
     fn user_password(&self, _user: &str) -> Option<Password> {
         None
     }
+    /// Returns whether the last restore replaced members that were all
+    /// [exposed](quorate_plan::server_only::is_exposed). The restored cluster then gets `serverOnly` back.
+    fn replaced_exposed_members(&self) -> bool {
+        false
+    }
     /// Records the first start of members. From then on, an empty volume means that data was lost.
     fn record_starts(&self, members: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>>;
     /// Persists `serial`, then allocates the resources of a new member from the member template `recipe`.

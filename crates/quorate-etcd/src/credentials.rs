@@ -53,7 +53,7 @@ impl Credentials {
 
     /// Returns the same credentials with a login that does not share its auth token, for use with another cluster.
     pub fn without_token(self) -> Self {
-        let login = self.login.as_ref().map(|login| Login::new(login.user(), login.password().clone()));
+        let login = self.login.as_ref().map(Login::without_token);
         Self { login, ..self }
     }
 

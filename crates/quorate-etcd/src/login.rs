@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use quorate_pki::Password;
 use quorate_plan::auth::ADMIN;
 
+use super::{Call, MemberClient, client::Result};
+
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The back-off after etcd rejects the password.
 const BACKOFF: Duration = Duration::from_secs(3);
@@ -27,22 +29,40 @@ pub struct Login(Arc<Inner>);
 struct Inner {
     user: String,
     password: Password,
+    /// The passwords to try if etcd rejects `password`.
+    former: Vec<Password>,
     token: Mutex<Option<HeaderValue>>,
     refused: Mutex<Option<Instant>>,
 }
 
 impl PartialEq for Login {
     fn eq(&self, other: &Self) -> bool {
-        (self.user(), self.password()) == (other.user(), other.password())
+        (self.user(), self.password(), &self.0.former) == (other.user(), other.password(), &other.0.former)
     }
 }
 
 impl Login {
     /// Creates a login for `user`.
     pub fn new(user: &str, password: Password) -> Self {
+        Self::of(user, password, Vec::new())
+    }
+
+    /// Returns a login that falls back to the `former` passwords, which etcd may still have during a rotation or
+    /// after a restore.
+    #[must_use]
+    pub fn with_former(&self, former: Vec<Password>) -> Self {
+        Self::of(self.user(), self.password().clone(), former)
+    }
+
+    pub(super) fn without_token(&self) -> Self {
+        self.with_former(self.0.former.clone())
+    }
+
+    fn of(user: &str, password: Password, former: Vec<Password>) -> Self {
         Self(Arc::new(Inner {
             user: user.to_owned(),
             password,
+            former,
             token: Mutex::default(),
             refused: Mutex::default(),
         }))
@@ -72,21 +92,43 @@ impl Login {
         if self.0.refused.lock().is_some_and(|at| at.elapsed() < BACKOFF) {
             return false;
         }
-        let request = auth.authenticate(self.user().to_owned(), self.password().reveal().to_owned());
-        match tokio::time::timeout(TIMEOUT, request).await {
-            Ok(Ok(answer)) => {
-                let mut token = HeaderValue::from_str(answer.token()).ok();
-                token.iter_mut().for_each(|token| token.set_sensitive(true));
-                *self.0.token.lock() = token;
-                true
+        for password in std::iter::once(self.password()).chain(&self.0.former) {
+            let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
+            match tokio::time::timeout(TIMEOUT, request).await {
+                Ok(Ok(answer)) => {
+                    let mut token = HeaderValue::from_str(answer.token()).ok();
+                    token.iter_mut().for_each(|token| token.set_sensitive(true));
+                    *self.0.token.lock() = token;
+                    return true;
+                }
+                Ok(Err(error)) if error.to_string().contains("authentication failed") => {}
+                Ok(Err(_)) | Err(_) => return false,
             }
-            Ok(Err(error)) if error.to_string().contains("authentication failed") => {
-                // Drop the token, because etcd prefers even an invalid token to the client certificate.
-                *self.0.token.lock() = None;
-                *self.0.refused.lock() = Some(Instant::now());
-                false
-            }
-            Ok(Err(_)) | Err(_) => false,
         }
+        // Drop the token, because etcd prefers even an invalid token to the client certificate.
+        *self.0.token.lock() = None;
+        *self.0.refused.lock() = Some(Instant::now());
+        false
+    }
+}
+
+impl MemberClient {
+    /// Makes the password of this client's login the one that etcd has for that user. Changes nothing if the
+    /// password works already, or if the user does not exist.
+    ///
+    /// # Errors
+    /// Fails if a call fails, for example because neither a certificate nor a former password is accepted.
+    pub async fn apply_password(&self) -> Result<()> {
+        let Some(login) = self.inner.http.credentials().login.clone() else { return Ok(()) };
+        self.grpc(Call::ChangeAuth, async move |mut etcd| {
+            let (user, password) = (login.user().to_owned(), login.password().reveal().to_owned());
+            if etcd.auth.authenticate(user.clone(), password.clone()).await.is_ok()
+                || !etcd.auth.user_list().await?.users().contains(&user)
+            {
+                return Ok(());
+            }
+            etcd.auth.user_change_password(user, password).await.map(drop)
+        })
+        .await
     }
 }

@@ -16,6 +16,7 @@
 //! ```
 
 mod advice;
+pub mod advisories;
 mod answers;
 pub mod auth;
 pub mod backups;
@@ -39,6 +40,7 @@ mod quorum;
 mod reason;
 pub mod restore;
 mod rules;
+pub mod server_only;
 pub mod status;
 mod step;
 pub mod transport;

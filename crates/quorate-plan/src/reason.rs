@@ -28,6 +28,7 @@ named_enum! {
         Changing, Enabled, EndingWatches, NameTaken, NoPassword, NotRead, UnsafeGateway,
         // AtRisk
         AuthorityEnds, DefragmentFailed, FillingUp, MembersShareNode, MembersShareZone, SlowDisk,
+        VulnerableVersion,
         // Joined
         Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
         ;

@@ -56,6 +56,10 @@ pub enum VersionError {
 }
 
 impl EtcdVersion {
+    pub(crate) const fn new(minor: Minor, patch: u64) -> Self {
+        Self { minor, patch }
+    }
+
     /// Returns the minor version.
     pub fn minor(self) -> Minor {
         self.minor

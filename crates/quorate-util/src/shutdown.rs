@@ -1,6 +1,6 @@
-//! Handles the stop signals SIGINT (Ctrl-C) and SIGTERM.
+//! Handles the signals that end a process, so that it can clean up first.
 
-use std::io;
+use std::{fs, io};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -27,4 +27,39 @@ impl StopSignals {
             _ = self.terminate.recv() => {}
         }
     }
+}
+
+/// Listens for SIGHUP, which a closed terminal sends, and SIGQUIT (Ctrl-\).
+#[derive(Debug)]
+pub struct AbortSignals {
+    /// `None` under `nohup`.
+    hangup: Option<Signal>,
+    quit: Signal,
+}
+
+impl AbortSignals {
+    /// Installs the signal handlers. After this call, the signals no longer terminate the process. If SIGHUP is
+    /// ignored, it stays ignored.
+    ///
+    /// # Errors
+    /// Returns an error if a signal handler cannot be installed.
+    pub fn listen() -> io::Result<Self> {
+        let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
+        Ok(Self { hangup, quit: signal(SignalKind::quit())? })
+    }
+
+    /// Waits for SIGHUP or SIGQUIT.
+    pub async fn received(&mut self) {
+        tokio::select! {
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
+            _ = self.quit.recv() => {}
+        }
+    }
+}
+
+/// Reads the mask of ignored signals, whose lowest bit is SIGHUP. Calling `sigaction` would need `unsafe`.
+fn ignores_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }

@@ -66,6 +66,8 @@ impl<'a> LocalRestorer<'a> {
 impl Restorer for LocalRestorer<'_> {
     type Data = Data;
 
+    const KEEPS_SNAPSHOTS: bool = true;
+
     async fn describe(&mut self) -> Result<Subject, CommandError> {
         let Manifest { name, spec, .. } = &self.wanted.1;
         // A damaged cluster record is reported later, when the directory is opened.
@@ -181,9 +183,9 @@ pub(in crate::cli) async fn replace_data(
     place: &PlaceArgs,
 ) -> Result<(), CommandError> {
     let (work, restored) = load(folder, record, origin, place).await?;
+    // The directory stays locked until it is renamed, or another command would take it for abandoned.
+    let former = restore::switch(&Members::new(folder.clone(), Binaries::default()), work.folder()).await?;
     work.keep();
-    let former =
-        restore::switch(&Members::new(folder.clone(), Binaries::default()), &folder.restoring()).await?;
     print_summary(restored, former.as_deref())
 }
 

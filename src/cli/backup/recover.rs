@@ -2,12 +2,13 @@
 
 use clap::Args;
 
-use super::restore::{PlaceArgs, confirm};
+use super::restore::{PlaceArgs, ask, confirm};
 use crate::{
     cli::{
         ClusterArgs,
         client::restorer::{Candidate, Restorer, Survivors},
         exit::{self, CommandError},
+        progress::stoppable,
     },
     plan::backups::VerifiedBackup,
 };
@@ -27,7 +28,7 @@ pub struct RecoverArgs {
     pub yes: bool,
 }
 
-pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RecoverArgs) -> Result<(), CommandError> {
+pub(in crate::cli) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs) -> Result<(), CommandError> {
     let Survivors { candidates, lost, revision, backup } = cluster.survivors(args.member.as_deref()).await?;
     let described: Vec<_> = candidates.iter().map(describe).collect();
     let Candidate { name, data, position } = most_recent(candidates).ok_or_else(|| {
@@ -53,7 +54,10 @@ pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RecoverArgs) 
     if args.yes {
         lines.iter().for_each(|line| exit::note(line));
     }
-    confirm(&lines.join("\n"), args.yes)?;
+    match R::KEEPS_SNAPSHOTS {
+        true => stoppable(ask(lines.join("\n"), args.yes)).await?,
+        false => confirm(&lines.join("\n"), args.yes)?,
+    }
     cluster.replace(data).await
 }
 

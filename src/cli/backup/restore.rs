@@ -240,6 +240,14 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
     }
 }
 
+/// Like [`confirm`], but on another thread, so that this one still handles signals. A blocking task of the runtime
+/// would keep the process from exiting.
+pub async fn ask(what: String, yes: bool) -> Result<(), CommandError> {
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || sender.send(confirm(&what, yes)))?;
+    answer.await?
+}
+
 /// Prints the summary of a restore, one labeled line for each note.
 pub fn print_notes(notes: &[(String, String)]) -> Result<(), CommandError> {
     notes.iter().try_for_each(|(label, text)| exit::print(&format!("{label:<10}{text}\n")))

@@ -15,7 +15,7 @@ use crate::{
     api::{BackupPolicy, EtcdBackupSpec},
     backup::{Outcome, schedule},
     cli::{
-        ClusterArgs, examples,
+        ClusterArgs, Target, examples,
         exit::{self, CommandError},
         progress::{Progress, stoppable},
     },
@@ -52,6 +52,15 @@ impl BackupArgs {
             Some(BackupCommand::List(args)) => Some(&mut args.which),
             Some(BackupCommand::Verify(args)) => Some(&mut args.which),
             Some(_) => None,
+        }
+    }
+
+    /// Returns the flags that select the platform and the cluster directory.
+    pub(in crate::cli) fn target(&self) -> &Target {
+        match &self.command {
+            Some(BackupCommand::List(args)) => &args.which.target,
+            Some(BackupCommand::Verify(args)) => &args.which.target,
+            _ => &self.which.target,
         }
     }
 

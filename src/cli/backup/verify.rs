@@ -1,6 +1,6 @@
 //! `quorate backup verify`: restores what a store has into a temporary etcd, and reports what would fail.
 
-use std::{cmp::Reverse, fs::DirBuilder, os::unix::fs::DirBuilderExt, path::PathBuf};
+use std::{cmp::Reverse, path::PathBuf};
 
 use clap::Args;
 use parking_lot::Mutex;
@@ -21,9 +21,9 @@ use crate::{
         ClusterArgs,
         exit::{self, CommandError, ExitCode},
         progress::{Progress, stoppable},
-        table,
+        scratch, table,
     },
-    process::{binaries::Binaries, work::Work},
+    process::binaries::Binaries,
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -118,13 +118,14 @@ pub async fn of_store(
             format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
-    let (programs, work) = (&programs(&args.etcd, etcd).await?, private_work()?);
-    let audit = Audit { store, programs, scratch: &work.folder().join("backup"), latest: args.latest };
+    let programs = &programs(&args.etcd, etcd).await?;
     let (progress, current) = (Progress::new(), Mutex::new(String::new()));
     let on_backup = |place: &Place| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
     let on_progress =
         |what, done, total| progress.say(format!("{}: {}", current.lock(), progress_text(what, done, total)));
     let checked = stoppable(async {
+        let work = scratch::temporary()?;
+        let audit = Audit { store, programs, scratch: &work.folder().join("backup"), latest: args.latest };
         let mut all = Vec::new();
         for (owner, timeline) in &timelines {
             let findings = audit.timeline(timeline, &on_backup, &on_progress).await;
@@ -148,19 +149,6 @@ async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<Programs, C
     Ok(Programs::beside(
         newest.ok_or_else(|| CommandError::failed("no etcd binary found; specify one with --etcd"))?,
     )?)
-}
-
-/// Creates a temporary directory that only its owner can read, because it will hold decrypted data.
-pub fn private_work() -> Result<Work, CommandError> {
-    let dir =
-        std::path::absolute(std::env::temp_dir())?.join(format!("quorate-{}", uuid::Uuid::new_v4().simple()));
-    DirBuilder::new().mode(0o700).create(&dir).map_err(|error| {
-        CommandError::failed(format!(
-            "cannot create {}: {error}; set TMPDIR to another directory",
-            dir.display()
-        ))
-    })?;
-    Ok(Work::begin(dir)?)
 }
 
 /// Prints the findings, each with its cluster and timeline, and fails if a restore would.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{Actor, Client, Poll, Receipt, Request, rotation_remark, spec_size, wait};
+use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size, wait};
 use crate::{
     cli::{
         WaitArgs,
@@ -54,6 +54,19 @@ impl Client for Admin {
         Ok(request)
     }
 
+    async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
+        let survey = self.survey().await?;
+        let (mut status, register) = (Admin::status(self, &survey).await?, &survey.replica.register);
+        if let Request::RotateCertificates = request {
+            // The status can lag behind the loss of a host.
+            let members = self.world(&survey.replica).await?.incarnations;
+            let reports = members.iter().filter_map(|member| member.report.as_ref());
+            status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
+        }
+        let is_adopting = register.members.iter().any(|member| member.by_hand.is_some());
+        Ok(Situation { is_adopting, ..Situation::new(register.cluster.spec.clone(), status) })
+    }
+
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
         let survey = self.survey().await?;
         let Register { cluster, members, .. } = &survey.replica.register;
@@ -78,7 +91,7 @@ impl Client for Admin {
                 Wish::Restart(receipt.members.clone())
             }
             Request::RotateCertificates => {
-                receipt.remark = Some(describe_rotation(self, &survey).await?);
+                receipt.remark = describe_rotation(self, &survey.replica.register);
                 Wish::Rotate
             }
             Request::Join(request) => Wish::Join(*request),
@@ -101,20 +114,16 @@ fn member_on_host(register: &Register, name: &MemberName) -> Option<MemberName> 
     register.members.iter().all(|other| other.name != *name).then(|| member.name.clone())
 }
 
-async fn describe_rotation(admin: &Admin, survey: &Survey) -> Result<String, CommandError> {
-    let register = &survey.replica.register;
+fn describe_rotation(admin: &Admin, register: &Register) -> Option<String> {
     let mut files = format!("{AGENT}/tls and {AGENT}/users on each host");
     if !admin.folder.is_of_agent() {
         files += &format!(", and in {} whenever you run `quorate status`", admin.folder.root().display());
     }
-    // The status can lag behind the loss of a host.
-    let members = admin.world(&survey.replica).await?.incarnations;
-    let ready = members.iter().filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
-    let mut text = rotation_remark(&register.cluster.spec, Policy::hosts(), &files, ready.count());
-    if Side::ALL.into_iter().any(|side| register.trusts_own_ca(side)) {
-        text += "\nwarning: CAs that Quorate manages replace your own CA, whose certificates stop working";
-    }
-    Ok(text)
+    let own_ca = Side::ALL.into_iter().any(|side| register.trusts_own_ca(side)).then(|| {
+        "warning: CAs that Quorate manages replace your own CA, whose certificates stop working".to_owned()
+    });
+    let lines = rotation_remark(&register.cluster.spec, Policy::hosts(), &files).into_iter().chain(own_ca);
+    lines.reduce(|text, line| format!("{text}\n{line}"))
 }
 
 /// Waits for a change that only exists on hosts, such as the removal of a host: with `--wait`, polls until

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 
-use super::{Actor, Client, Poll, Receipt, Request, rotation_remark, spec_size};
+use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size};
 use crate::{
     api::manifest,
     cli::{
@@ -53,14 +53,16 @@ impl Client for Folder {
         Ok(status)
     }
 
+    async fn situation(&mut self, _: &Request) -> Result<Situation, CommandError> {
+        let status = status::read(self)?;
+        let record = files::read_yaml::<RecordFile>(&self.record())?;
+        Ok(Situation::new(record.ok_or_else(|| CommandError::no_cluster(self))?.spec, status))
+    }
+
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
         let mut receipt = Receipt { asked: Timestamp::now(), ..Receipt::default() };
         match request {
-            Request::Scale(size) => {
-                receipt.resized = resize(self, spec_size(*size))?;
-                receipt.remark = (!Lock::is_held(self))
-                    .then(|| "`quorate up` is not running; the new size takes effect when it starts".into());
-            }
+            Request::Scale(size) => receipt.resized = resize(self, spec_size(*size))?,
             Request::Replace(name) => {
                 members(self, Some(name))?;
                 requests::ask(&self.member(name).replace_request(), receipt.asked)?;
@@ -72,15 +74,17 @@ impl Client for Folder {
                 }
             }
             Request::RotateCertificates => {
-                let status = status::read(self)?;
                 requests::ask(&self.rotation_request(), receipt.asked)?;
-                let ready = status.members.iter().filter(|member| member.ready).count();
                 let files = format!("{} and {}", self.tls().display(), self.users().display());
                 let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
                 receipt.remark =
-                    record.map(|record| rotation_remark(&record.spec, Policy::default(), &files, ready));
+                    record.and_then(|record| rotation_remark(&record.spec, Policy::default(), &files));
             }
             Request::Join(request) => files::write_yaml(&self.join_request(), request)?,
+        }
+        if !Lock::is_held(self) {
+            let what = if matches!(request, Request::Scale(_)) { "the new size" } else { "the request" };
+            receipt.remark = Some(format!("`quorate up` is not running; {what} takes effect when it starts"));
         }
         Ok(receipt)
     }

@@ -7,6 +7,7 @@ pub(super) mod direct;
 pub(super) mod hosts;
 mod local;
 pub(super) mod restorer;
+pub(super) mod situation;
 pub(super) mod wait;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 
+use self::situation::Situation;
 use super::{
     WaitArgs,
     exit::{CommandError, ExitCode},
@@ -21,7 +23,8 @@ use super::{
 use crate::{
     api::{EtcdClusterSpec, Tls},
     plan::{
-        ClusterSize, MemberName, Policy,
+        ClusterSize, MemberName, Policy, Side,
+        certificates::Source,
         join::JoinRequest,
         status::{ClusterStatus, ConditionType, Reason},
     },
@@ -45,6 +48,9 @@ pub(super) trait Client {
     async fn resolve(&mut self, request: Request) -> Result<Request, CommandError> {
         Ok(request)
     }
+
+    /// Returns the state that decides whether the reconciler acts on `request`.
+    async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError>;
 
     /// Stores a request where the reconciler finds it. `wait` tells whether [`Self::poll`] follows.
     async fn submit(&mut self, request: &Request, wait: &WaitArgs) -> Result<Receipt, CommandError>;
@@ -116,20 +122,15 @@ impl Request {
     }
 }
 
-/// Says how long clients have to load their new `files` during a CA rotation, and whether the rotation has to wait
-/// because only `ready` members are ready.
-fn rotation_remark(spec: &EtcdClusterSpec, policy: Policy, files: &str, ready: usize) -> String {
+/// Says how long clients have to load their new `files` during a CA rotation, unless they use no certificates.
+fn rotation_remark(spec: &EtcdClusterSpec, policy: Policy, files: &str) -> Option<String> {
     let window = Tls::rotation_window(spec.tls.as_ref()).unwrap_or(policy.spread).as_secs();
-    let text = format!(
-        "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load their \
-         new certificates\nthe new files appear in {files}"
-    );
-    let until = match usize::try_from(spec.size).unwrap_or_default() {
-        _ if spec.paused => "you remove spec.paused".to_owned(),
-        size if ready < size => format!("all {size} members are ready ({ready} are now)"),
-        _ => return text,
-    };
-    format!("{text}\nwarning: the rotation does not start until {until}, and the old certificates stay valid")
+    (Tls::asked(spec.tls.as_ref(), Side::Client) != Some(Source::None)).then(|| {
+        format!(
+            "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load \
+             their new certificates\nthe new files appear in {files}"
+        )
+    })
 }
 
 /// Returns the value of `spec.size` for a size.

@@ -20,6 +20,9 @@ pub(in crate::cli) trait Restorer {
     /// Data that can replace the cluster's data.
     type Data;
 
+    /// Whether [`Self::survivors`] leaves snapshots on this machine, which an interrupted command has to delete.
+    const KEEPS_SNAPSHOTS: bool = false;
+
     /// Describes the cluster, without changing it.
     async fn describe(&mut self) -> Result<Subject, CommandError>;
 

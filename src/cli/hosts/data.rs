@@ -2,7 +2,7 @@
 //!
 //! The backup store is read on the machine that runs the command, with the settings in its environment.
 
-use std::path::PathBuf;
+use std::{cell::Cell, path::PathBuf};
 
 use futures::future::join_all;
 
@@ -55,7 +55,7 @@ impl<'a> HostsRestorer<'a> {
     }
 
     /// Has one host create the new member next to its current member. Returns that host and the new cluster state.
-    async fn load(&self, data: &Data) -> Result<(HostEntry, Replica, Restored), CommandError> {
+    async fn load(&self, data: &Data, is_uploading: &Cell<bool>) -> Result<(HostEntry, Replica, Restored), CommandError> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
@@ -78,6 +78,7 @@ impl<'a> HostsRestorer<'a> {
                 {
                     notes.push(admin.import(&mut replica, credentials)?.note());
                 }
+                is_uploading.set(true);
                 let host = admin.send(&replica, &file, &on_progress).await?;
                 (host, self.revision(&replica).await?.max(newest), notes)
             }
@@ -153,8 +154,12 @@ impl Restorer for HostsRestorer<'_> {
             }
             Data::Backup(_) => Ok(None),
         };
-        let (host, replica, mut restored) =
-            stoppable(load_until_switch(recovered, async || self.load(&data).await)).await?;
+        let is_uploading = Cell::new(false);
+        let loaded = stoppable(load_until_switch(recovered, async || self.load(&data, &is_uploading).await)).await;
+        if loaded.is_err() && is_uploading.get() {
+            admin.discard_upload(&self.replica).await;
+        }
+        let (host, replica, mut restored) = loaded?;
         admin.found(&replica, &host).await?;
         // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
         let _ = admin.down(&replica.register, false).await;

@@ -7,6 +7,7 @@ pub(super) mod data;
 mod down;
 mod drain;
 mod list;
+mod password;
 mod setup;
 mod uninstall;
 mod up;
@@ -73,6 +74,13 @@ pub enum HostCommand {
     /// directories lose access to the agents. To replace the CAs of etcd, use `quorate rotate-certificates`.
     #[command(after_help = examples::HOST_REKEY)]
     Rekey(Dir),
+    /// Replace the admin password and all generated user passwords.
+    ///
+    /// The leading agent generates a new password for the etcd user quorate-admin, and recreates the users whose
+    /// passwords are derived from it. Their applications must read the new passwords. No member restarts. If a host
+    /// was removed since the last `quorate host rekey`, run that command first.
+    #[command(after_help = password::EXAMPLES)]
+    RotatePassword(password::RotatePasswordArgs),
     /// Remove Quorate from hosts.
     ///
     /// Stops the agent over SSH, and deletes its service, its user, the binaries and all its files, including the
@@ -110,9 +118,11 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
         HostCommand::Rekey(dir) => {
             open(&dir)?.rekey().await?;
             exit::print(
-                "replaced the agent CA; to replace the CAs of etcd too, run `quorate rotate-certificates`\n",
+                "replaced the agent CA; to replace the CAs of etcd too, run `quorate rotate-certificates`\n\
+                 to replace the passwords, run `quorate host rotate-password`\n",
             )
         }
+        HostCommand::RotatePassword(args) => Box::pin(password::run(&open(&args.dir)?, &args)).await,
         HostCommand::Run(args) => agent::run(args, format).await,
     }
 }

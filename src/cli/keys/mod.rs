@@ -18,9 +18,8 @@ use super::{
     ClusterArgs,
     backup::restore::RestoreArgs,
     exit::{self, CommandError},
-    progress::Progress,
+    progress::{Progress, UNCHANGED, until_signal},
 };
-use crate::shutdown::StopSignals;
 
 /// A command that works on keys.
 #[derive(Clone, Copy)]
@@ -43,7 +42,7 @@ impl<'a> KeyCommand<'a> {
 
 /// Runs a command. A stop signal cancels it, so that temporary data and Pods are still deleted.
 pub(super) async fn run(cluster: impl KeyAccess, command: KeyCommand<'_>) -> Result<(), CommandError> {
-    let (mut signals, writing) = (StopSignals::listen()?, Cell::new(false));
+    let writing = Cell::new(false);
     let work = async {
         match command {
             KeyCommand::Usage(args) => usage::run(&cluster, args).await,
@@ -51,13 +50,11 @@ pub(super) async fn run(cluster: impl KeyAccess, command: KeyCommand<'_>) -> Res
             KeyCommand::Restore(args, prefix) => restore::run(&cluster, args, prefix, &writing).await,
         }
     };
-    let result = tokio::select! {
-        result = work => result,
-        () = signals.received() => Err(CommandError::failed(match writing.get() {
-            true => format!("interrupted\n{}", restore::INCOMPLETE),
-            false => "interrupted; the cluster's data was not changed".to_owned(),
-        })),
+    let message = || match writing.get() {
+        true => format!("interrupted\n{}", restore::INCOMPLETE),
+        false => UNCHANGED.to_owned(),
     };
+    let result = until_signal(work, message).await;
     cluster.clean_up().await;
     result
 }

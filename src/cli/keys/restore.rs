@@ -8,7 +8,6 @@ use quorate_keys::{
     plan::{Action, NoRoom, RESERVED, Rules, Summary},
     text::{escaped, visible},
 };
-use tokio::sync::oneshot;
 
 use super::{
     Printer,
@@ -18,7 +17,7 @@ use super::{
 };
 use crate::{
     cli::{
-        backup::restore::{RestoreArgs, confirm},
+        backup::restore::{RestoreArgs, ask},
         exit::{self, CommandError, ExitCode},
         progress::Progress,
     },
@@ -157,14 +156,6 @@ fn no_room(reason: NoRoom) -> CommandError {
         "cannot restore the prefix: {why}; raise spec.etcd.quotaBackendBytes, or make room as described in \
          docs/troubleshooting/database-full.md"
     )])
-}
-
-/// Asks for confirmation on another thread, so that this one still handles stop signals. A blocking task of the
-/// runtime would keep the process from exiting.
-async fn ask(what: String, yes: bool) -> Result<(), CommandError> {
-    let (sender, answer) = oneshot::channel();
-    std::thread::Builder::new().spawn(move || sender.send(confirm(&what, yes)))?;
-    answer.await?
 }
 
 /// Returns the command that restores the prefix to the state before the writes. It names the cluster ID, because the

@@ -15,8 +15,8 @@ use crate::{
     api::EtcdMember,
     cli::{
         Target, WaitArgs,
-        client::{Actor, Client, Poll, Receipt, Request, spec_size},
-        exit::{self, CommandError, ExitCode},
+        client::{Actor, Client, Poll, Receipt, Request, situation::Situation, spec_size},
+        exit::{CommandError, ExitCode},
     },
     kubernetes::labels,
     plan::{MemberName, status::ClusterStatus},
@@ -44,6 +44,15 @@ impl Client for KubernetesClient {
         let status = shown(&self.cluster().await?)?.clone();
         let stopped = self.server.stopped_operator().await;
         Ok(stopped.map(|namespace| unmanaged(&status, &namespace)).unwrap_or(status))
+    }
+
+    async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
+        if let Request::Replace(name) | Request::Restart(Some(name)) = request {
+            self.member(name).await?;
+        }
+        let Cluster { spec, status, .. } = self.cluster().await?;
+        let situation = Situation::new(serde_json::from_value(spec)?, status.unwrap_or_default());
+        Ok(Situation { has_secrets: true, ..situation })
     }
 
     async fn submit(&mut self, request: &Request, wait: &WaitArgs) -> Result<Receipt, CommandError> {
@@ -130,11 +139,6 @@ impl KubernetesClient {
             let message =
                 format!("member {name} belongs to a deleted EtcdCluster {owner} and will be deleted with it");
             return Err(CommandError::new(ExitCode::NotFound, message));
-        }
-        if cluster.spec.get("paused").and_then(Value::as_bool) == Some(true) {
-            exit::note(&format!(
-                "EtcdCluster {owner} is paused: the request waits until spec.paused is unset"
-            ));
         }
         Ok(member)
     }

@@ -10,7 +10,7 @@ use std::{error::Error, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use quorate_etcd::tls_config;
 use quorate_pki::{Authority, Issued, Request, SecretKey};
-use quorate_plan::certificates::made;
+use quorate_plan::{certificates::made, transport::AuthorityId};
 use ring::hmac;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -52,6 +52,10 @@ impl AgentAuthority {
         // Dated like the CA, because the clock of a host that has just booted may be wrong.
         let own = authority.issue(&request, made(authority.facts().since), LIFE)?;
         Ok(Self { authority, own })
+    }
+
+    pub fn id(&self) -> AuthorityId {
+        self.authority.id().clone()
     }
 
     pub fn client(&self) -> Result<ClientConfig> {

@@ -32,6 +32,7 @@ pub mod folder;
 mod listen;
 pub mod logs;
 mod observe;
+mod password;
 mod platform;
 pub mod protocol;
 pub mod register;

@@ -35,9 +35,7 @@ const MOVED: &str = "address: ";
 /// Returns the credentials for connecting to the members.
 pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
     let own = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
-    Ok(made
-        .credentials(&own, &Sides::default(), Policy::default().leaf_life)?
-        .with_password(replica.password.clone()))
+    Ok(Credentials { login: replica.login(), ..made.credentials(&own, &Sides::default(), Policy::default().leaf_life)? })
 }
 
 /// Builds the observed state. `heard` has one entry per host, in the order of the cluster state.

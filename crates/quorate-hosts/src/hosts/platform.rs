@@ -61,6 +61,8 @@ pub(super) struct HostsPlatform {
     seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
     user_files: RefCell<Option<UserFiles>>,
     fenced: Cell<bool>,
+    /// Whether this leader has made sure that etcd has the current admin password.
+    checked_password: Cell<bool>,
     /// The number of consecutive observations in which this agent was unreachable at its host's address.
     unreached: Cell<u32>,
     requested: Notify,
@@ -86,6 +88,7 @@ impl HostsPlatform {
             seen: RefCell::default(),
             user_files: RefCell::default(),
             fenced: Cell::default(),
+            checked_password: Cell::default(),
             unreached: Cell::default(),
             requested: Notify::new(),
             status: RefCell::default(),
@@ -121,6 +124,9 @@ impl HostsPlatform {
             }
         }
         let mut replica = self.agents.newest(replica).await;
+        if !replica.has_current_password() {
+            return Err(HostsError::Failed("no reachable agent has the current admin password".into()));
+        }
         let (term, raft_term) =
             self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
         let known = replica.register.stamp;
@@ -146,6 +152,29 @@ impl HostsPlatform {
         self.request(|register| amendment.apply(register, self.status.borrow().as_ref())).await
     }
 
+    pub async fn rotate_password(&self, replaced: &str) -> Result<Register> {
+        let agent_ca = self.agents.authority.id();
+        self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca)).await?;
+        self.requested.notify_one();
+        Ok(self.replica().register.clone())
+    }
+
+    /// Sets the admin password in etcd after a rotation, and checks it once after a takeover.
+    async fn apply_password(&self) -> Result<()> {
+        let replica = self.replica();
+        let passwords = &replica.register.extras.passwords;
+        if !passwords.is_pending && (self.checked_password.get() || !passwords.was_rotated()) {
+            return Ok(());
+        }
+        replica.apply_password(observe::credentials(&replica, &self.credentials)?).await?;
+        self.checked_password.set(true);
+        self.change(|now| {
+            now.register.extras.passwords.is_pending &= now.password != replica.password;
+            Ok(())
+        })
+        .await
+    }
+
     async fn request(&self, edit: impl FnOnce(&mut Register) -> Result<()>) -> Result<Register> {
         self.change(|replica| edit(&mut replica.register)).await?;
         self.requested.notify_one();
@@ -163,10 +192,12 @@ impl HostsPlatform {
 
     async fn commit(&self, mut next: Replica) -> Result<()> {
         let before = self.replica();
-        if next.keys != before.keys {
-            // Distribute the keys first, so that the state never lists a CA whose key could be lost with one
-            // host.
-            self.replicate(&Replica { register: before.register.clone(), ..next.clone() }).await?;
+        next.register.note_removed_hosts(&before.register, self.agents.authority.id());
+        next.register.extras.replaced_exposed_members &=
+            Tls::server_only(next.register.cluster.spec.tls.as_ref());
+        if next.keys != before.keys || next.password != before.password {
+            // Distribute the secrets first, so that the state never refers to one that could be lost with one host.
+            self.replicate(&before.with_secrets_of(&next)).await?;
         }
         // A failed write may still have reached etcd or a host. The unchanged state gets a higher stamp so
         // that it supersedes that write.
@@ -236,15 +267,18 @@ impl Platform for &HostsPlatform {
             })
             .await?;
         }
-        let _writing = self.writing.lock().await;
+        // The lease is renewed with these credentials, so they must have a new password before etcd does.
         let replica = self.replica();
         election.follow(&replica.register, &self.own, observe::credentials(&replica, &self.credentials)?);
+        let unapplied = Box::pin(self.apply_password()).await.err();
+        let _writing = self.writing.lock().await;
+        let replica = self.replica();
         let signed = self.agents.authority.sign(&replica.register)?;
         if election.read().await.is_ok_and(|stored| stored.as_ref() != Some(&signed)) {
             let written = election.write(lease, &signed).await;
             self.fenced.set(written == Err(HostsError::NotLeading));
         }
-        Ok(Vec::new())
+        Ok(Vec::from_iter(unapplied.map(|error| format!("the admin password is not set in etcd: {error}"))))
     }
 
     /// The request for each host's report also delivers the cluster state, so a pass waits only once for a
@@ -274,6 +308,10 @@ impl Platform for &HostsPlatform {
 
     fn rotation_window(&self) -> Option<Duration> {
         Tls::rotation_window(self.replica().register.cluster.spec.tls.as_ref())
+    }
+
+    fn replaced_exposed_members(&self) -> bool {
+        self.replica().register.extras.replaced_exposed_members
     }
 
     /// Also records the template that each member runs with, because a leader may have stopped between

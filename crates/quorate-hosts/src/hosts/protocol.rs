@@ -38,6 +38,8 @@ pub(super) enum Request {
     Wish(Wish),
     /// Like [`Self::Wish`], for changes that the first release does not know.
     Amend(Amendment),
+    /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
+    RotatePassword(String),
     /// Returns the etcd flags of the agent's member, if it has been admitted.
     Flags(MemberName),
     /// Returns the end of a log of the agent's member. The first release does not know this request.
@@ -94,9 +96,12 @@ impl Request {
             | Self::Dial(_)
             | Self::Order(.., Order::Keep) => Duration::from_secs(5),
             // etcd has ten seconds to shut down.
-            Self::Order(..) | Self::Wish(_) | Self::Amend(_) | Self::Down(_) | Self::Wipe => {
-                Duration::from_secs(30)
-            }
+            Self::Order(..)
+            | Self::Wish(_)
+            | Self::Amend(_)
+            | Self::RotatePassword(_)
+            | Self::Down(_)
+            | Self::Wipe => Duration::from_secs(30),
             // These copy the whole database. TCP detects a host that fails in the meantime.
             Self::Salvage(_) | Self::Seed(_) => Duration::from_secs(3600),
         }
@@ -121,6 +126,9 @@ pub(super) struct Report {
     /// The network settings of the host's member. `None` if the agent is too old to know such settings.
     #[serde(default)]
     pub network: Option<Network>,
+    /// Whether the agent knows [`Request::RotatePassword`].
+    #[serde(default)]
+    pub rotates_password: bool,
 }
 
 impl Deref for Report {

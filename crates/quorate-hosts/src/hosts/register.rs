@@ -134,11 +134,39 @@ pub(super) struct Extras {
     /// The passwords and file names of the users.
     #[serde(skip_serializing_if = "Logins::is_empty")]
     pub logins: Logins,
+    #[serde(skip_serializing_if = "PasswordHistory::is_default")]
+    pub passwords: PasswordHistory,
+    /// Whether the last restore replaced members that all had `serverOnly` on an affected etcd version.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaced_exposed_members: bool,
 }
 
 impl Extras {
     pub fn is_default(&self) -> bool {
         *self == Self::default()
+    }
+}
+
+/// The part of the cluster state that concerns rotations of the admin password.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct PasswordHistory {
+    /// The fingerprints of the passwords, the current one first and the original one last. Empty until the first
+    /// rotation.
+    pub fingerprints: Vec<String>,
+    /// Whether the current password still has to be set in etcd.
+    pub is_pending: bool,
+    /// The agent CA that a removed host had, with which it could fetch a new password from any agent.
+    pub leaked_agent_ca: Option<AuthorityId>,
+}
+
+impl PasswordHistory {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn was_rotated(&self) -> bool {
+        !self.fingerprints.is_empty()
     }
 }
 
@@ -318,6 +346,9 @@ pub struct Replica {
     /// The admin password. Every cluster has one from the start, so two leading agents never generate
     /// different passwords.
     pub(super) password: Option<Password>,
+    /// The former admin passwords, and a new one that is about to be used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) other_passwords: Vec<Password>,
 }
 
 impl fmt::Debug for Replica {
@@ -328,7 +359,7 @@ impl fmt::Debug for Replica {
 
 impl From<Register> for Replica {
     fn from(register: Register) -> Self {
-        Self { register, keys: Sides::default(), password: None }
+        Self { register, keys: Sides::default(), password: None, other_passwords: Vec::new() }
     }
 }
 
@@ -348,7 +379,7 @@ impl Replica {
                 older.keys.get(side).iter().filter(|(name, _)| same || newer.register.lists(side, name));
             newer.keys.get_mut(side).extend(wanted.map(|(name, key)| (name.clone(), key.clone())));
         }
-        newer.password = newer.password.or(older.password);
+        newer.merge_passwords(&older, same);
         newer
     }
 

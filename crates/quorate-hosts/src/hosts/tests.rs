@@ -14,6 +14,7 @@ use super::{
 };
 use crate::process::state::RecordFile;
 
+mod passwords;
 mod requests;
 
 fn host(spec: &str, agent: &str) -> HostEntry {
@@ -133,7 +134,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
     let silent = || Err(HostsError::Failed("silent".into()));
     let seen = observed(
         &register().into(),
-        &[Ok((Report { host: report, network: None }, ahead)), silent(), silent()],
+        &[Ok((Report { host: report, network: None, rotates_password: false }, ahead)), silent(), silent()],
         Default::default(),
         now,
     )

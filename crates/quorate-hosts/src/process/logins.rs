@@ -137,6 +137,14 @@ impl Logins {
         }
     }
 
+    /// Encrypts the own passwords with a `new` admin password.
+    pub(crate) fn reseal(&mut self, old: &Password, new: &Password) {
+        for (user, Sealed(sealed)) in self.0.iter_mut().filter_map(|(user, login)| Some((user, login.password.as_mut()?))) {
+            let own = unseal(old.reveal(), user, sealed);
+            *sealed = own.and_then(|own| seal(new.reveal(), user, &own)).unwrap_or_default();
+        }
+    }
+
     /// Adds the password marks to the desired users.
     pub(crate) fn mark(&self, users: &mut Option<Users>, admin: Option<&Password>) {
         for (user, wanted) in users.iter_mut().flatten().filter(|(user, _)| self.logs_in(user)) {

@@ -232,6 +232,10 @@ impl Platform for ProcessPlatform {
         self.failures.all()
     }
 
+    fn replaced_exposed_members(&self) -> bool {
+        restore::replaced_exposed_members(&self.folder).unwrap_or_default()
+    }
+
     fn user_password(&self, user: &str) -> Option<Password> {
         Logins::read(&self.folder).ok()?.password(user, tls::read_password(&self.folder).ok()?.as_ref())
     }

@@ -22,7 +22,7 @@ use quorate_backup::{
 use quorate_engine::{Engine, StepError};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, transport::Listen,
+    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, server_only, transport::Listen,
 };
 use quorate_util::files::{self, FileError};
 
@@ -111,7 +111,8 @@ fn import(folder: &Folder, credentials: &ClusterCredentials) -> Result<(), FileE
     credentials.password.iter().try_for_each(|password| import_password(folder, password))
 }
 
-/// Stores the admin password from a backup. A different password is kept, because other backups may depend on it.
+/// Stores the admin password from a backup or from the agents. A different password is kept, because other backups
+/// may depend on it.
 pub(crate) fn import_password(folder: &Folder, password: &Password) -> Result<(), FileError> {
     if let Some(former) = tls::read_password(folder)?.filter(|former| former != password) {
         let file = folder.root().join(format!("replaced-password-{}", former.fingerprint()));
@@ -132,10 +133,17 @@ pub fn first_port(folder: &Folder, record: &RecordFile) -> Option<u16> {
 
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
 pub fn clear_abandoned(folder: &Folder) {
-    for place in [folder.restoring(), folder.verifying()].into_iter().filter(|place| place.exists()) {
-        // This fails, as intended, while a command is working in the directory.
-        drop(Work::begin(place));
-    }
+    [folder.restoring(), folder.verifying()].into_iter().for_each(Work::clear_if_abandoned);
+}
+
+/// Returns whether the last restore replaced members that were all [exposed](server_only::is_exposed), and the spec
+/// has not changed since.
+pub(super) fn replaced_exposed_members(folder: &Folder) -> Option<bool> {
+    let former = Folder::new(folder.replaced().join(files::names(&folder.replaced()).ok()?.pop()?));
+    let spec = |folder: &Folder| Some(files::read_yaml::<RecordFile>(&folder.record()).ok()??.spec);
+    let members = readable_members(&former).ok().filter(|members| !members.is_empty())?;
+    let is_exposed = members.iter().all(|(_, file)| server_only::is_exposed(file.version, &file.options));
+    Some(is_exposed && spec(&former)? == spec(folder)?)
 }
 
 /// Reserves the first member by running the planner as for a new cluster.

@@ -2,7 +2,8 @@
 //! directory behind, possibly with an etcd process still running in it.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{self, File, Permissions, TryLockError},
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -21,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often to check whether another command has released the directory.
 const TURN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A work directory. It starts empty and is deleted on drop, unless [`Work::keep`] is called.
+/// A work directory. It starts empty, only its owner can read it, and it is deleted on drop, unless [`Work::keep`] is called.
 #[derive(Debug)]
 pub struct Work {
     folder: PathBuf,
@@ -47,6 +48,8 @@ impl Work {
             Err(TryLockError::WouldBlock) => return Err(ProcessError::AtWork(folder)),
             Err(TryLockError::Error(error)) => return Err(failed("locking")(error).into()),
         }
+        // This fails on a file system without permissions, and for a directory that another user left.
+        let _ = place.set_permissions(Permissions::from_mode(0o700));
         clear(&folder).map_err(failed("clearing"))?;
         Ok(Self { folder, _place: place, done: false })
     }
@@ -61,6 +64,15 @@ impl Work {
                 Err(ProcessError::AtWork(_)) => tokio::time::sleep(TURN_INTERVAL).await,
                 begun => return begun,
             }
+        }
+    }
+
+    /// Deletes a work directory of this user and ends its processes, unless a command is working in it.
+    pub fn clear_if_abandoned(folder: PathBuf) {
+        let Ok(place) = File::open(&folder) else { return };
+        let is_own = place.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
+        if is_own && place.try_lock().is_ok() {
+            drop(Self { folder, _place: place, done: false });
         }
     }
 

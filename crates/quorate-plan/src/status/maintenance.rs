@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 
 use super::{ConditionType::AtRisk, Reason, amount, fact::Fact, placement};
-use crate::{Decision, World, elapsed, maintenance::quota, view::View};
+use crate::{Decision, World, advisories, elapsed, maintenance::quota, view::View};
 
 /// How far in advance a predicted problem is reported.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -16,7 +16,7 @@ const DRIFT: SignedDuration = SignedDuration::from_secs(10);
 pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     let (world, now) = (view.world, view.now);
     let findings = &world.findings;
-    let mut risks = Vec::new();
+    let mut risks = Vec::from_iter(vulnerability(world).map(|message| (Reason::VulnerableVersion, message)));
     if let Some(quota) = quota(&world.desired.options)
         && let Some((daily, left)) = findings.growth(quota).filter(|(_, left)| *left < NOTICE)
     {
@@ -61,6 +61,25 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     risks.extend(placement::risk(view));
     let (reasons, messages): (Vec<_>, Vec<_>) = risks.into_iter().unzip();
     Some(Fact::new(AtRisk, true, *reasons.first()?, messages.join("; ")))
+}
+
+/// Describes the advisories that affect the members, if authentication is enabled.
+fn vulnerability(world: &World) -> Option<String> {
+    let is_expected = || {
+        world.desired.auth == Some(true)
+            || world.missing_role.is_some()
+            || world.record.open_join().is_some_and(|join| join.made_admin)
+    };
+    if !world.auth.as_ref().map_or_else(is_expected, |store| store.enabled) {
+        return None;
+    }
+    let own = world.incarnations.iter().map(|member| &member.report);
+    let reports = own.chain(world.old.iter().map(|member| &member.report)).flatten();
+    let reported: Vec<_> = reports.filter_map(|report| advisories::release(&report.version)).collect();
+    match reported.is_empty() {
+        true => advisories::warning(world.incarnations.iter().map(|member| member.version)),
+        false => advisories::warning(reported),
+    }
 }
 
 /// Returns advice for clearing the NOSPACE alarm, once automatic recovery can do nothing more.

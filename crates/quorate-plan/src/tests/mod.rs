@@ -1,5 +1,6 @@
 //! Table-driven tests: small observed states, each with its expected decision.
 
+mod advisories;
 mod auth;
 mod bootstrap;
 mod builder;

@@ -7,6 +7,7 @@ mod configure;
 mod diagnostics;
 mod exposure;
 mod install;
+mod password;
 mod requests;
 mod restore;
 mod ssh;
@@ -41,7 +42,10 @@ use super::{
     protocol::{Known, Order, Request},
     register::{HostEntry, Register, Replica},
 };
-use crate::process::tls::{UserFiles, ensure_password, renew_client_leaf, store_password};
+use crate::process::{
+    restore::import_password,
+    tls::{UserFiles, ensure_password, renew_client_leaf},
+};
 
 /// How long a command waits for a leading agent: etcd has to elect a leader, and then the lease of the
 /// previous leading agent has to expire.
@@ -179,7 +183,7 @@ impl Admin {
         if !self.folder.authority().exists() {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
-        replica.password.iter().try_for_each(|password| store_password(&self.folder, password))?;
+        replica.password.iter().try_for_each(|password| import_password(&self.folder, password))?;
         let (authorities, name) = (replica.authorities(Side::Client), replica.register.admin_name());
         Ok(renew_client_leaf(&self.folder, &authorities, name, Policy::default().leaf_life)?)
     }

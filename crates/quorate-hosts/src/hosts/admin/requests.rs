@@ -147,7 +147,11 @@ impl Admin {
         self.submit(Request::Wish(wish.clone()), Some(&edit)).await
     }
 
-    async fn submit(&self, request: Request, without_leader: Option<Edit<'_>>) -> Result<Register> {
+    pub(super) async fn submit(
+        &self,
+        request: Request,
+        without_leader: Option<Edit<'_>>,
+    ) -> Result<Register> {
         let began = Instant::now();
         loop {
             let Survey { replica, engine } = self.survey().await?;

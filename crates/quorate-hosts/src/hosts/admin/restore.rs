@@ -5,13 +5,14 @@
 //! state with a higher [`Stamp::life`], which supersedes all other copies and lists only the seed member.
 //! Each host that receives this state moves its old member aside.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use quorate_backup::{ClusterCredentials, OnProgress, Restored, timeline::Lineage};
 use quorate_plan::{
     Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport, World, quorum,
     restore::{self, Losses, Refusal},
+    server_only,
     transport::{Channel, Listen},
 };
 use quorate_util::files::FileError;
@@ -31,6 +32,8 @@ use crate::{
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
 /// restore.
 const NAMES_AHEAD: u64 = 1000;
+/// How long an interrupted restore waits for the hosts to delete its upload.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Like [`restore::losses`], but also allows a recovery after most hosts got new addresses. Their members have
 /// their data, but need a quorum to tell each other the new addresses.
@@ -93,6 +96,13 @@ impl Admin {
         }
         credentials.password.iter().try_for_each(|password| import_password(&self.folder, password))?;
         Ok(credentials)
+    }
+
+    /// Deletes what an unfinished restore has uploaded to the hosts that respond.
+    pub async fn discard_upload(&self, replica: &Replica) {
+        // The first part of an upload replaces everything before it.
+        let emptied = replica.register.hosts.iter().map(|host| self.agents.send(&host.spec, 0, Vec::new()));
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, futures::future::join_all(emptied)).await;
     }
 
     /// Uploads a snapshot to one of the hosts, and returns that host.
@@ -162,6 +172,11 @@ impl Admin {
         let register = &mut replica.register;
         let serial = register.cluster.record.serial + NAMES_AHEAD;
         let name = MemberName::nth(&register.cluster.name, &register.cluster.uid, serial);
+        let is_exposed = |MemberEntry { recipe, .. }: &MemberEntry| {
+            server_only::is_exposed(recipe.version, &recipe.options)
+        };
+        register.extras.replaced_exposed_members =
+            !register.members.is_empty() && register.members.iter().all(is_exposed);
         register.members.clear();
         register.reserve(
             MemberEntry::new(name.clone(), host.agent.clone(), recipe.clone(), Timestamp::now()),

@@ -43,6 +43,9 @@ impl Agent {
             Request::Amend(amendment) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.amend(amendment).await?)
             }
+            Request::RotatePassword(replaced) => {
+                to_value(leading.ok_or(HostsError::NotLeading)?.rotate_password(&replaced).await?)
+            }
             Request::Flags(name) => to_value(self.members.flags(self.own(&name)?)?),
             Request::Log(log) => {
                 let name =
@@ -108,7 +111,7 @@ impl Agent {
             leaves: Sides { peer: certificates.peer.leaves, client: certificates.client.leaves },
             snapshots: self.members.snapshots.seen(),
         };
-        Report { host, network: Some(network.unwrap_or_default()) }
+        Report { host, network: Some(network.unwrap_or_default()), rotates_password: true }
     }
 
     async fn down(&self, down: bool) -> Result<()> {

@@ -45,6 +45,7 @@ use crate::process::{
     binaries::Binaries,
     lock::{Lock, LockError},
     tls::{mirror_authorities, store_password},
+    work::Work,
 };
 
 /// How often the agent CA and the listen addresses are reread. `up` installs the first CA, and `quorate host rekey` replaces it.
@@ -119,6 +120,8 @@ impl Agent {
             }
             other => other.into(),
         })?;
+        // The previous agent may have been killed while it verified a backup.
+        Work::clear_if_abandoned(folder.scratch());
         let file = match files::read_yaml(&folder.agent())? {
             Some(file) => file,
             None => new_identity(&folder)?,

@@ -1,0 +1,93 @@
+//! etcd's advisories: the `AtRisk` condition, and the versions on which `serverOnly` is turned on.
+
+use super::builder::*;
+use crate::{World, advisories::warning, auth::AuthStore, server_only::restrict};
+
+/// Returns a cluster that wants `serverOnly` on etcd `version`. Each member is described by the version in its template,
+/// the version that it reports (`-` for none), and the words `open` (it has `serverOnly`) and `behind` (an older image).
+fn wanting(version: &str, members: [&str; 3]) -> World {
+    cluster(3, 3).with(|world| {
+        world.desired.version = version.parse().unwrap();
+        world.desired.options.set_server_only(true);
+        for (member, text) in world.incarnations.iter_mut().zip(members) {
+            let words: Vec<_> = text.split(' ').collect();
+            member.version = words[0].parse().unwrap();
+            member.report.as_mut().unwrap().version = words[1].into();
+            member.report.take_if(|_| words[1] == "-");
+            member.options.set_server_only(words.contains(&"open"));
+            member.behind = words.contains(&"behind").then(|| "image".into());
+        }
+    })
+}
+
+#[test]
+fn each_version_is_told_its_advisories_and_the_release_without_any() {
+    for (version, count, safe) in [
+        ("3.5.16", 3, "3.5.33"),
+        ("3.5.27", 3, "3.5.33"),
+        ("3.5.28", 2, "3.5.33"),
+        ("3.5.30", 1, "3.5.33"),
+        ("3.6.8", 3, "3.6.14"),
+        ("3.6.9", 2, "3.6.14"),
+        ("3.6.11", 1, "3.6.14"),
+        ("3.7.0", 1, "3.7.1"),
+    ] {
+        let text = warning([version.parse().unwrap()]).unwrap();
+        assert!(text.matches("fixed in").count() == count && text.contains(&format!("to {safe} ")), "{text}");
+        assert_eq!(warning([safe.parse().unwrap()]), None);
+    }
+}
+
+#[test]
+fn a_cluster_is_at_risk_while_authentication_runs_on_an_affected_version() {
+    let risk = |members, enabled| {
+        let mut world = wanting("3.6.16", members);
+        world.desired.options.set_server_only(false);
+        world.auth = Some(AuthStore { enabled, ..AuthStore::default() }.into());
+        world.status().condition("AtRisk").map(|one| format!("{}: {}", one.reason, one.message))
+    };
+    let other_image = ["3.6.16 3.6.16", "3.6.16 3.6.4-custom", "3.6.16 -"];
+    let text = risk(other_image, true).unwrap();
+    for words in ["VulnerableVersion: ", "etcd 3.6.4", "CVE-2026-33413", "fixed in 3.6.9"] {
+        assert!(text.contains(words), "{text}");
+    }
+    assert_eq!(risk(other_image, false), None);
+    assert_eq!(risk(["3.6.4 3.6.16"; 3], true), None, "the reported version counts");
+    assert!(risk(["3.6.4 -"; 3], true).is_some());
+}
+
+#[test]
+fn no_member_is_newly_exposed() {
+    let (safe, open, image) = ("3.6.16 3.6.16", "3.6.16 3.6.16 open", "3.6.16 3.6.16 open behind");
+    for (case, version, members, expected) in [
+        ("a fixed version", "3.6.9", ["3.6.9 3.6.9"; 3], "on"),
+        ("the rolling update", "3.6.16", ["3.6.16 - open", safe, "3.6.16 -"], "on"),
+        ("a new or migrated cluster", "3.6.8", ["3.6.8 3.6.8"; 3], "refused"),
+        ("together with a downgrade", "3.6.4", [safe; 3], "refused"),
+        ("an affected image", "3.6.16", ["3.6.16 3.6.4"; 3], "refused"),
+        ("together with an unknown image", "3.6.16", ["3.6.16 3.6.16 behind"; 3], "off"),
+        ("an unknown version", "3.6.16", [safe, safe, "3.6.16 -"], "off"),
+        ("together with an upgrade", "3.6.16", [safe, safe, "3.6.4 3.6.4"], "off"),
+        ("a downgrade", "3.6.4", [open; 3], "on, held"),
+        ("a downgrade to a fixed version", "3.6.9", [open; 3], "on"),
+        ("a new image turns out to be affected", "3.6.16", ["3.6.16 3.6.4 open", image, image], "refused"),
+        ("its member is being closed", "3.6.16", ["3.6.16 -", image, image], "off"),
+        ("its member is the last", "3.6.16", ["3.6.16 - open", "3.6.16 3.6.4", "3.6.16 3.6.4"], "refused"),
+        ("already exposed", "3.5.16", ["3.5.16 3.5.16 open"; 3], "on"),
+        ("already exposed by its image", "3.6.16", ["3.6.16 3.6.4 open"; 3], "on"),
+        ("its upgrade", "3.6.16", [open, "3.6.4 3.6.4 open", "3.6.4 3.6.4 open"], "on"),
+        ("its upgrade is reverted", "3.6.4", [open, "3.6.4 3.6.4 open", "3.6.4 3.6.4 open"], "on"),
+    ] {
+        let desired = wanting(version, members).with(restrict).desired;
+        let found = match (desired.options.is_server_only(), desired.not_applied.len(), desired.unfit.len()) {
+            (true, 0, 0) => "on",
+            (true, 1, 1) => "on, held",
+            (false, 0, 0) => "off",
+            (false, 1, 0) => "refused",
+            _ => panic!("{case}: {desired:?}"),
+        };
+        assert_eq!(found, expected, "{case}");
+    }
+    assert_eq!(wanting("3.6.4", [open; 3]).with(restrict).answer(), "settled");
+    assert_eq!(wanting("3.6.4", ["3.6.4 3.6.4 open"; 3]).with(restrict).answer(), "settled");
+}

@@ -1,0 +1,191 @@
+//! Checks whether the reconciler will act on a request, so that no command reports a change that never happens.
+
+use super::Request;
+use crate::{
+    api::{EtcdClusterSpec, ExternalCertificates, Tls},
+    plan::{
+        Side,
+        certificates::Source,
+        status::{ClusterStatus, ConditionType, Reason},
+    },
+};
+
+/// The state of a cluster before a request is submitted.
+pub(in crate::cli) struct Situation {
+    pub spec: EtcdClusterSpec,
+    pub status: ClusterStatus,
+    /// Whether the TLS modes `Secret` and `CertManager` take effect, which they do only on Kubernetes.
+    pub has_secrets: bool,
+    /// Whether manually started members are still being replaced.
+    pub is_adopting: bool,
+}
+
+impl Situation {
+    pub fn new(spec: EtcdClusterSpec, status: ClusterStatus) -> Self {
+        Self { spec, status, has_secrets: false, is_adopting: false }
+    }
+
+    /// Returns the warnings for a request, or the reason why it is refused.
+    pub fn check(&self, request: &Request) -> Result<Vec<String>, String> {
+        let is_abandoned = self.status.reason(ConditionType::Joined) == Some(Reason::Abandoned);
+        match request {
+            Request::Join(_) if is_abandoned => Ok(Vec::new()),
+            _ if is_abandoned => {
+                Err("the migration was abandoned, so Quorate no longer manages this cluster".into())
+            }
+            Request::RotateCertificates => self.check_rotation(),
+            _ => Ok(Vec::from_iter(self.hold().map(|(state, field)| {
+                format!("the cluster is {state}, so the request waits until you remove {field}")
+            }))),
+        }
+    }
+
+    /// Returns the sides whose CA a rotation replaces.
+    pub fn rotated(&self) -> Vec<Side> {
+        Side::ALL.into_iter().filter(|side| self.unrotated(*side).is_none()).collect()
+    }
+
+    /// Returns the state in which the reconciler changes nothing, and the field that causes it.
+    fn hold(&self) -> Option<(&'static str, &'static str)> {
+        let asleep = self.status.holds(ConditionType::Asleep).then_some(("asleep", "spec.asleep"));
+        self.spec.paused.then_some(("paused", "spec.paused")).or(asleep)
+    }
+
+    /// A rotation answers a leaked key, so it is refused instead of postponed for an unknown time.
+    fn check_rotation(&self) -> Result<Vec<String>, String> {
+        let skipped =
+            |side| Some(format!("the {side} certificates are not rotated: {}", self.unrotated(side)?));
+        let mut warnings: Vec<_> = Side::ALL.into_iter().filter_map(skipped).collect();
+        if self.rotated().is_empty() {
+            return Err(format!(
+                "cannot rotate certificates: Quorate manages no CA\n{}",
+                warnings.join("\n")
+            ));
+        }
+        let obstacle = match self.hold() {
+            Some((state, field)) => Some(format!("the cluster is {state}: remove {field}")),
+            None if self.status.joining().is_some() => {
+                Some("a migration is in progress: complete it with `quorate join finish --wait`".into())
+            }
+            None => self
+                .is_adopting
+                .then(|| "manually started members remain: wait until they have been replaced".into()),
+        };
+        if let Some(obstacle) = obstacle {
+            return Err(format!("cannot rotate certificates while {obstacle}, and run this command again"));
+        }
+        let (ready, size) = (self.status.ready_members, self.spec.size);
+        if ready < size {
+            warnings.push(format!(
+                "the rotation does not start until all {size} members are ready ({ready} are now), and the old \
+                 certificates stay valid"
+            ));
+        }
+        let blocked = self.status.get(ConditionType::CertificatesReady).filter(|condition| {
+            matches!(condition.reason(), Some(Reason::AuthorityLost | Reason::NotUsable | Reason::Untrusted))
+        });
+        warnings.extend(blocked.map(|condition| {
+            format!("the affected CA is not rotated until this is fixed: {}", condition.message)
+        }));
+        Ok(warnings)
+    }
+
+    /// Returns why Quorate cannot replace the CA of `side`, and what to do instead.
+    fn unrotated(&self, side: Side) -> Option<String> {
+        let tls = self.spec.tls.as_ref();
+        let is_in_use = self.status.certificates.as_ref().is_some_and(|all| match side {
+            Side::Peer => all.peer.is_some(),
+            Side::Client => all.client.is_some(),
+        });
+        let is_disabled = match Tls::asked(tls, side) {
+            Some(Source::None) => true,
+            Some(Source::Managed) => false,
+            // An existing cluster keeps its mode.
+            Some(Source::Given) | None => self.status.cluster_id.is_some() && !is_in_use,
+        };
+        match Tls::given(tls, side).filter(|_| self.has_secrets) {
+            Some(ExternalCertificates::Secrets { members, .. }) => Some(format!(
+                "they come from the Secret {members}; add a new CA to ca.crt, replace the certificates, and then \
+                 remove the old CA (see docs/guides/tls.md)"
+            )),
+            Some(ExternalCertificates::Issuer(issuer)) => Some(format!(
+                "cert-manager issues them with the issuer {}; `cmctl renew` reissues them, but a leaked key stays \
+                 valid until you replace the issuer's CA (see docs/guides/tls.md)",
+                issuer.name
+            )),
+            None => is_disabled.then(|| {
+                format!("{side} TLS is disabled; to enable it, set spec.tls.{side}.mode to Managed")
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{plan::MemberName, yaml};
+
+    /// Returns a ready cluster on Kubernetes that uses TLS, with a condition that is True unless it is `Joined`.
+    fn situation(fields: &str, (kind, reason): (&str, &str)) -> Situation {
+        let holds = if kind == "Joined" { "False" } else { "True" };
+        let status = json!({
+            "clusterId": "1", "readyMembers": 3, "certificates": {"peer": {}, "client": {}},
+            "conditions": [{"type": kind, "status": holds, "reason": reason, "message": "", "lastTransitionTime": ""}],
+        });
+        let spec = yaml::from_str(&format!("{{size: 3, {fields}}}")).unwrap();
+        Situation { has_secrets: true, ..Situation::new(spec, serde_json::from_value(status).unwrap()) }
+    }
+
+    const READY: (&str, &str) = ("Ready", "AllMembersReady");
+    const SECRET: &str = "{mode: Secret, secretName: mine}";
+    const ISSUED: &str = "{mode: CertManager, issuerRef: {name: vault}}";
+
+    fn tls(peer: &str, client: &str) -> Situation {
+        situation(&format!("tls: {{peer: {peer}, client: {client}}}"), READY)
+    }
+
+    #[test]
+    fn a_rotation_that_cannot_happen_is_refused() {
+        let mut never_had_tls = situation("", READY);
+        never_had_tls.status.certificates = None;
+        for (situation, words) in [
+            (tls(SECRET, ISSUED), "peer certificates are not rotated: they come from the Secret mine"),
+            (tls(SECRET, ISSUED), "client certificates are not rotated: cert-manager"),
+            (tls("{mode: Disabled}", "{mode: Disabled}"), "spec.tls.client.mode"),
+            (never_had_tls, "peer TLS is disabled"),
+            (situation("paused: true", READY), "remove spec.paused"),
+            (situation("", ("Asleep", "Asleep")), "remove spec.asleep"),
+            (situation("", ("Joined", "BothServe")), "join finish"),
+            (situation("", ("Joined", "Abandoned")), "no longer manages"),
+            (Situation { is_adopting: true, ..situation("", READY) }, "manually started"),
+        ] {
+            let why = situation.check(&Request::RotateCertificates).unwrap_err();
+            assert!(why.contains(words), "{words}: {why}");
+        }
+    }
+
+    #[test]
+    fn a_partial_rotation_names_the_certificates_that_stay() {
+        for (situation, rotated, warnings) in [
+            (tls("{}", "{}"), &Side::ALL[..], 0),
+            (tls("{}", ISSUED), &[Side::Peer], 1),
+            (tls("{mode: Disabled}", "{}"), &[Side::Client], 1),
+            (Situation { has_secrets: false, ..tls(SECRET, SECRET) }, &Side::ALL, 0),
+        ] {
+            assert_eq!(situation.rotated(), rotated);
+            assert_eq!(situation.check(&Request::RotateCertificates).unwrap().len(), warnings);
+        }
+    }
+
+    #[test]
+    fn other_requests_say_what_they_wait_for() {
+        let check =
+            |fields, condition| situation(fields, condition).check(&Request::Replace(MemberName("a".into())));
+        assert_eq!(check("", READY), Ok(Vec::new()));
+        assert!(check("paused: true", READY).unwrap()[0].contains("spec.paused"));
+        assert!(check("", ("Asleep", "Asleep")).unwrap()[0].contains("spec.asleep"));
+        assert!(check("", ("Joined", "Abandoned")).is_err());
+    }
+}

@@ -1,0 +1,55 @@
+//! `quorate host rotate-password`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::{
+    cli::{
+        Dir,
+        client::hosts::until_observed,
+        exit::{self, CommandError},
+        seconds,
+    },
+    hosts::admin::{Admin, Survey},
+    plan::{
+        auth::ADMIN,
+        status::{ConditionType, Reason},
+    },
+};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  # Replace the passwords that a forgotten host knows
+  quorate host rekey
+  quorate host rotate-password";
+
+/// The arguments of `quorate host rotate-password`.
+#[derive(Debug, Args)]
+pub struct RotatePasswordArgs {
+    #[command(flatten)]
+    pub(super) dir: Dir,
+    /// How many seconds to wait until etcd has the new passwords. The agents continue after a timeout.
+    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
+    timeout: Duration,
+}
+
+pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), CommandError> {
+    let generation = admin.rotate_password().await?.cluster.generation;
+    let is_done = async |Survey { replica, engine }: &Survey| {
+        engine.as_ref().is_ok_and(|(_, status)| {
+            let users = status.reason(ConditionType::AuthReady);
+            !replica.register.is_password_pending()
+                && status.observed_generation >= Some(generation)
+                && !matches!(users, Some(Reason::Changing | Reason::NotRead | Reason::RoleMissing))
+        })
+    };
+    until_observed(admin, args.timeout, is_done).await?;
+    let survey = admin.survey_patiently().await?;
+    admin.hand_out(&survey.replica, &admin.status(&survey).await?)?;
+    exit::print(&format!(
+        "the new password of {ADMIN} is in {}; keep a copy with your backups\n\
+         generated user passwords have changed too; passwords from password.file have not\n",
+        admin.folder.login().join("password").display()
+    ))
+}

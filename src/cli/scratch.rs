@@ -1,0 +1,50 @@
+//! The directories in which commands keep decrypted data, and the removal of those that a killed command left.
+
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::{DirBuilderExt, MetadataExt},
+    path::Path,
+};
+
+use uuid::Uuid;
+
+use super::{Target, exit::CommandError, target::Place};
+use crate::process::{restore::clear_abandoned, work::Work};
+
+const PREFIX: &str = "quorate-";
+
+/// Creates a directory in `TMPDIR` that only its owner can read.
+pub(super) fn temporary() -> Result<Work, CommandError> {
+    let dir = std::path::absolute(std::env::temp_dir())?.join(format!("{PREFIX}{}", Uuid::new_v4().simple()));
+    DirBuilder::new().mode(0o700).create(&dir).map_err(|error| {
+        CommandError::failed(format!(
+            "cannot create {}: {error}; set TMPDIR to another directory",
+            dir.display()
+        ))
+    })?;
+    Ok(Work::begin(dir)?)
+}
+
+/// Deletes what this user's killed commands have left in `TMPDIR` and in the cluster directory.
+pub(super) fn clear(target: &Target) {
+    let temporary = std::path::absolute(std::env::temp_dir()).and_then(fs::read_dir);
+    for entry in temporary.into_iter().flatten().flatten().filter(|entry| is_used_temporary(&entry.path())) {
+        Work::clear_if_abandoned(entry.path());
+    }
+    match target.place() {
+        Place::Local(folder) => clear_abandoned(&folder),
+        Place::Hosts(folder) => Work::clear_if_abandoned(folder.scratch()),
+        Place::Kubernetes => {}
+    }
+}
+
+/// Returns whether `path` is a directory that [`temporary`] created and a command has used. An empty one may be about
+/// to be locked. Symbolic links are not followed.
+fn is_used_temporary(path: &Path) -> bool {
+    let id = path.file_name().and_then(|name| name.to_str()?.strip_prefix(PREFIX));
+    id.is_some_and(|id| Uuid::try_parse(id).is_ok_and(|uuid| uuid.simple().to_string() == id))
+        && fs::symlink_metadata(path).is_ok_and(|found| {
+            found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() && found.mode() & 0o077 == 0
+        })
+        && fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some())
+}
