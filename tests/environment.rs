@@ -25,13 +25,13 @@ fn etcd_gets_a_clean_environment_and_its_crash_is_logged() {
         fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
     }
     etcd.path = dir.path().join("etcd");
-    let mut up = Up::prepare(&etcd, 1);
-    up.write_manifest(&format!("{{size: 1, version: {}, etcd: {{extraEnv: {{GOGC: '80'}}}}}}", etcd.version));
+    let mut up = Up::prepare(&etcd, 3);
+    up.write_manifest(&format!("{{size: 3, version: {}, etcd: {{extraEnv: {{GOGC: '80'}}}}}}", etcd.version));
     let variables =
         [("HTTP_PROXY", "http://127.0.0.1:1"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("GOGC", "1")];
     up.environment = variables.map(|(name, value)| (name.into(), value.into())).into();
     up.run();
-    up.wait_ready(1);
+    up.wait_ready(3);
     let store = dir.path().join("store").display().to_string();
     up.succeed(&["backup", "--to", &store]);
     up.succeed(&["backup", "verify", "--from", &store, "--etcd", etcd.path.to_str().unwrap()]);

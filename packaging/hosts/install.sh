@@ -52,7 +52,7 @@ put() {
   cat >"$new"
   chmod 755 "$new"
   [ "$(cksum <"$new")" = "$2" ] || die "cannot install $1: checksum mismatch after the upload"
-  "$new" --help >/dev/null 2>&1 || die "cannot run $1 on this host: use a static build, such as the one in the packages"
+  "$new" --help >/dev/null 2>&1 || die "cannot run $1 on this host: use the binary from the packages, which needs only glibc 2.28"
   sync "$new"
   mv "$new" "$1"
 }

@@ -41,10 +41,7 @@ pub(super) fn read_manifest(
     if let Some(file) = file {
         return manifest::read(file);
     }
-    let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
-    let Some(record) = record.filter(|record| record.record.cluster_id.is_some()) else {
-        return read_own_manifest(folder);
-    };
+    let Some(record) = formed_record(folder) else { return read_own_manifest(folder) };
     let checked = read_own_manifest(folder).and_then(|(text, wanted)| match follow(&record, &wanted) {
         Ok(_) => Ok((text, wanted)),
         Err(problems) => Err(manifest::refused(&text, &folder.manifest(), &problems)),
@@ -57,6 +54,12 @@ pub(super) fn read_manifest(
             json!({ "apiVersion": API_VERSION, "kind": KIND, "metadata": { "name": name }, "spec": spec });
         (text.to_string(), Manifest { name, namespace: None, spec, users })
     }))
+}
+
+/// Returns the cluster record if the directory holds a cluster that has formed.
+pub(super) fn formed_record(folder: &Folder) -> Option<RecordFile> {
+    let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
+    record.filter(|record| record.record.cluster_id.is_some())
 }
 
 /// Reads the manifest in the cluster directory.

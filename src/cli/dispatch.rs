@@ -162,7 +162,12 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
-    let wanted = cluster_dir::read_manifest(&Folder::new(&args.dir.dir), file)?;
+    let folder = Folder::new(&args.dir.dir);
+    let wanted = match file {
+        // A dry run checks the manifest itself, so no earlier spec stands in for it.
+        None if args.dry_run => cluster_dir::read_own_manifest(&folder)?,
+        file => cluster_dir::read_manifest(&folder, file)?,
+    };
     match on_hosts || manifest::hosts(&wanted.0, file.unwrap_or(Path::new("cluster.yaml")))?.is_some() {
         true => hosts::up(&args, Some(wanted)).await,
         false if args.dry_run => up::dry_run(&args, &wanted),

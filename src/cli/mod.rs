@@ -19,6 +19,7 @@ mod kubernetes;
 mod live;
 mod manifest;
 mod manual;
+mod metrics_server;
 mod operator;
 mod output;
 mod progress;

@@ -11,11 +11,11 @@ use super::{
     UpArgs,
     backup::local_restorer,
     backup::restore::{self, PlaceArgs, Receiver},
-    cluster_dir::open,
+    cluster_dir::{formed_record, open},
     exit::{self, CommandError},
     join::inspect_source,
     live::LiveView,
-    manifest,
+    manifest, metrics_server,
 };
 use crate::{
     api::{manifest::Manifest, validate},
@@ -30,7 +30,6 @@ use crate::{
     shutdown::{AbortSignals, StopSignals},
     telemetry::{
         health::Health,
-        http,
         logs::{self, Above, LogFormat},
         metrics::Metrics,
     },
@@ -42,7 +41,11 @@ pub(super) async fn run(
     format: LogFormat,
 ) -> Result<(), CommandError> {
     let folder = Folder::new(&args.dir.dir);
-    check_logins(&wanted)?;
+    // A mistake in an optional part keeps only a new cluster from starting. For any other, the status reports it.
+    let is_new = formed_record(&folder).is_none();
+    if is_new {
+        check_logins(&wanted)?;
+    }
     let (lock, mut record) = open(&folder, &wanted, args.file.as_deref())?;
     clear_abandoned(&folder);
     let (_, manifest) = wanted;
@@ -51,7 +54,9 @@ pub(super) async fn run(
     }
     let binaries = find_binaries(&args, &record).await?;
     let metrics = Metrics::default().of_cluster("", &manifest.name);
-    let listener = listen(args.http).await?;
+    if let Some(address) = args.http.filter(|_| is_new) {
+        listen(address).await.map_err(CommandError::failed)?;
+    }
 
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
     let cluster = Receiver { name: &record.name, spec: &record.spec, current: (None, None) };
@@ -72,13 +77,14 @@ pub(super) async fn run(
     let (mut signals, mut abort) = (StopSignals::listen()?, AbortSignals::listen()?);
     let platform = ProcessPlatform::new(folder, binaries, args.port);
     let telemetry = (metrics, Arc::new(Health::default()));
-    let pages = listener.map(|listener| http::serve(listener, telemetry.clone()));
+    let (failures, pages) = (platform.failures().clone(), telemetry.clone());
+    let pages =
+        args.http.map(|address| metrics_server::serve(async move || listen(address).await, pages, &failures));
     tokio::select! {
         result = Box::pin(daemon::run(platform, lock, telemetry, signals.received(), &mut show)) => result?,
         // Exiting this way deletes the temporary data of a scheduled backup.
         () = abort.received() => return Err(CommandError::failed("interrupted; the members keep running until you run `quorate down`")),
-        // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
-        Some(result) = OptionFuture::from(pages) => return Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
+        Some(never) = OptionFuture::from(pages) => match never {},
     }
     // Clear the live view before the last line.
     drop(show);
@@ -122,13 +128,10 @@ async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Resu
     Ok(record)
 }
 
-/// Binds the address of `--http`, if one is given.
-pub(super) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, CommandError> {
-    let Some(address) = address else { return Ok(None) };
-    let bound = TcpListener::bind(address).await.map(Some);
-    bound.map_err(|error| {
-        CommandError::failed(format!("cannot listen on --http {address}: {error}; choose another address"))
-    })
+/// Binds the address of `--http`.
+async fn listen(address: SocketAddr) -> Result<TcpListener, String> {
+    let bound = TcpListener::bind(address).await;
+    bound.map_err(|error| format!("cannot listen on --http {address}: {error}; choose another address"))
 }
 
 /// Finds the etcd binaries. A missing version is an error for a new cluster, whereas an existing cluster

@@ -9,8 +9,13 @@ use std::{
 
 use quorate::plan::version::Minor;
 
-use super::{ends, manifest_of, says};
-use crate::common::{etcd::binary, up::Up};
+use rustix::process::Signal;
+
+use super::{ends, manifest_of, says, wait_for};
+use crate::common::{
+    etcd::{Binary, binary},
+    up::Up,
+};
 
 /// Runs `up` with an `--etcd` flag for each of `programs`, and with only `path` in PATH.
 fn up_with(dir: &Path, manifest: &Path, programs: &[&Path], path: &Path) -> Output {
@@ -79,4 +84,25 @@ fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);
+}
+
+#[test]
+fn a_binary_that_is_replaced_by_another_minor_version_is_not_started() {
+    let (folder, real) = (tempfile::tempdir().unwrap(), binary(Minor::V3_5));
+    let packaged = folder.path().join("etcd");
+    let install = |from: &Path| {
+        let _ = fs::remove_file(&packaged);
+        std::os::unix::fs::symlink(from, &packaged).unwrap();
+    };
+    install(&real.path);
+    let mut up = Up::start(&Binary { path: packaged.clone(), ..real }, 3);
+    up.wait_ready(3);
+    let (newer, name) = (binary(Minor::V3_7), up.follower());
+    install(&newer.path);
+    up.signal_member(&name, Signal::KILL);
+    wait_for(&up, "Degraded", "True", &[&format!("is now etcd {}", newer.version)]);
+    assert_eq!(up.processes().len(), 2);
+    install(&real.path);
+    up.wait_ready(3);
+    assert_eq!(up.interrupt(), Some(0));
 }

@@ -23,6 +23,11 @@ struct Old {
 
 impl Old {
     fn start(port: u16, keep_flag: impl Fn(&str) -> bool) -> Self {
+        Self::with_loopback("https", port, keep_flag)
+    }
+
+    /// Starts members that serve `scheme` on 127.0.0.1.
+    fn with_loopback(scheme: &str, port: u16, keep_flag: impl Fn(&str) -> bool) -> Self {
         let hosts = Hosts::prepare(3);
         let names: String = (1..=3).map(|n| format!("IP:{},", hosts.address(n))).collect();
         let certificates = certificates(&format!("{names}DNS:etcd.example"));
@@ -36,7 +41,7 @@ impl Old {
                 "ip addr add {second}/24 dev eth0
                  setsid -f /usr/local/lib/quorate/etcd/{}/etcd --name m{n} --data-dir /var/lib/etcd --initial-cluster {} \
                  --listen-peer-urls https://{address}:2380 --initial-advertise-peer-urls https://{address}:2380 \
-                 --listen-client-urls https://{address}:{port},https://127.0.0.1:{port} \
+                 --listen-client-urls https://{address}:{port},{scheme}://127.0.0.1:{port} \
                  --advertise-client-urls https://{address}:{port} --bcrypt-cost 4 {} >>/var/log/etcd.log 2>&1",
                 hosts.binary.version,
                 peers.join(","),
@@ -118,4 +123,62 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
     hosts.wait_well();
     assert!(!by_password.command("get before --dial-timeout=1s").output().unwrap().status.success());
     assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
+}
+
+#[test]
+fn a_client_url_that_new_members_cannot_serve_is_refused_until_it_is_given_up() {
+    let old = Old::with_loopback("http", 2379, |_| true);
+    let (hosts, manifest) = (&old.hosts, old.manifest(&["tls", "login"], ""));
+    for flags in [&["--dry-run"][..], &[]] {
+        assert_refused(&hosts.apply(&manifest, flags), 3, "serves clients at http://127.0.0.1:2379");
+    }
+    assert_eq!(old.etcdctl(&old.certificate()).run("user list"), "root");
+    let confirm = |text: String, n| {
+        let address = hosts.address(n);
+        text.replace(&format!("{address}}}"), &format!("{address}, listen: [{address}]}}"))
+    };
+    fs::write(&manifest, (1..=3).fold(fs::read_to_string(&manifest).unwrap(), confirm)).unwrap();
+    let output = hosts.apply(&manifest, &["--dry-run"]);
+    assert_refused(&output, 0, "host3 will no longer listen on http://127.0.0.1:2379");
+}
+
+#[test]
+fn listen_urls_are_found_in_the_environment_and_in_a_configuration_file() {
+    let hosts = Hosts::prepare(3);
+    let peers = [1, 2, 3].map(|n| format!("m{n}=http://{}:2380", hosts.address(n))).join(",");
+    for n in 1..=3 {
+        let address = hosts.address(n);
+        let settings = [
+            ("name", format!("m{n}")),
+            ("data-dir", "/var/lib/etcd".into()),
+            ("initial-cluster", peers.clone()),
+            ("listen-peer-urls", format!("http://{address}:2380")),
+            ("initial-advertise-peer-urls", format!("http://{address}:2380")),
+            ("listen-client-urls", format!("http://{address}:2379")),
+            ("advertise-client-urls", format!("http://{address}:2379,http://etcd.example:2379")),
+            ("listen-metrics-urls", format!("http://127.0.0.1:900{n}")),
+        ];
+        let joined = |format: fn(&str, &str) -> String| {
+            settings.each_ref().map(|(name, value)| format(name, value)).join(" ")
+        };
+        let etcd = format!("setsid -f /usr/local/lib/quorate/etcd/{}/etcd", hosts.binary.version);
+        let start = match n {
+            1 => format!("{etcd} {}", joined(|name, value| format!("--{name}={value}"))),
+            2 => format!(
+                "{} {etcd}",
+                joined(|name, value| format!("ETCD_{}={value}", name.to_uppercase().replace('-', "_")))
+            ),
+            _ => format!(
+                "printf '%s\\n' {} >/etc/etcd.yaml; {etcd} --config-file /etc/etcd.yaml",
+                joined(|name, value| format!("\"{name}: '{value}'\""))
+            ),
+        };
+        hosts.sh(n, &format!("{start} >>/var/log/etcd.log 2>&1"));
+    }
+    (1..=3).for_each(|n| hosts.wait_on(n, "grep -q 'ready to serve client requests' /var/log/etcd.log"));
+    let output = hosts.apply(&hosts.manifest(ADOPT, 3), &["--dry-run"]);
+    for n in 1..=3 {
+        assert_refused(&output, 0, &format!("host{n} will no longer listen on http://127.0.0.1:900{n}"));
+    }
+    assert_refused(&output, 0, "and no longer http://etcd.example:2379");
 }

@@ -137,3 +137,18 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
     );
     (1..=3).for_each(|host| hosts.wait_on(host, "[ -s /var/lib/quorate/users/user0/tls.key ]"));
 }
+
+#[test]
+fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
+    let hosts = Hosts::start(3);
+    let granted = hosts.etcdctl(&["lease", "grant", "3600"]);
+    let lease = format!("--lease={}", granted.split(' ').nth(1).unwrap());
+    hosts.etcdctl(&["put", "/other", "kept", &lease]);
+    hosts.etcdctl(&["put", "/quorate/leader", "host1", &lease]);
+    wait_until("the status names the key", || {
+        let output = hosts.command(&["status"]);
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("/quorate/leader")
+    });
+    hosts.wait_well();
+    assert_eq!(hosts.etcdctl(&["get", "/other", "--print-value-only"]), "kept\n");
+}

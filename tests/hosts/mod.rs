@@ -1,6 +1,7 @@
 //! Clusters on several hosts, tested under a continuous write load.
 
 mod adoption;
+mod binaries;
 mod by_hand;
 mod changes;
 mod data;

@@ -15,6 +15,9 @@ use crate::{
     },
 };
 
+/// The private key in age's own test vectors.
+const UNUSED_KEY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+
 crate::test_isolation!(local());
 
 fn local() -> Up {
@@ -97,6 +100,11 @@ fn a_mistyped_recipient_stops_backups_instead_of_writing_plain_text() {
     cluster.survives().writes();
     assert_eq!(cluster.platform.interrupt(), Some(0));
     assert_eq!(bytes_in(&store), before, "something was written to the store");
+    let key = store.with_file_name("key.txt");
+    fs::write(&key, UNUSED_KEY).unwrap();
+    let (key, etcd) = (key.to_str().unwrap(), cluster.platform.binary.path.to_str().unwrap());
+    let verified = cluster.platform.command(&["backup", "verify", "--identity", key, "--etcd", etcd]);
+    says(&ends(&verified, 3), &["no checked backup is encrypted"]);
     says(&cluster.platform.succeed(&["backup", "list"]), &["ENCODING", "plain"]);
 }
 

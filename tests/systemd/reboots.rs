@@ -5,7 +5,7 @@ use crate::common::hosts::{Hosts, MEMBERS, succeeded};
 
 #[test]
 fn members_stop_cleanly_and_start_only_when_they_should() {
-    let hosts = Hosts::with_systemd(3);
+    let hosts = Hosts::with_systemd(4);
     // Without a dependency, nothing orders a mount with `nofail` before the agent.
     let disk = |at: &str| {
         format!(
@@ -49,9 +49,9 @@ fn members_stop_cleanly_and_start_only_when_they_should() {
     hosts.reboot(&[2]);
     assert_stays_stopped(&hosts, 2);
 
-    hosts.up("size: 1", 3);
-    let status = hosts.wait("one member is left", |status| status.members.len() == 1 && status.is("Ready"));
-    let spare = ALL.into_iter().find(|host| status.members[0].node != format!("host{host}")).unwrap();
-    hosts.reboot(&[spare]);
-    assert_stays_stopped(&hosts, spare);
+    hosts.up("size: 3", 4);
+    hosts.carry_out(&["host", "remove", "host3"]);
+    hosts.wait_on(3, "! pgrep -x etcd");
+    hosts.reboot(&[3]);
+    assert_stays_stopped(&hosts, 3);
 }

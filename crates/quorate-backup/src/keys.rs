@@ -130,7 +130,8 @@ impl Identities {
         Ok(Self(all))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns whether there is no private key.
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

@@ -64,7 +64,8 @@ use quorate_plan::{
 use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval, server_only::ServerOnlyGate,
+    auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
+    server_only::ServerOnlyGate,
 };
 
 /// The reconciler of one cluster.

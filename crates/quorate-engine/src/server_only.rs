@@ -25,7 +25,8 @@ impl ServerOnlyGate {
         }
         let is_exposed = server_only::is_cluster_exposed(world);
         // A restore replaces the data, and must not lock out the clients that the cluster had.
-        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.options.is_server_only());
+        let is_on =
+            is_exposed.is_some() && world.incarnations.iter().all(|member| member.options.is_server_only());
         let is_restored = !is_on
             && (self.exposed.is_some_and(|id| Some(id) != world.record.cluster_id)
                 || world.restored.is_some() && platform.replaced_exposed_members());
@@ -43,7 +44,8 @@ impl ServerOnlyGate {
             if Box::pin(client.can_log_in()).await {
                 return;
             }
-            let why = format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
+            let why =
+                format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
             world.desired.not_applied.push(why);
         }
         world.desired.options.set_server_only(false);

@@ -46,6 +46,28 @@ impl MemberClient {
         Ok(answer.succeeded().then_some(revision))
     }
 
+    /// Deletes a key if it is attached to `lease`.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`].
+    pub async fn delete_if(&self, key: &str, lease: i64) -> Result<()> {
+        let txn = Txn::new()
+            .when([Compare::lease(key, CompareOp::Equal, lease)])
+            .and_then([TxnOp::delete(key, None)]);
+        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await
+    }
+
+    /// Returns the TTL in seconds that a lease was granted with, or 0 if the lease has expired.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`].
+    pub async fn granted_ttl(&self, id: i64) -> Result<i64> {
+        Ok(self
+            .grpc(Call::Get, async move |mut etcd| etcd.lease.time_to_live(id, None).await)
+            .await?
+            .granted_ttl())
+    }
+
     /// Grants a lease with a TTL of `seconds` and returns its ID.
     ///
     /// # Errors

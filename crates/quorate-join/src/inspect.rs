@@ -95,7 +95,9 @@ impl Inspection {
                 .flatten(),
         );
         if client.key(cluster_id, LEADER).await?.is_some_and(|key| key.lease != 0) {
-            obstacles.push("the cluster is already managed by Quorate agents on hosts".into());
+            obstacles.push(format!(
+                "the cluster is already managed by Quorate agents on hosts, which hold the key {LEADER}"
+            ));
         }
         let mut auth = AuthStore::default();
         client.read_auth(&mut auth).await?;

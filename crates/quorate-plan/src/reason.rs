@@ -29,6 +29,8 @@ named_enum! {
         // AtRisk
         AuthorityEnds, DefragmentFailed, FillingUp, MembersShareNode, MembersShareZone, SlowDisk,
         VulnerableVersion,
+        // HooksReady and MetricsReady
+        Failing,
         // Joined
         Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
         ;

@@ -15,7 +15,7 @@ use crate::{
         layout::Place,
         pod, progress_text,
         store::Store,
-        timeline::TimelineId,
+        timeline::{Backup, TimelineId},
     },
     cli::{
         ClusterArgs,
@@ -106,7 +106,9 @@ pub async fn of_store(
     etcd: Option<PathBuf>,
     args: &VerifyArgs,
 ) -> Result<(), CommandError> {
-    let store = &Store::open(url, &pod::settings()?)?.with_identities(args.identity.load()?);
+    let identities = args.identity.load()?;
+    let has_keys = !identities.is_empty();
+    let store = &Store::open(url, &pod::settings()?)?.with_identities(identities);
     let mut timelines = Vec::new();
     for (owner, mut all) in clusters_in(store, url, of).await? {
         all.retain(|timeline| args.timeline.is_none_or(|id| id == timeline.id));
@@ -137,7 +139,17 @@ pub async fn of_store(
     });
     let checked = checked.await?;
     drop(progress);
-    report(&checked)
+    report(&checked)?;
+    let backups = timelines.iter().flat_map(|(_, timeline)| &timeline.backups);
+    let was_checked =
+        |place: &Place| checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(place));
+    let mut backups = backups.filter(|backup| was_checked(&backup.place));
+    if has_keys && !backups.any(Backup::is_encrypted) {
+        let message = "the key was not tested, because no checked backup is encrypted; check spec.backup.encryption, \
+                       and take a new backup";
+        return Err(CommandError::new(ExitCode::Refused, message));
+    }
+    Ok(())
 }
 
 async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<Programs, CommandError> {

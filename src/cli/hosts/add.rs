@@ -95,8 +95,14 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
             setup::check(&installation, None)?;
             installation.check_listen(hosts).await?;
             let (cluster, etcd) = (&register.cluster, &args.etcd);
-            let install =
-                Install { hosts, cluster, register: Some(&register), credential_groups: None, etcd };
+            let install = Install {
+                hosts,
+                cluster,
+                register: Some(&register),
+                credential_groups: None,
+                from_manifest: false,
+                etcd,
+            };
             if let Err(error) = enter(install.run(&installation).await?).await {
                 installation.withdraw(&exit::note).await;
                 return Err(error.into());

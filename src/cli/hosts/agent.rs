@@ -13,14 +13,11 @@ use std::{
 
 use clap::Args;
 use parking_lot::Mutex;
-use tokio::{
-    net::TcpListener,
-    time::{sleep, timeout},
-};
+use tokio::{net::TcpListener, time::timeout};
 use tracing::{info, warn};
 
 use crate::{
-    cli::exit::CommandError,
+    cli::{exit::CommandError, metrics_server},
     hosts::{
         HostsError, Wish,
         admin::Admin,
@@ -30,8 +27,7 @@ use crate::{
     process::{Members, binaries::Binaries, folder::Folder},
     shutdown::StopSignals,
     telemetry::{
-        complaint::Complaint,
-        http::{self, Program},
+        http::Program,
         logs::{self, Above, LogFormat},
         metrics::Metrics,
     },
@@ -41,8 +37,6 @@ use crate::{
 const SAFE_STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long to wait for etcd to confirm that this agent has resigned as the leading agent.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait before trying the address of `--http` again.
-const LISTEN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The arguments of `quorate host run`.
 #[derive(Debug, Args)]
@@ -93,25 +87,21 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
     Ok(())
 }
 
-/// Serves the HTTP endpoints whenever their address is usable. They are optional, so a failure is only logged.
+/// Serves the HTTP endpoints whenever their address is usable.
 async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostFolder) -> Infallible {
     let Some(address) = address.filter(|address| !address.is_empty()) else { return pending().await };
-    let (address, mut complaint) = (address.to_string_lossy(), Complaint::default());
-    let serve = async || -> Result<(), Box<dyn std::error::Error>> {
+    let address = address.to_string_lossy();
+    let listen = async || -> Result<TcpListener, Box<dyn std::error::Error>> {
         let address: SocketAddr = address.parse()?;
         if folder.ports()?.contains(&address.port()) {
             return Err("etcd or the agent needs this port".into());
         }
-        Ok(http::serve(TcpListener::bind(address).await?, Pages(Arc::clone(&agent.metrics))).await?)
+        Ok(TcpListener::bind(address).await?)
     };
-    loop {
-        if let Err(error) = serve().await
-            && complaint.is_new(&error.to_string())
-        {
-            warn!(%address, %error, "cannot serve metrics; set QUORATE_HTTP to a free address such as 0.0.0.0:9180");
-        }
-        sleep(LISTEN_INTERVAL).await;
-    }
+    let advice = "set QUORATE_HTTP to a free address such as 0.0.0.0:9180";
+    let bind =
+        async || listen().await.map_err(|error| format!("cannot listen on {address}: {error}; {advice}"));
+    metrics_server::serve(bind, Pages(Arc::clone(&agent.metrics)), agent.failures()).await
 }
 
 /// Stops the member by requesting a restart, so that the reconciler first checks the quorum, drains clients
@@ -127,6 +117,7 @@ async fn stop_safely(agent: &Agent, folder: &HostFolder) -> Result<(), HostsErro
 }
 
 /// The agent's HTTP endpoints. The agent runs on a single thread, so any response shows that it is healthy.
+#[derive(Clone)]
 struct Pages(Arc<Mutex<Arc<Metrics>>>);
 
 impl Program for Pages {

@@ -92,8 +92,11 @@ impl Creation<'_> {
     async fn adopt(&self, access: &Access) -> Result<(), CommandError> {
         let Inspected { installation, hosts, .. } = self.inspected;
         let running = take_in_with(self.manifest, hosts, access).await?;
-        let hosts = running.keep_listen_addresses(hosts).await?;
+        let (given, hosts) = (hosts, running.keep_listen_addresses(hosts).await?);
         hosts::check(&hosts).map_err(refused)?;
+        for warning in running.compare_urls(given, &hosts).await? {
+            exit::note(&format!("warning: {warning}"));
+        }
         if running.has_optional_client_certificates() {
             changes::check_users(self.manifest, &self.settings()).map_err(refused)?;
         }
@@ -141,7 +144,7 @@ impl Creation<'_> {
 
     fn install<'i>(&'i self, hosts: &'i [HostSpec], cluster: &'i RecordFile) -> Install<'i> {
         let credential_groups = self.inspected.settings.as_ref().map(|settings| &settings.credential_groups);
-        Install { hosts, cluster, register: None, credential_groups, etcd: self.etcd }
+        Install { hosts, cluster, register: None, credential_groups, from_manifest: true, etcd: self.etcd }
     }
 
     /// Completes the initial cluster state, and tests the ports between its hosts.

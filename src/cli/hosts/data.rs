@@ -55,7 +55,11 @@ impl<'a> HostsRestorer<'a> {
     }
 
     /// Has one host create the new member next to its current member. Returns that host and the new cluster state.
-    async fn load(&self, data: &Data, is_uploading: &Cell<bool>) -> Result<(HostEntry, Replica, Restored), CommandError> {
+    async fn load(
+        &self,
+        data: &Data,
+        is_uploading: &Cell<bool>,
+    ) -> Result<(HostEntry, Replica, Restored), CommandError> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
@@ -155,7 +159,8 @@ impl Restorer for HostsRestorer<'_> {
             Data::Backup(_) => Ok(None),
         };
         let is_uploading = Cell::new(false);
-        let loaded = stoppable(load_until_switch(recovered, async || self.load(&data, &is_uploading).await)).await;
+        let loaded =
+            stoppable(load_until_switch(recovered, async || self.load(&data, &is_uploading).await)).await;
         if loaded.is_err() && is_uploading.get() {
             admin.discard_upload(&self.replica).await;
         }

@@ -76,6 +76,8 @@ pub(super) struct Install<'a> {
     pub register: Option<&'a Register>,
     /// The groups in the manifest, if it has an EtcdHosts document. Otherwise the cluster keeps its groups.
     pub credential_groups: Option<&'a BTreeMap<String, String>>,
+    /// Whether the spec comes from a manifest, and not from the cluster state that agents can change.
+    pub from_manifest: bool,
     /// The etcd binaries from `--etcd`.
     pub etcd: &'a [PathBuf],
 }
@@ -84,11 +86,12 @@ impl Install<'_> {
     /// Installs and starts the agents, with the desired etcd version and every version that a member still runs.
     pub async fn run(self, installation: &Installation) -> Result<Vec<HostEntry>, CommandError> {
         let (binaries, versions) = self.binaries(installation).await?;
-        let Self { hosts, register, credential_groups, .. } = self;
+        let Self { hosts, cluster, register, credential_groups, from_manifest, .. } = self;
         installation.install(&binaries, &versions, &exit::note).await?;
         let groups =
             credential_groups.or(register.map(Register::credential_groups)).cloned().unwrap_or_default();
         installation.configure(hosts, &groups, &exit::note).await?;
+        installation.grant_directories(cluster.spec.backup.as_ref(), from_manifest, &exit::note).await?;
         let entries = installation.entries(register).await?.into_iter().zip(hosts);
         Ok(entries.map(|(entry, host)| HostEntry { spec: host.clone(), ..entry }).collect())
     }
@@ -99,8 +102,12 @@ impl Install<'_> {
         Ok(installation.preview(&binaries, &versions, &exit::note).await?)
     }
 
-    async fn binaries(&self, installation: &Installation) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
-        let running = self.register.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
+    async fn binaries(
+        &self,
+        installation: &Installation,
+    ) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
+        let running =
+            self.register.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
         let versions = running.chain([data::version(self.cluster)?]).collect();
         Ok((data::binaries(&installation.admin, self.etcd).await?, versions))
     }

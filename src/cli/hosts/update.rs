@@ -72,6 +72,7 @@ pub(super) async fn update(
         cluster: &cluster,
         register: Some(&register),
         credential_groups,
+        from_manifest: wanted.is_some(),
         etcd: &args.etcd,
     };
     if args.dry_run {

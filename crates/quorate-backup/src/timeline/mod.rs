@@ -90,6 +90,13 @@ impl Backup {
     }
 }
 
+impl Backup {
+    /// Returns whether the backup is encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        self.encoding.iter().any(|name| name == crate::encoding::AGE)
+    }
+}
+
 impl Timeline {
     /// Returns the backups that can be restored, oldest first.
     pub fn usable(&self) -> impl DoubleEndedIterator<Item = (&Backup, &Manifest)> {

@@ -53,7 +53,10 @@ impl ClusterAccess for Folder {
             HostsError::Failed(format!("the etcd process of member {name} has just exited; try again"))
         })?;
         let binaries = Binaries::at(*version, path);
-        binaries.compatible(*version).map(PathBuf::from).ok_or_else(|| HostsError::Failed(binaries.missing(*version)))
+        binaries
+            .compatible(*version)
+            .map(PathBuf::from)
+            .ok_or_else(|| HostsError::Failed(binaries.missing(*version)))
     }
 
     fn scratch(&self) -> PathBuf {

@@ -60,6 +60,20 @@ impl Lease {
     }
 }
 
+/// The result of an attempt to acquire the leader key.
+#[derive(Debug)]
+pub(super) enum Campaign {
+    Won(Lease),
+    /// Another agent holds the key.
+    Lost,
+    /// The key has a longer lease than agents ask for. A client has written it, for example by copying a dump back,
+    /// unless etcd has extended an agent's lease because of a long election timeout.
+    Foreign {
+        lease: i64,
+        ttl: i64,
+    },
+}
+
 /// Accesses the election keys through any member that responds.
 #[derive(Debug)]
 pub(super) struct Election {
@@ -101,19 +115,28 @@ impl Election {
         }
     }
 
-    /// Acquires the leader key unless another agent holds it. A key without a lease, such as one copied from
-    /// another cluster, counts as free.
-    pub async fn campaign(&self, host: &str) -> Result<Option<Lease>> {
+    /// Acquires the leader key unless it has a lease. A key without a lease, such as one copied from another cluster,
+    /// counts as free.
+    pub async fn campaign(&self, host: &str) -> Result<Campaign> {
         self.ask(async |member| {
-            if member.key(self.cluster, LEADER).await?.is_some_and(|key| key.lease != 0) {
-                return Ok(None);
+            if let Some(Key { lease, .. }) =
+                member.key(self.cluster, LEADER).await?.filter(|key| key.lease != 0)
+            {
+                let ttl = member.granted_ttl(lease).await?;
+                return Ok(if ttl > TTL { Campaign::Foreign { lease, ttl } } else { Campaign::Lost });
             }
             let renewed = Cell::new(boot_time());
             let id = member.new_lease(TTL).await?;
             let term = member.put_if((LEADER, 0), LEADER, Key { value: host.into(), lease: id }).await?;
-            Ok(term.map(|term| Lease { id, term, raft_term: 0, renewed }))
+            Ok(term.map_or(Campaign::Lost, |term| Campaign::Won(Lease { id, term, raft_term: 0, renewed })))
         })
         .await
+    }
+
+    /// Deletes the leader key if it still has this lease. The lease and its other keys stay. Should an agent hold the
+    /// key after all, it can no longer write, and the next leader's term fences it.
+    pub async fn evict(&self, lease: i64) -> Result<()> {
+        self.ask(async |member| member.delete_if(LEADER, lease).await).await
     }
 
     /// Becomes a stand-in leader if etcd is out of space, no agent holds the leader key, and the member at

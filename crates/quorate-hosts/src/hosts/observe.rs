@@ -12,6 +12,7 @@ use quorate_plan::{
     certificates::{Leaf, Source},
     hosts::{Host, zone_warning},
     join::{Join, JoinPhase},
+    status::OptionalPart,
 };
 
 use super::{
@@ -35,7 +36,10 @@ const MOVED: &str = "address: ";
 /// Returns the credentials for connecting to the members.
 pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
     let own = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
-    Ok(Credentials { login: replica.login(), ..made.credentials(&own, &Sides::default(), Policy::default().leaf_life)? })
+    Ok(Credentials {
+        login: replica.login(),
+        ..made.credentials(&own, &Sides::default(), Policy::default().leaf_life)?
+    })
 }
 
 /// Builds the observed state. `heard` has one entry per host, in the order of the cluster state.
@@ -100,6 +104,17 @@ pub(super) fn observed(
         }
     }
     Ok(seen)
+}
+
+/// Returns the failures of optional parts in the hosts' reports, each with the name of its host.
+pub(super) fn optional_failures(register: &Register, heard: &[Heard]) -> Vec<(OptionalPart, String)> {
+    let reports =
+        register.hosts.iter().zip(heard).filter_map(|(host, heard)| Some((host, &heard.as_ref().ok()?.0)));
+    reports
+        .flat_map(|(host, report)| {
+            report.failures.iter().map(|(part, why)| (*part, format!("{}: {why}", host.spec.name)))
+        })
+        .collect()
 }
 
 /// Returns the cluster record for the planner. While a rotation replaces the user's own CAs, they appear as the CAs

@@ -22,7 +22,7 @@ use quorate_plan::{
     hosts::{self, Host},
     join::Join,
     quorum,
-    status::ClusterStatus,
+    status::{ClusterStatus, OptionalPart},
     transport::AuthorityId,
     version::Minor,
 };
@@ -59,6 +59,8 @@ pub(super) struct HostsPlatform {
     credentials: OperatorCredentials,
     /// The hosts and members from the last observation.
     seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
+    /// The failures of optional parts that the hosts reported in the last observation.
+    failures: RefCell<Vec<(OptionalPart, String)>>,
     user_files: RefCell<Option<UserFiles>>,
     fenced: Cell<bool>,
     /// Whether this leader has made sure that etcd has the current admin password.
@@ -86,6 +88,7 @@ impl HostsPlatform {
             writing: tokio::sync::Mutex::default(),
             credentials: OperatorCredentials::default(),
             seen: RefCell::default(),
+            failures: RefCell::default(),
             user_files: RefCell::default(),
             fenced: Cell::default(),
             checked_password: Cell::default(),
@@ -302,8 +305,13 @@ impl Platform for &HostsPlatform {
         let mut backups = observed.backups.take().unwrap_or_default();
         backups.recording.clone_from(&self.recording.lock());
         observed.backups = Some(backups.checked(observed.record.cluster_id, self.check.lock().as_ref()));
+        self.failures.replace(observe::optional_failures(&replica.register, &heard));
         self.seen.replace((observed.hosts.clone(), observed.incarnations.clone()));
         Ok(observed)
+    }
+
+    fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
+        self.failures.borrow().clone()
     }
 
     fn rotation_window(&self) -> Option<Duration> {

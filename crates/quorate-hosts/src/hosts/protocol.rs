@@ -4,8 +4,10 @@ use std::{ops::Deref, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Data, EtcdVersion, MemberName, Process, Recipe, Sides, Snapshot, certificates::Leaf,
-    status::ClusterStatus, version::Minor,
+    Data, EtcdVersion, MemberName, Process, Recipe, Sides, Snapshot,
+    certificates::Leaf,
+    status::{ClusterStatus, OptionalPart},
+    version::Minor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -129,6 +131,9 @@ pub(super) struct Report {
     /// Whether the agent knows [`Request::RotatePassword`].
     #[serde(default)]
     pub rotates_password: bool,
+    /// The failures of the agent's optional parts.
+    #[serde(default)]
+    pub failures: Vec<(OptionalPart, String)>,
 }
 
 impl Deref for Report {

@@ -121,7 +121,7 @@ impl Members {
             .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
         guard(&folder, &file).map_err(refuse)?;
         let binaries = self.binaries.lock().clone();
-        let binary = binaries.get(file.version).ok_or_else(|| refuse(binaries.missing(file.version)))?;
+        let binary = binaries.for_member(file.version, &folder.data()).map_err(refuse)?;
         setup::refuse_copy(name, &folder)?;
         let site = Site::of(&folder, &file)?;
         ports::check(&site, &file.transport).map_err(refuse)?;

@@ -139,7 +139,9 @@ impl Logins {
 
     /// Encrypts the own passwords with a `new` admin password.
     pub(crate) fn reseal(&mut self, old: &Password, new: &Password) {
-        for (user, Sealed(sealed)) in self.0.iter_mut().filter_map(|(user, login)| Some((user, login.password.as_mut()?))) {
+        for (user, Sealed(sealed)) in
+            self.0.iter_mut().filter_map(|(user, login)| Some((user, login.password.as_mut()?)))
+        {
             let own = unseal(old.reveal(), user, sealed);
             *sealed = own.and_then(|own| seal(new.reveal(), user, &own)).unwrap_or_default();
         }

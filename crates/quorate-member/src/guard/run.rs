@@ -178,7 +178,8 @@ impl Guard {
                 continue;
             }
             if let (Verdict::Start { .. }, Some(found)) = (&verdict, &image)
-                && let Err(why) = version::check(found, self.state.assignment.version, &self.state.markers.data())
+                && let Err(why) =
+                    version::check(found, self.state.assignment.version, &self.state.markers.data())
             {
                 self.back_off(Phase::Refused, why).await;
                 continue;

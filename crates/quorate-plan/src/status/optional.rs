@@ -32,7 +32,7 @@ pub fn add_failures(
     ] {
         let messages: Vec<_> = failures.iter().filter(|(of, _)| *of == part).map(|(_, why)| &**why).collect();
         if !messages.is_empty() {
-            let fact = Fact::new(kind, false, Reason::NotUsable, messages.join("; "));
+            let fact = Fact::new(kind, false, Reason::Failing, messages.join("; "));
             status.conditions.push(fact.into_condition(status.observed_generation, previous, now));
         }
     }

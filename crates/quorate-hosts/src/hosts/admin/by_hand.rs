@@ -1,7 +1,7 @@
 //! Adoption of an etcd cluster that was started manually. The initial cluster state lists the existing
 //! members, and the planner replaces them one at a time.
 //!
-//! Quorate never reads the flags or data directories of these members. An etcd process exits when its member
+//! Of the settings of these members, Quorate reads only the listen URLs. An etcd process exits when its member
 //! is removed, and the replacement member takes over its ports.
 
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ use quorate_plan::{
     transport::{Channel, Listen},
 };
 
-use super::{Admin, exposure};
+use super::{Admin, exposure, urls};
 use crate::{
     hosts::{
         error::{HostsError, Result},
@@ -202,6 +202,42 @@ impl ByHand {
         });
         let occupied = try_join_all(occupied).await?;
         hosts.iter().map(|host| host.clone().completed(&occupied).map_err(refused)).collect()
+    }
+
+    /// Returns a warning for each URL that the running members listen on or advertise, and that their replacements
+    /// will not. `given` has the hosts of the manifest, and `hosts` the result of [`Self::keep_listen_addresses`].
+    ///
+    /// # Errors
+    /// Returns an error if clients would lose a URL on a host whose `listen` field is not set.
+    pub async fn compare_urls(&self, given: &[HostSpec], hosts: &[HostSpec]) -> Result<Vec<String>> {
+        let advertised = self.old.client.client_urls().await?;
+        let scheme = if self.old.tls.client { Scheme::Https } else { Scheme::Http };
+        let mut warnings = Vec::new();
+        for (given, host) in given.iter().zip(hosts) {
+            let Some((listed, name)) = self.members.iter().find(|(_, name)| *name == host.name) else {
+                continue;
+            };
+            let own = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
+            let settings = urls::read(host).await?;
+            if !settings.contains("listen-client-urls=") {
+                warnings.push(format!(
+                    "cannot read the listen URLs of etcd on {name}; check that clients use only {own}"
+                ));
+            }
+            for urls::Lost { url, serves_clients } in urls::lost(&settings, host, self.old.tls) {
+                if serves_clients && given.listen.is_empty() {
+                    return Err(refused(format!(
+                        "etcd on {name} serves clients at {url}, which a new member cannot do: move these clients to \
+                         {own}, and then set listen for this host to confirm the addresses to keep"
+                    )));
+                }
+                warnings.push(format!("{name} will no longer listen on {url}"));
+            }
+            let others = advertised.iter().filter(|(id, url)| *id == listed.id && *url != own);
+            warnings
+                .extend(others.map(|(_, url)| format!("{name} will advertise {own}, and no longer {url}")));
+        }
+        Ok(warnings)
     }
 
     /// Builds the initial cluster state of a cluster without TLS.

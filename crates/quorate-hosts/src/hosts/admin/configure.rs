@@ -23,7 +23,7 @@ use crate::{
 const SCRIPT: &str = include_str!("configure.sh");
 
 /// Runs a shell script on a host as root, and returns its output.
-async fn shell(host: &HostSpec, script: &str, arguments: &[&str]) -> Result<String> {
+pub(super) async fn shell(host: &HostSpec, script: &str, arguments: &[&str]) -> Result<String> {
     ssh::run(host, &[&["sh", "-ec", script, "configure"], arguments].concat(), empty()).await
 }
 

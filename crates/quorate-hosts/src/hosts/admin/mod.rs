@@ -11,6 +11,7 @@ mod password;
 mod requests;
 mod restore;
 mod ssh;
+mod urls;
 
 use std::{fs, os::unix::fs::DirBuilderExt, sync::Arc, time::Duration};
 

@@ -111,7 +111,12 @@ impl Agent {
             leaves: Sides { peer: certificates.peer.leaves, client: certificates.client.leaves },
             snapshots: self.members.snapshots.seen(),
         };
-        Report { host, network: Some(network.unwrap_or_default()), rotates_password: true }
+        Report {
+            host,
+            network: Some(network.unwrap_or_default()),
+            rotates_password: true,
+            failures: self.failures.all(),
+        }
     }
 
     async fn down(&self, down: bool) -> Result<()> {

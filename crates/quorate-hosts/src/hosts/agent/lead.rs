@@ -6,16 +6,19 @@ use std::{
 
 use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
 use quorate_etcd::OperatorCredentials;
-use quorate_plan::{Policy, status::ClusterStatus};
+use quorate_plan::{Policy, join::LEADER, status::ClusterStatus};
 use quorate_telemetry::metrics::Metrics;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tracing::{info, warn};
 
 use super::{Agent, Beside};
 use crate::hosts::{
     backups::policy,
     client::Agents,
-    election::Election,
+    election::{Campaign, Election},
     error::{HostsError, Result},
     observe,
     platform::HostsPlatform,
@@ -28,6 +31,8 @@ const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an agent must have received no orders before it becomes a stand-in leader. A stand-in has no
 /// lease that would show that it is merely busy.
 const STAND_IN_AFTER: Duration = Duration::from_secs(15);
+/// How long a leader key with a foreign lease is left alone. An agent that held it would send orders in that time.
+const EVICT_AFTER: Duration = Duration::from_secs(15);
 /// How long a former leading agent may flush the change log before it campaigns again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait after a failed reconcile pass.
@@ -83,18 +88,40 @@ impl Agent {
         if let Some(election) = cluster.map(Election::new) {
             election.follow(register, &own, observe::credentials(&replica, credentials)?);
             let lease = match (election.campaign(&host.spec.name).await, register.member_on(host)) {
+                (Ok(Campaign::Won(lease)), _) => Some(lease),
+                (Ok(Campaign::Lost), _) => None,
+                (Ok(Campaign::Foreign { lease, ttl }), _) => {
+                    return self.evict_when_due(&election, lease, ttl).await.map(|()| None);
+                }
                 (Err(why), Some(member))
                     if self.heard.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
                 {
                     let own = register.site(&host.spec).endpoint(&member.recipe.transport);
                     Some(election.stand_in(&own).await.ok_or(why)?)
                 }
-                (lease, _) => lease?,
+                (Err(why), _) => return Err(why),
             };
             let Some(lease) = lease else { return Ok(None) };
             elected = Some((election, lease));
         }
         Ok(Some(HostsPlatform::new(own, Rc::clone(agents), Replica::clone(&replica), elected)))
+    }
+
+    /// Deletes a leader key whose holder has sent no order for [`EVICT_AFTER`]. Fails with the reason until then.
+    async fn evict_when_due(&self, election: &Election, lease: i64, ttl: i64) -> Result<()> {
+        let is_current = |(known, since): &(i64, Instant)| *known == lease && self.heard.get() < Some(*since);
+        let (_, since) = self.foreign_lease.get().filter(is_current).unwrap_or((lease, Instant::now()));
+        self.foreign_lease.set(Some((lease, since)));
+        if since.elapsed() < EVICT_AFTER {
+            return Err(HostsError::Failed(format!(
+                "another client has written the key {LEADER} with a lease of {ttl} s, and the agents delete it after \
+                 {} s; keep clients out of /quorate/",
+                EVICT_AFTER.as_secs()
+            )));
+        }
+        election.evict(lease).await?;
+        warn!(key = LEADER, ttl, "deleted a leader key that no agent holds");
+        Ok(())
     }
 
     /// Runs the reconciler until leadership is lost. Stopping in the middle of a pass is equivalent to a

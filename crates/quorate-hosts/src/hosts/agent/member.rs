@@ -8,7 +8,6 @@ use std::{convert::Infallible, fs, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::{Data, MemberName, Policy, Process, Recipe, elapsed};
-use quorate_telemetry::complaint::Complaint;
 use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
@@ -31,7 +30,6 @@ const MIN_FREE_BYTES: u64 = 64_000_000;
 
 impl Agent {
     pub(super) async fn manage_member(&self) -> Infallible {
-        let mut complaint = Complaint::default();
         loop {
             let trouble = self.reconcile_member().await.err().map(|error| error.to_string());
             if self.trouble.replace(trouble.clone()) != trouble
@@ -40,11 +38,7 @@ impl Agent {
                 warn!(error = %trouble, "cannot manage the member on this host");
             }
             self.hand_out().await;
-            match self.share_credentials().map_err(|error| error.to_string()) {
-                Err(error) if complaint.is_new(&error) => warn!(%error, "failed to share user credentials"),
-                Err(_) => {}
-                Ok(()) => _ = complaint.settle(),
-            }
+            self.share_credentials();
             tokio::select! {
                 () = self.wake.notified() => {}
                 () = self.members.ended.notified() => {}

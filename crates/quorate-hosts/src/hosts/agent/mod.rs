@@ -41,7 +41,7 @@ use super::{
     register::{AgentId, Replica},
 };
 use crate::process::{
-    Members,
+    Failures, Members,
     binaries::Binaries,
     lock::{Lock, LockError},
     tls::{mirror_authorities, store_password},
@@ -95,7 +95,10 @@ pub struct Agent {
     heard: Cell<Option<Instant>>,
     leading: RefCell<Option<Rc<HostsPlatform>>>,
     unelected: RefCell<Option<String>>,
+    /// The foreign lease of the leader key, and since when this agent has seen it without receiving an order.
+    foreign_lease: Cell<Option<(i64, Instant)>>,
     listeners: ports::Listeners,
+    failures: Failures,
     /// The agent's metrics. Those of the reconciler are empty while another agent leads.
     pub metrics: Arc<Mutex<Arc<Metrics>>>,
 }
@@ -148,9 +151,16 @@ impl Agent {
             heard: Cell::default(),
             leading: RefCell::default(),
             unelected: RefCell::default(),
+            foreign_lease: Cell::default(),
             listeners: ports::Listeners::default(),
+            failures: Failures::default(),
             metrics: Arc::new(Mutex::new(Arc::new(Metrics::of_agent(false)))),
         })
+    }
+
+    /// Returns the failures of optional parts, which the leading agent reports in the status.
+    pub fn failures(&self) -> &Failures {
+        &self.failures
     }
 
     /// Runs the agent until the future is dropped. The member keeps running, and the next agent adopts its

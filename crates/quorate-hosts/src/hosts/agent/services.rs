@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_plan::status::OptionalPart;
 use quorate_util::files::{self, FileError};
 use ring::digest::{SHA256, digest};
 use tokio::{
@@ -36,28 +37,42 @@ const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Agent {
-    /// Copies the users' files into the directories that root has created for them.
-    pub(super) fn share_credentials(&self) -> Result<()> {
-        for user in files::names(Path::new(SHARED))? {
-            share_user_files(&self.folder.users().join(&user), &Path::new(SHARED).join(&user))?;
+    /// Copies the users' files into the directories that root has created for them. A failure affects no other user.
+    pub(super) fn share_credentials(&self) {
+        let share =
+            |user: &String| share_user_files(&self.folder.users().join(user), &Path::new(SHARED).join(user));
+        let shared = files::names(Path::new(SHARED))
+            .and_then(|users| users.iter().map(share).fold(Ok(()), |all, one| all.and(one)));
+        let failure = shared.err().map(|error| format!("cannot share user credentials: {error}"));
+        if self.failures.set(OptionalPart::Hooks, SHARED, failure.clone())
+            && let Some(failure) = failure
+        {
+            warn!("{failure}");
         }
-        Ok(())
     }
 
     /// Runs each user's hook until it has succeeded for the user's current files.
     pub(super) async fn run_hooks(&self) -> Infallible {
-        let mut failed = BTreeMap::new();
+        let mut failed: BTreeMap<String, (Instant, String)> = BTreeMap::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            failed.retain(|_, at: &mut Instant| at.elapsed() < RETRY_INTERVAL);
-            for user in files::names(Path::new(HOOKS)).unwrap_or_default() {
-                if !failed.contains_key(&user)
-                    && let Err(error) = self.notify(&user).await
-                {
-                    warn!(%user, %error, "failed to run the hook for new credentials");
-                    failed.insert(user, Instant::now());
+            let users = files::names(Path::new(HOOKS)).unwrap_or_default();
+            failed.retain(|user, _| users.contains(user));
+            for user in users {
+                if failed.get(&user).is_some_and(|(at, _)| at.elapsed() < RETRY_INTERVAL) {
+                    continue;
                 }
+                match self.notify(&user).await {
+                    Ok(()) => failed.remove(&user),
+                    Err(error) => {
+                        warn!(%user, %error, "failed to run the hook for new credentials");
+                        failed.insert(user, (Instant::now(), format!("a hook failed: {error}")))
+                    }
+                };
             }
+            let messages =
+                failed.values().map(|(_, why)| why.clone()).reduce(|all, one| format!("{all}; {one}"));
+            self.failures.set(OptionalPart::Hooks, HOOKS, messages);
         }
     }
 

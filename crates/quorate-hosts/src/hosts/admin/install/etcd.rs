@@ -48,7 +48,8 @@ impl Installation {
             if let Some(installed) = other_minor.filter(|_| !is_wanted) {
                 self.check_not_upgraded(version, installed).await?;
             }
-            let is = installed.map_or("is missing or does not run".into(), |other| format!("is etcd {other}"));
+            let is =
+                installed.map_or("is missing or does not run".into(), |other| format!("is etcd {other}"));
             let problem = format!("{place} on {} {is}", host.name);
             let remedy = match (local.is_some(), found.has_own_architecture()) {
                 (true, true) => {

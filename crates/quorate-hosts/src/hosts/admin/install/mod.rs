@@ -33,6 +33,7 @@ use crate::{
 const PROGRAM: &str = "/usr/local/bin/quorate";
 const OWN_PROGRAM: &str = "/proc/self/exe";
 const UNIT: &str = include_str!("../../../../../../packaging/hosts/quorate.service");
+const SHUTDOWN_UNIT: &str = include_str!("../../../../../../packaging/hosts/quorate-shutdown.service");
 /// The clock skew at which a host is rejected. Certificates are backdated by only two hours. The limit is
 /// slightly less than an hour so that it also catches a wrong time zone.
 const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(55);
@@ -230,7 +231,7 @@ impl Installation {
                 report(&format!("installing {} on {}", program.place, host.name));
                 program.put(host).await?;
             }
-            ssh::run(host, &["start", UNIT], self.admin.pem.reveal().as_bytes()).await
+            ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], self.admin.pem.reveal().as_bytes()).await
         };
         all(join_all(self.reached().map(on)).await).map(drop)
     }
@@ -300,8 +301,10 @@ impl Admin {
         if !self.folder.is_of_agent() {
             files::write_private(&self.folder.authority(), pem.reveal())?;
         }
-        all(join_all(hosts.iter().map(|host| ssh::run(host, &["start", UNIT], pem.reveal().as_bytes())))
-            .await)?;
+        all(join_all(
+            hosts.iter().map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes())),
+        )
+        .await)?;
         let renewed = Self::with(self.folder.clone(), pem, &hosts)?;
         all(join_all(hosts.iter().map(|host| renewed.await_agent(host))).await).map(drop)
     }

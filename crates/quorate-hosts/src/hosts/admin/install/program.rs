@@ -12,7 +12,10 @@ use rustix::fs::{Access, access};
 use tokio::{io::BufReader, process::Command};
 
 use super::{Inspection, ssh};
-use crate::hosts::{error::{HostsError, Result}, folder::PROGRAMS};
+use crate::hosts::{
+    error::{HostsError, Result},
+    folder::PROGRAMS,
+};
 
 /// A local binary and its installation path on the hosts.
 pub(super) struct Program {

@@ -1,0 +1,38 @@
+//! Serves the HTTP endpoints of `quorate up` and of an agent. They are optional, so a failure stops nothing else.
+
+use std::{convert::Infallible, time::Duration};
+
+use tokio::{net::TcpListener, time::sleep};
+use tracing::warn;
+
+use crate::{
+    plan::status::OptionalPart,
+    process::Failures,
+    telemetry::http::{self, Program},
+};
+
+/// How long to wait before trying the address again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Serves `pages` whenever `bind` succeeds, and reports its error in `failures` otherwise.
+pub(super) async fn serve(
+    bind: impl AsyncFn() -> Result<TcpListener, String>,
+    pages: impl Program + Clone,
+    failures: &Failures,
+) -> Infallible {
+    loop {
+        let cause = match bind().await {
+            Ok(listener) => {
+                failures.set(OptionalPart::Metrics, "", None);
+                let ended = http::serve(listener, pages.clone()).await;
+                ended.err().map_or("the server exited".to_owned(), |error| error.to_string())
+            }
+            Err(cause) => cause,
+        };
+        let failure = format!("cannot serve metrics: {cause}");
+        if failures.set(OptionalPart::Metrics, "", Some(failure.clone())) {
+            warn!("{failure}");
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
