@@ -1377,7 +1377,7 @@ spec:
                 description: >-
                   The conditions Ready, Available, Progressing, Degraded, SpecApplied,
                   CertificatesReady, QuorumLost and Paused. BackedUp, Recording, Restored, AuthReady, AtRisk,
-                  Asleep and Joined are present only when they apply.
+                  Asleep, Joined, HooksReady and MetricsReady are present only when they apply.
                 items:
                   description: A condition in the standard Kubernetes format.
                   properties:

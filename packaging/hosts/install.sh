@@ -52,7 +52,7 @@ put() {
   cat >"$new"
   chmod 755 "$new"
   [ "$(cksum <"$new")" = "$2" ] || die "cannot install $1: checksum mismatch after the upload"
-  "$new" --help >/dev/null 2>&1 || die "cannot run $1 on this host: use the binary from the packages, which needs only glibc 2.28"
+  "$new" --help >/dev/null 2>&1 || die "cannot run $1 on this host: the packages need glibc 2.28 or newer; on other hosts, use the static binary from the image"
   sync "$new"
   mv "$new" "$1"
 }

@@ -66,6 +66,8 @@ fn nobody_is_locked_out_except_a_removed_host() {
         hosts.wait_on(host, &format!("grep -qx {} /var/lib/quorate/users/app/password", new[1]));
     }
     hosts.sh(4, &format!("quorate status | grep BadSignature && ! grep -rl {} /var/lib/quorate", new[0]));
+    // The old password is put back into etcd below, which would let this host's agent take the leader key.
+    hosts.turn("off", &[4]);
     hosts.sh(engine, &format!("! grep -e {} -e {} /var/log/quorate.log", old[0], new[0]));
 
     // The recorder continues, and a backup still recognizes its timeline.

@@ -134,7 +134,14 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
     let silent = || Err(HostsError::Failed("silent".into()));
     let seen = observed(
         &register().into(),
-        &[Ok((Report { host: report, network: None, rotates_password: false }, ahead)), silent(), silent()],
+        &[
+            Ok((
+                Report { host: report, network: None, rotates_password: false, failures: Vec::new() },
+                ahead,
+            )),
+            silent(),
+            silent(),
+        ],
         Default::default(),
         now,
     )

@@ -29,7 +29,8 @@ impl Guard {
         tracing::info!("forcing a single-member cluster, because no other volume of the cluster is left");
         let mut flags = self.flags(ready, &command::loopback_only(&self.addresses));
         flags.push("--force-new-cluster=true".to_owned());
-        let mut child = etcd::spawn(&self.etcd, &flags).map_err(|source| self.not_run(source))?;
+        let mut child = etcd::spawn(&self.etcd, &flags, &self.state.assignment.options.extra_env)
+            .map_err(|source| self.not_run(source))?;
         self.state.set_phase(Phase::Running, None);
         let serves = async {
             while self.readiness.query().await != Word::Serves {

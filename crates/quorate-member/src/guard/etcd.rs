@@ -1,6 +1,8 @@
 //! Starts and stops the etcd process.
 
-use std::{os::unix::process::ExitStatusExt, path::Path, process::ExitStatus, time::Duration};
+use std::{
+    collections::BTreeMap, os::unix::process::ExitStatusExt, path::Path, process::ExitStatus, time::Duration,
+};
 
 use quorate_util::programs;
 use rustix::process::{Pid, Signal, kill_process};
@@ -15,12 +17,21 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval for checking whether etcd has closed its data.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Starts etcd, which inherits the guard's output streams.
+/// Starts etcd, which inherits the guard's output streams. Only the proxy variables in `extra_env` reach etcd.
 ///
 /// # Errors
 /// Fails if the binary cannot be executed.
-pub(super) fn spawn(program: &Path, flags: &[String]) -> std::io::Result<Child> {
-    programs::command_in_container(program, flags).kill_on_drop(true).env_remove(ASSIGNMENT).spawn()
+pub(super) fn spawn(
+    program: &Path,
+    flags: &[String],
+    extra_env: &BTreeMap<String, String>,
+) -> std::io::Result<Child> {
+    let proxies = extra_env.iter().filter(|(name, _)| programs::is_proxy(name));
+    programs::command_in_container(program, flags)
+        .envs(proxies)
+        .kill_on_drop(true)
+        .env_remove(ASSIGNMENT)
+        .spawn()
 }
 
 /// Stops etcd with SIGTERM, followed by SIGKILL once it has closed its data or the timeout expires. Letting
@@ -67,10 +78,17 @@ mod tests {
     async fn exit_statuses_become_shell_exit_codes() {
         for (script, expected) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -15 $$", 143)] {
             let flags = ["-c".to_owned(), script.to_owned()];
-            let status = spawn(Path::new("/bin/sh"), &flags).unwrap().wait().await.unwrap();
+            let status = spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new()).unwrap().wait().await.unwrap();
             assert_eq!(code(status), expected, "{script}");
         }
-        assert!(spawn(Path::new("/no/such/etcd"), &[]).is_err());
+        assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new()).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_proxy_in_extra_env_reaches_etcd() {
+        let flags = ["-c".to_owned(), r#"[ "$https_proxy" = chosen ]"#.to_owned()];
+        let extra_env = [("https_proxy".to_owned(), "chosen".to_owned())].into();
+        assert!(spawn(Path::new("/bin/sh"), &flags, &extra_env).unwrap().wait().await.unwrap().success());
     }
 
     #[tokio::test]
@@ -80,7 +98,7 @@ mod tests {
         std::fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
         let script = format!("trap '' TERM; : > {}; exec sleep 60", deaf.display());
-        let mut child = spawn(Path::new("/bin/sh"), &["-c".to_owned(), script]).unwrap();
+        let mut child = spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new()).unwrap();
         while !deaf.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }

@@ -142,7 +142,11 @@ impl Guard {
                 Ready { first: !restored, ..ready }
             }
         };
-        let started = etcd::spawn(&self.etcd, &self.flags(&ready, &self.addresses));
+        let started = etcd::spawn(
+            &self.etcd,
+            &self.flags(&ready, &self.addresses),
+            &self.state.assignment.options.extra_env,
+        );
         let mut child = started.map_err(|source| {
             self.unmark_if(ready.first);
             self.not_run(source)
@@ -321,7 +325,7 @@ impl Guard {
                         return Ok(None);
                     }
                     let again = Ready { first: false, ..*ready };
-                    *child = etcd::spawn(&self.etcd, &self.flags(&again, &self.addresses))?;
+                    *child = etcd::spawn(&self.etcd, &self.flags(&again, &self.addresses), &self.state.assignment.options.extra_env)?;
                 }
                 () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
                     let now = self.state.markers.present();
