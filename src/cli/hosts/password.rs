@@ -21,7 +21,6 @@ use crate::{
 pub(super) const EXAMPLES: &str = "\
 Examples:
   # Replace the passwords that a forgotten host knows
-  quorate host rekey
   quorate host rotate-password";
 
 /// The arguments of `quorate host rotate-password`.

@@ -58,7 +58,7 @@ pub(crate) async fn adopt(
     if let Some(claim) = claim.filter(|claim| claim.cluster_uid.as_ref() != Some(&objects.uid)) {
         // If the EtcdMember is lost, it is recreated from the PVC's annotations.
         let member = objects.existing_member(name)?;
-        secrets.adopt(&cluster, &labels::member_secret(&name.0), &render::owner(&member.object)).await?;
+        secrets.adopt(cluster, &labels::member_secret(&name.0), &render::owner(&member.object)).await?;
         let transport = &member.object.spec.transport;
         let change = json!({ "metadata": {
             "labels": { labels::CLUSTER_UID: objects.uid },

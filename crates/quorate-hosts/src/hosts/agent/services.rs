@@ -41,8 +41,13 @@ impl Agent {
     pub(super) fn share_credentials(&self) {
         let share =
             |user: &String| share_user_files(&self.folder.users().join(user), &Path::new(SHARED).join(user));
-        let shared = files::names(Path::new(SHARED))
-            .and_then(|users| users.iter().map(share).fold(Ok(()), |all, one| all.and(one)));
+        let shared = files::names(Path::new(SHARED)).and_then(|users| {
+            let mut first = Ok(());
+            for user in &users {
+                first = first.and(share(user));
+            }
+            first
+        });
         let failure = shared.err().map(|error| format!("cannot share user credentials: {error}"));
         if self.failures.set(OptionalPart::Hooks, SHARED, failure.clone())
             && let Some(failure) = failure
