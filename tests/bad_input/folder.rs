@@ -101,13 +101,17 @@ fn at_the_next_start(up: &mut Up) {
     fs::write(&record, "serial: {").unwrap();
     says(&ends(&up.command(&["up"]), 1), &["record.yaml is damaged", "restore it from a copy"]);
     fs::write(&record, text).unwrap();
-    up.write_manifest("{size: 3, version: 3.5.1}");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, manifest_of("demo", "{size: 3, version: 3.5.1}")).unwrap();
     says(
-        &ends(&up.command(&["up"]), 3),
+        &ends(&up.command(&["up", "-f", &file.path().display().to_string()]), 3),
         &["spec.version", "to 3.5.1: moving between", "choose 3.5.32 or later"],
     );
-    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
+    // The same mistake in the stored manifest must not keep the cluster down.
+    up.write_manifest("{size: 3, version: 3.5.1}");
     up.run();
+    wait_for(up, "SpecApplied", "False", &["choose 3.5.32 or later"]);
+    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.wait_ready(3);
 }
 

@@ -22,6 +22,9 @@ pub async fn alarms_and_users(seen: &mut Seen) {
     let mut kv = raw(&cluster.members[0]).await;
     let id = member.report().await.unwrap().id;
 
+    let too_long = kv.user_add("long", "x".repeat(73), None).await.unwrap_err();
+    assert_eq!(seen.note_raw(Call::ChangeAuth, &too_long), Class::Refused);
+
     // Alarms.
     let full = loop {
         if let Err(error) = kv.put("key", vec![b'x'; 200_000], None).await {

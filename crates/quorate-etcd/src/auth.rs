@@ -22,6 +22,25 @@ struct AuthStatus {
 }
 
 impl MemberClient {
+    /// Makes the password of this client's login the one that etcd has for that user. Changes nothing if the
+    /// password works already, or if the user does not exist.
+    ///
+    /// # Errors
+    /// Fails if a call fails, for example because neither a certificate nor a former password is accepted.
+    pub async fn apply_password(&self) -> Result<()> {
+        let Some(login) = self.inner.http.credentials().login.clone() else { return Ok(()) };
+        self.grpc(Call::ChangeAuth, async move |mut etcd| {
+            let (user, password) = (login.user().to_owned(), login.password().reveal().to_owned());
+            if etcd.auth.authenticate(user.clone(), password.clone()).await.is_ok()
+                || !etcd.auth.user_list().await?.users().contains(&user)
+            {
+                return Ok(());
+            }
+            etcd.auth.user_change_password(user, password).await.map(drop)
+        })
+        .await
+    }
+
     /// Returns whether authentication is enabled, and the revision of the auth store.
     ///
     /// # Errors
