@@ -196,12 +196,11 @@ fn an_unsupported_version_change_restarts_no_member() {
     assert_eq!(pids(&up), was);
     up.write_manifest(&spec(3, &binaries[0].version.to_string(), ""));
     up.wait_ready(3);
-    // `up` refuses to start if the invalid edit was made while it was not running.
+    // An invalid edit that was made while `up` was not running is not applied either.
     up.kill();
     up.write_manifest(&spec(3, &binaries[2].version.to_string(), ""));
     up.run();
-    assert_eq!(up.join(), Some(3), "{}", up.log());
-    assert!(up.log().contains("go through 3.6 first"));
+    refused(&up, &binaries[2].version.to_string(), "go through 3.6 first");
     assert_eq!(pids(&up), was);
 }
 
