@@ -9,9 +9,12 @@ use crate::hosts::error::Result;
 const SANDBOX: &str = include_str!("sandbox.sh");
 const STORE: &str = include_str!("store.sh");
 /// Runs a script with a deadline, because every access to a hung network share blocks.
-const WITH_TIMEOUT: &str = r#"timeout 10 sh -ec "$@" && exit
-[ $? != 124 ] || echo 'its file system does not respond' >&2
-exit 1"#;
+/// Such a process may survive SIGKILL, so it gets none of the SSH session's streams.
+const WITH_TIMEOUT: &str = r#"said=$(mktemp) code=0
+{ timeout -s KILL 10 sh -ec "$@" </dev/null >/dev/null 2>"$said"; } 2>/dev/null || code=$?
+if [ $code = 137 ]; then echo 'its file system does not respond'; else cat "$said"; fi >&2
+rm "$said"
+[ $code = 0 ]"#;
 
 impl Installation {
     /// Adjusts each agent's sandbox, and makes a backup store in a directory writable for the agent. A store that is

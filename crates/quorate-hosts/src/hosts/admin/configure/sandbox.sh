@@ -7,8 +7,13 @@ dir=/var/lib/quorate units=/etc/systemd/system
 name=zz-quorate.conf
 [ -d /run/systemd/system ] && [ -e $units/quorate.service ] || exit 0
 
-store=
-[ -z "$1" ] || store=$(timeout 5 realpath -m "$1") || store=$1
+store=$1
+if [ -n "$store" ]; then
+  # A process that is blocked on a hung share cannot be killed, so it must not hold a pipe. SIGKILL also ends timeout itself.
+  resolved=$(mktemp)
+  if { timeout -s KILL 5 realpath -m "$1" </dev/null >"$resolved"; } 2>/dev/null; then store=$(cat "$resolved"); fi
+  rm "$resolved"
+fi
 case $store/ in "$(realpath $dir)"/*) store= ;; esac
 members=$(realpath -m $dir/members)
 # The agent can change the symlink, so its target must not be able to add settings to a unit.
