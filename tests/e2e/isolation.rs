@@ -77,7 +77,8 @@ impl Isolated for TestNamespace {
 #[test]
 fn a_mistyped_recipient_stops_only_the_backups() {
     let mut cluster = Cluster::healthy(kubernetes());
-    cluster.edit_backup(&format!("schedule: '* * * * *', encryption: {{recipients: [{MISTYPED_KEY}]}}"));
+    // The API server checks the length of a key, but not its checksum.
+    cluster.edit_backup(&format!("schedule: '* * * * *', encryption: {{recipients: [{MISTYPED_KEY}q]}}"));
     for condition in ["SpecApplied", "BackedUp", "Recording"] {
         cluster.reports(condition, "recipient 1");
     }
