@@ -109,7 +109,8 @@ fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
     outcome.assert_most_acknowledged("adding a member");
     assert_eq!(outcome.lost, 0, "{outcome}");
     let log = guards[3].log();
-    assert!(!log.contains("failed to publish local member"), "the new member stalled: {log}");
+    let notable: Vec<_> = log.lines().filter(|line| !line.starts_with(r#"{"level":"info""#)).collect();
+    assert!(!log.contains("failed to publish local member"), "the new member stalled: {notable:#?}");
 }
 
 /// Like the previous test, but in local mode, which has no guard. The members keep few raft entries, so they

@@ -16,16 +16,31 @@ use super::Word;
 const CLIENT_PORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns whether a joining member needs a restart, because it has caught up but does not respond at
-/// `client_url`. Returns `None` while the member is still catching up.
+/// `client_url`. Returns `None` while that is not known yet.
 pub async fn is_unheard(word: Word, http: impl FnOnce() -> Http, client_url: &str) -> Option<bool> {
-    match word {
-        Word::No | Word::Silent => None,
-        Word::Serves => Some(false),
-        Word::Learns => {
-            let (http, version) = (http(), format!("{client_url}/version"));
-            let answer = http.get_as(Side::Client, &version, CLIENT_PORT_TIMEOUT).await;
-            // A bound port accepts connections before etcd serves it, so the symptom is a timeout.
-            Some(matches!(answer, Err(Fault::NoAnswer(_))))
-        }
+    if matches!(word, Word::No | Word::Silent) {
+        return None;
+    }
+    let answer = http().get_as(Side::Client, &format!("{client_url}/version"), CLIENT_PORT_TIMEOUT).await;
+    // A bound port accepts connections before etcd serves it, so the symptom is a timeout.
+    let stalled = matches!(answer, Err(Fault::NoAnswer(_)));
+    // A member that has not applied its snapshot does not know that it is a learner, so it can report itself as
+    // ready once. Only the next response tells it from a voter, which must not be restarted.
+    (!stalled || word == Word::Learns).then_some(stalled)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_client_port_is_checked_again_until_the_member_reports_as_a_learner() {
+        let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", port.local_addr().unwrap());
+        assert_eq!(is_unheard(Word::No, Http::new, &url).await, None);
+        assert_eq!(is_unheard(Word::Serves, Http::new, &url).await, None);
+        assert_eq!(is_unheard(Word::Learns, Http::new, &url).await, Some(true));
     }
 }
