@@ -1,6 +1,9 @@
 //! `quorate up` and `quorate restore -f` on hosts.
 
-use std::path::Path;
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use quorate_hosts::daemon::etcdctl;
 
@@ -22,13 +25,20 @@ use crate::{
         exit::{self, CommandError},
         manifest,
     },
-    hosts::register::Register,
+    hosts::{
+        admin::{Admin, Survey},
+        register::Register,
+    },
     plan::{
         auth::ADMIN,
         status::{ClusterStatus, ConditionType, Reason},
     },
     process::logins::Logins,
 };
+
+/// How long to wait for users that are not ready when the cluster is.
+const USERS_TIMEOUT: Duration = Duration::from_secs(15);
+const USERS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Creates the cluster in the manifest, or applies the manifest to the existing cluster.
 ///
@@ -65,8 +75,8 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         status.holds(ConditionType::Available) && (status.holds(ConditionType::Ready) || settled || held)
     })
     .await?;
-    let survey = admin.survey_patiently().await?;
-    let (status, register) = (admin.status(&survey).await?, &survey.replica.register);
+    let (survey, status) = survey_with_users(admin).await?;
+    let register = &survey.replica.register;
     warnings(register, &status).iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);
@@ -90,6 +100,22 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         variables += &format!(" ETCDCTL_USER={ADMIN}:$(cat {})", password.display());
     }
     exit::print(&format!("the cluster is ready: {variables}\n"))
+}
+
+/// Surveys the cluster once its state says which users are ready, or after [`USERS_TIMEOUT`].
+///
+/// If one user is invalid, `AuthReady` says nothing about the others, and the cluster state lags behind the status.
+async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), CommandError> {
+    let deadline = Instant::now() + USERS_TIMEOUT;
+    loop {
+        let survey = admin.survey_patiently().await?;
+        let status = admin.status(&survey).await?;
+        let unready = status.get(ConditionType::AuthReady).is_some_and(|one| !one.is_true());
+        if !unready || !survey.replica.has_pending_users() || Instant::now() >= deadline {
+            return Ok((survey, status));
+        }
+        tokio::time::sleep(USERS_POLL_INTERVAL).await;
+    }
 }
 
 /// Returns the drained hosts that have a member.

@@ -11,6 +11,7 @@ use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     Admission, MemberName, Policy, Recipe, Side, Sides,
+    auth::UserState,
     join::JoinRequest,
     transport::{AuthorityId, Listen},
 };
@@ -364,6 +365,15 @@ impl From<Register> for Replica {
 }
 
 impl Replica {
+    /// Returns whether a user that etcd can accept is not recorded as created yet.
+    pub fn has_pending_users(&self) -> bool {
+        let (logins, states) = (self.register.logins(), &self.register.user_files.users);
+        self.register.cluster.users.keys().any(|user| {
+            let refused = logins.password(user, self.password.as_ref()).is_some_and(|own| own.is_too_long());
+            !refused && states.get(user).is_none_or(|state| *state == UserState::Pending)
+        })
+    }
+
     /// Returns the newer of two copies, completed with any keys that only the older copy has. Ignores `other`
     /// if it belongs to another cluster.
     pub(super) fn merged(self, other: Self) -> Self {
