@@ -96,7 +96,7 @@ pub(crate) fn unusable_policy(policy: &BackupPolicy) -> Option<String> {
 /// Returns why nothing can be encrypted as `policy` requires, which also stops backups on request.
 pub(crate) fn unusable_encryption(policy: &BackupPolicy) -> Option<String> {
     let error = Encoding::new(false, policy.recipients()).err()?;
-    Some(format!("backups are stopped: spec.backup.encryption: {error}"))
+    Some(format!("backups are stopped: {error}"))
 }
 
 /// Returns a warning for each setting that is applied but can cause an outage later.
