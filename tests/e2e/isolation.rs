@@ -9,6 +9,7 @@ use crate::{
     common::{
         SECONDS,
         etcd::wait_until,
+        kubectl::Namespace,
         scenario::isolation::{Cluster, Isolated, MISTYPED_KEY},
     },
     namespace::{TestNamespace, addresses},
@@ -32,6 +33,18 @@ fn endpoints(namespace: &TestNamespace) -> usize {
         .iter()
         .flat_map(addresses)
         .count()
+}
+
+/// Requests a backup, and waits until it has the condition `outcome`.
+fn back_up(kubectl: &Namespace, name: &str, outcome: &str) {
+    let spec = "{cluster: demo, store: {claimName: backups}}";
+    kubectl.must(
+        &APPLY,
+        &format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: {name}}}\nspec: {spec}"
+        ),
+    );
+    kubectl.must(&["wait", "etcdbackup", name, &format!("--for=condition={outcome}"), "--timeout=90s"], "");
 }
 
 impl Isolated for TestNamespace {
@@ -83,13 +96,13 @@ fn a_mistyped_recipient_stops_only_the_backups() {
         cluster.reports(condition, "recipient 1");
     }
     let kubectl = &cluster.survives().platform.kubectl;
-    let spec = "{cluster: demo, store: {claimName: backups}}";
-    kubectl.must(
-        &APPLY,
-        &format!("apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: now}}\nspec: {spec}"),
-    );
-    kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Failed", "--timeout=90s"], "");
+    back_up(kubectl, "refused", "Failed");
     assert_eq!(kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], ""), "");
+    // `BackedUp` reports the failed backup until a later backup succeeds.
+    cluster
+        .edit(&[], "")
+        .wait("the spec is applied", |status| status.is("SpecApplied") && status.is("Ready"));
+    back_up(&cluster.platform.kubectl, "taken", "Complete");
     cluster.recovers();
 }
 

@@ -59,6 +59,11 @@ impl Isolated for Hosts {
         self.turn("on", &hosts);
     }
 
+    /// Includes the start time, because etcd often has the same PID after a reboot.
+    fn run_id(&self, member: &MemberStatus) -> String {
+        self.sh(number(&member.node), &format!("cut -d' ' -f1,22 /proc/{}/stat", self.process(member)))
+    }
+
     fn wipe(&mut self, member: &MemberStatus) {
         let (pid, name) = (self.process(member), &member.name);
         // The agent may be quicker to kill a member that has no data.

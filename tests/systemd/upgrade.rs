@@ -26,14 +26,15 @@ fn an_upgrade_from_08effe3_restarts_no_member() {
     assert_eq!(running().map(|sum| sum == old), [false, false, true]);
 
     // Each release leads once, and changes what the agents of the other release do.
+    // Users are only added, because revoking read access restarts the members.
+    let mut users = String::new();
     for (leading, name) in [(3, "first"), (1, "second")] {
         let others = || ALL.into_iter().filter(|host| *host != leading);
         others().for_each(|host| _ = hosts.sh(host, "systemctl stop quorate"));
         wait_until("the remaining agent leads", || hosts.engine() == leading);
         others().for_each(|host| _ = hosts.sh(host, "systemctl start quorate"));
-        let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| {
-            text + &user(name, "{prefix: /app/, may: Read}")
-        });
+        users += &user(name, "{prefix: /app/, may: Read}");
+        let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| text + &users);
         succeeded(hosts.apply(&manifest, &[]));
         ALL.iter()
             .for_each(|host| hosts.wait_on(*host, &format!("ls /var/lib/quorate/users/{name}/tls.key")));

@@ -32,6 +32,11 @@ pub trait Isolated: Platform {
     /// Kills these members at once, and starts what a reboot of their machines would start.
     fn reboot(&mut self, members: &[&MemberStatus]);
 
+    /// Returns a value that changes when the member's machine reboots.
+    fn run_id(&self, member: &MemberStatus) -> String {
+        self.process(member)
+    }
+
     /// Destroys the data of one member.
     fn wipe(&mut self, member: &MemberStatus);
 
@@ -115,11 +120,11 @@ impl<P: Isolated> Cluster<P> {
         let members = self.serves().members;
         let all: Vec<_> = members.iter().collect();
         for group in all.chunks(1).chain([&all[..]]) {
-            let before: Vec<_> = group.iter().map(|member| self.platform.process(member)).collect();
+            let before: Vec<_> = group.iter().map(|member| self.platform.run_id(member)).collect();
             self.platform.reboot(group);
             self.serves();
             for (member, before) in group.iter().zip(before) {
-                assert_ne!(self.platform.process(member), before, "{} was not restarted", member.name);
+                assert_ne!(self.platform.run_id(member), before, "{} was not restarted", member.name);
             }
         }
         self
