@@ -2,10 +2,8 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use quorate::{
-    plan::version::Minor,
-    process::{folder::Folder, lock::Lock},
-};
+use quorate_hosts::process::{folder::Folder, lock::Lock};
+use quorate_plan::version::Minor;
 
 use crate::common::{
     etcd::binary,

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use crate::common::{

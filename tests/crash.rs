@@ -8,9 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::{
-    engine::StepError,
-    plan::{Decision, Incarnation, Membership, Policy, Side, Step, World, transport::Listen, version::Minor},
+use quorate_engine::StepError;
+use quorate_plan::{
+    Decision, Incarnation, Membership, Policy, Side, Step, World, transport::Listen, version::Minor,
 };
 
 use crate::common::{

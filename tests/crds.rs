@@ -9,7 +9,8 @@
 )]
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use quorate::{api, yaml};
+use quorate_api as api;
+use quorate_util::yaml;
 
 #[test]
 fn the_checked_in_crds_match_the_types() {

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use crate::common::{

@@ -9,10 +9,8 @@ use std::{
 };
 
 use etcd_client::{AlarmAction, AlarmType, Client};
-use quorate::{
-    etcd::{Call, Class, Endpoint, Failure, MemberClient, http::Http},
-    plan::{MemberId, version::Minor},
-};
+use quorate_etcd::{Call, Class, Endpoint, Failure, MemberClient, http::Http};
+use quorate_plan::{MemberId, version::Minor};
 use tokio::time::sleep;
 
 use crate::common::{

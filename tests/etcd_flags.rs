@@ -12,17 +12,16 @@ mod common;
 
 use std::{collections::BTreeSet, process::Command};
 
-use common::etcd::{Binary, Etcd, binary, wait_until};
-use quorate::{
-    api::EtcdSpec,
-    member::{Addresses, CertificateFiles, Launch, judged_flags, render, unknown_flag},
-    plan::{
-        Admission, ClusterState, EtcdOptions, EtcdVersion, MemberName, Peer, Sides,
-        options::{LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, Takes, refused_flag},
-        version::Minor,
-    },
+use quorate_api::EtcdSpec;
+use quorate_member::{Addresses, CertificateFiles, Launch, judged_flags, render, unknown_flag};
+use quorate_plan::{
+    Admission, ClusterState, EtcdOptions, EtcdVersion, MemberName, Peer, Sides,
+    options::{LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, Takes, refused_flag},
+    version::Minor,
 };
 use serde_json::Value;
+
+use common::etcd::{Binary, Etcd, binary, wait_until};
 
 /// A member with every option set starts, becomes ready, logs to the configured file and rotates it.
 fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {

@@ -5,10 +5,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use quorate::{
-    etcd::{Call, Class, Endpoint, Failure, MemberClient, Observer, http::Http},
-    plan::MemberId,
-};
+use quorate_etcd::{Call, Class, Endpoint, Failure, MemberClient, Observer, http::Http};
+use quorate_plan::MemberId;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -3,10 +3,8 @@
 
 use std::{process::Command, time::Duration};
 
-use quorate::{
-    etcd::{Class, Endpoint, MemberClient, http::Http},
-    plan::{Incarnation, Membership, Policy, Step, World, status::ClusterStatus, version::Minor},
-};
+use quorate_etcd::{Class, Endpoint, MemberClient, http::Http};
+use quorate_plan::{Incarnation, Membership, Policy, Step, World, status::ClusterStatus, version::Minor};
 use rustix::process::Signal;
 
 use crate::common::{

@@ -10,14 +10,12 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::{
-    member::guard::protocol::{Phase, authorities_file, certificate_file, key_file},
-    pki::{Authority, Request},
-    plan::{
-        ClusterState, Side, Sides,
-        transport::{Channel, Listen},
-        version::Minor,
-    },
+use quorate_member::guard::protocol::{Phase, authorities_file, certificate_file, key_file};
+use quorate_pki::{Authority, Request};
+use quorate_plan::{
+    ClusterState, Side, Sides,
+    transport::{Channel, Listen},
+    version::Minor,
 };
 use rustix::process::Signal;
 
@@ -325,7 +323,7 @@ fn invalid_and_late_requests_are_rejected() {
 
     // The guard waits for names that do not resolve yet, and a new start request replaces the first.
     let mut early = alone.clone();
-    early.initial_cluster.push(quorate::plan::Peer { name: "b".into(), url: "http://b.invalid:2380".into() });
+    early.initial_cluster.push(quorate_plan::Peer { name: "b".into(), url: "http://b.invalid:2380".into() });
     assert_eq!(guard.tell(&early).0, 200);
     guard.wait_phase(Phase::Resolving);
     assert_eq!(guard.tell(&alone).0, 200);

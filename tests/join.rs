@@ -3,7 +3,7 @@
 use std::{fs, process::Command, sync::Arc};
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
-use quorate::plan::{Decision, Step, join::JoinPhase, version::Minor};
+use quorate_plan::{Decision, Step, join::JoinPhase, version::Minor};
 use rustix::process::Signal;
 
 use crate::common::{

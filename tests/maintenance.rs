@@ -3,12 +3,10 @@
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions};
-use quorate::{
-    engine::StepError,
-    etcd::{Endpoint, MemberClient, http::Http},
-    pki::{Authority, Certificate, Request, SecretKey},
-    plan::{Step, World, version::Minor},
-};
+use quorate_engine::StepError;
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_pki::{Authority, Certificate, Request, SecretKey};
+use quorate_plan::{Step, World, version::Minor};
 
 use crate::common::{
     etcd::binary,
@@ -243,8 +241,8 @@ fn a_cluster_wakes_when_all_its_certificates_have_expired() {
             .unwrap()
             .issue(&Request { common_name, names }, now - 2 * year, year)
             .unwrap();
-        quorate::files::write(path, &old.certificate).unwrap();
-        quorate::files::write(&path.with_extension("key"), old.key.reveal()).unwrap();
+        quorate_util::files::write(path, &old.certificate).unwrap();
+        quorate_util::files::write(&path.with_extension("key"), old.key.reveal()).unwrap();
     }
     up.apply("", &billing);
     up.run();

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 use serde_json::Value;
 

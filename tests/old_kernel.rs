@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::common::{etcd::binary, hosts::succeeded, tree, up::Up};
 

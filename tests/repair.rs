@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate::plan::{status::ClusterStatus, version::Minor};
+use quorate_plan::{status::ClusterStatus, version::Minor};
 use rustix::process::Signal;
 
 use crate::common::{

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::plan::{quorum, version::Minor};
+use quorate_plan::{quorum, version::Minor};
 
 use crate::common::{
     HANG_TIMEOUT,

@@ -9,10 +9,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    etcd::{Endpoint, MemberClient, http::Http},
-    plan::{status::ClusterStatus, version::Minor},
-};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_plan::{status::ClusterStatus, version::Minor};
 use rustix::process::Signal;
 
 use crate::common::{

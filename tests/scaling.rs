@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::common::{
     etcd::binary,

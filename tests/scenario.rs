@@ -1,6 +1,6 @@
 //! The scenario in local mode.
 
-use quorate::plan::{status::MemberStatus, version::Minor};
+use quorate_plan::{status::MemberStatus, version::Minor};
 
 use crate::common::{
     etcd::binary,

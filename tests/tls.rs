@@ -13,10 +13,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    pki::{Authority, SecretKey},
-    plan::{status::ClusterStatus, version::Minor},
-};
+use quorate_pki::{Authority, SecretKey};
+use quorate_plan::{status::ClusterStatus, version::Minor};
 
 use crate::common::{
     SECONDS,

@@ -8,10 +8,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    api::manifest,
-    plan::{Decision, Policy, version::Minor},
-};
+use quorate_api::manifest;
+use quorate_plan::{Decision, Policy, version::Minor};
 
 use crate::common::{
     etcd::binary,
@@ -155,7 +153,7 @@ fn an_operator_that_ends_after_each_step_converges_and_then_writes_nothing() {
             let mut engine = engine(&up, brisk()).await;
             engine.ensure().await.unwrap();
             let (world, _) = engine.observe().await.unwrap();
-            if let Some(step) = quorate::plan::decide(&world, jiff::Timestamp::now()).steps().first() {
+            if let Some(step) = quorate_plan::decide(&world, jiff::Timestamp::now()).steps().first() {
                 engine.carry_out(&world, step).await.unwrap();
                 steps.push(step.kind());
             }

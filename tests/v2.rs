@@ -6,11 +6,9 @@ use std::{
     net::TcpStream,
 };
 
-use quorate::{
-    etcd::{Endpoint, MemberClient, http::Http},
-    member::v2::{self, V2Data},
-    plan::version::Minor,
-};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_member::v2::{self, V2Data};
+use quorate_plan::version::Minor;
 
 use crate::{
     bad_input::wait_for,

@@ -21,11 +21,9 @@ use std::{collections::BTreeSet, ops::Range};
 use cases::{Case, Verdict};
 use definition::Definition;
 use proptest::{prelude::*, sample::select};
-use quorate::{
-    api::{manifest, validate},
-    plan::options::REFUSED_FLAGS,
-    yaml,
-};
+use quorate_api::{manifest, validate};
+use quorate_plan::options::REFUSED_FLAGS;
+use quorate_util::yaml;
 use serde_json::Value;
 
 /// Validation errors. Empty if the spec was accepted.

@@ -23,7 +23,7 @@ use std::{
 };
 
 // `worlds` belongs to the planner's tests, and expects the planner's items at the root of its crate.
-use quorate::plan::*;
+use quorate_plan::*;
 use report::quantile;
 
 /// The minimum duration of a sample, long enough to make the cost of reading the clock negligible.

@@ -1,6 +1,6 @@
 //! The cluster states that are measured.
 
-use quorate::plan::{ClusterState, Incarnation, Membership, Process, Record, World};
+use quorate_plan::{ClusterState, Incarnation, Membership, Process, Record, World};
 
 use super::worlds::{admission, ago, cluster, learner, listed, member, none, place};
 

@@ -25,17 +25,18 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate_plan::version::Minor;
+use report::{
+    Report, ms,
+    process::{cpu, mib, peak_kib},
+    quantile, s, several,
+};
+
 use common::{
     SECONDS,
     etcd::binary,
     hosts::{Hosts, succeeded},
     up::Up,
-};
-use quorate::plan::version::Minor;
-use report::{
-    Report, ms,
-    process::{cpu, mib, peak_kib},
-    quantile, s, several,
 };
 
 const RATE: u32 = 200;

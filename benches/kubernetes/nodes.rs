@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, thread::sleep, time::Duration};
 
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::{
     common::{

@@ -7,7 +7,8 @@ use kube::{
     Api, Client, ResourceExt,
     api::{DeleteParams, Patch, PatchParams, PostParams},
 };
-use quorate::{api::EtcdCluster, kubernetes::labels};
+use quorate_api::EtcdCluster;
+use quorate_kubernetes::labels;
 use serde_json::{Value, json};
 
 use super::{

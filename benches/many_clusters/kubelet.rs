@@ -3,24 +3,23 @@
 
 use std::{collections::HashMap, net::Ipv4Addr, sync::Arc};
 
-use super::{
-    NAMESPACE,
-    pods::Pods,
-    seen::{Seen, uid},
-    serve,
-};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::{
     Api, Client, ResourceExt,
     api::{Patch, PatchParams, PostParams},
 };
-use quorate::{
-    kubernetes::labels,
-    member::guard::protocol::{ASSIGNMENT, Assignment},
-};
+use quorate_kubernetes::labels;
+use quorate_member::guard::protocol::{ASSIGNMENT, Assignment};
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::JoinSet};
+
+use super::{
+    NAMESPACE,
+    pods::Pods,
+    seen::{Seen, uid},
+    serve,
+};
 
 /// The first two octets of the Pod addresses. All of 127.0.0.0/8 is local, and this range is unlikely to be
 /// in use.

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::etcd::http::Http;
+use quorate_etcd::http::Http;
 
 use super::{
     report::process,

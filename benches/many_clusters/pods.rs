@@ -6,12 +6,11 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-use super::etcd::{Etcd, GrpcError};
 use jiff::Timestamp;
-use quorate::{
-    member::guard::protocol::{Assignment, GuardState, Phase, Start},
-    plan::{Admission, ClusterState},
-};
+use quorate_member::guard::protocol::{Assignment, GuardState, Phase, Start};
+use quorate_plan::{Admission, ClusterState};
+
+use super::etcd::{Etcd, GrpcError};
 
 /// All Pods, volumes and etcd clusters.
 #[derive(Default)]

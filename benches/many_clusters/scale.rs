@@ -7,7 +7,7 @@ use k8s_openapi::{
     api::core::v1::Namespace, apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
 use kube::{Api, Client, api::PostParams};
-use quorate::api::{EtcdCluster, EtcdMember, crds};
+use quorate_api::{EtcdCluster, EtcdMember, crds};
 use serde_json::json;
 use tokio::{sync::mpsc, task::JoinSet};
 

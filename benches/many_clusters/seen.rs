@@ -13,7 +13,7 @@ use kube::{
     api::{ApiResource, DynamicObject},
     runtime::{WatchStreamExt, watcher},
 };
-use quorate::api::{EtcdCluster, EtcdMember};
+use quorate_api::{EtcdCluster, EtcdMember};
 use tokio::{
     sync::{broadcast, mpsc},
     task::JoinSet,

@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use super::{etcd::GrpcError, pods::Pods};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::{
     Method, Request, Response,
@@ -18,11 +17,13 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
-use quorate::member::guard::protocol::{CLIENT_PORT, GUARD_PORT, METRICS_PORT, PEER_PORT};
+use quorate_member::guard::protocol::{CLIENT_PORT, GUARD_PORT, METRICS_PORT, PEER_PORT};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
+
+use super::{etcd::GrpcError, pods::Pods};
 
 type Reply = Response<BoxBody<Bytes, Infallible>>;
 

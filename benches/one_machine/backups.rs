@@ -18,7 +18,8 @@ use std::{
 };
 
 use etcd_client::{Client, MemberAddOptions};
-use quorate::{backup::Source, plan::ClusterState};
+use quorate_backup::Source;
+use quorate_plan::ClusterState;
 
 use super::{
     budget::Budget,
@@ -76,8 +77,8 @@ fn plain(report: &mut Report, binary: &Binary) {
     let saved = folder.path().join("by-hand.db");
     let (in_dir, in_s3) = (text(&store), "s3://backups/store".to_owned());
     let clear = || {
-        quorate::files::make_empty(&store).unwrap();
-        quorate::files::remove(&saved).unwrap();
+        quorate_util::files::make_empty(&store).unwrap();
+        quorate_util::files::remove(&saved).unwrap();
         // The machine stalls while it frees gigabytes, which must not count toward the next backup.
         rustix::fs::sync();
         sleep(PAUSE);

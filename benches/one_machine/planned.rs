@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::{Decision, Policy, World, status::ClusterStatus};
+use quorate_plan::{Decision, Policy, World, status::ClusterStatus};
 
 use super::{
     budget::Budget,

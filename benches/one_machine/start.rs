@@ -4,7 +4,7 @@
 use std::{fs, time::Duration};
 
 use jiff::Timestamp;
-use quorate::plan::elapsed;
+use quorate_plan::elapsed;
 
 use super::{
     budget::Budget,

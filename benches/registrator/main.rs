@@ -20,8 +20,7 @@ mod stage;
 
 use std::time::{Duration, Instant};
 
-use common::etcd::{Cluster, binary};
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use report::{Report, ms, quantile, s};
 use stage::{
     engine::{Engine, Run, id_of},
@@ -29,6 +28,8 @@ use stage::{
     program::Program,
     registry::{Registry, Watcher},
 };
+
+use common::etcd::{Cluster, binary};
 
 const PREFIX: &str = "/registrator/";
 

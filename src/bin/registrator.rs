@@ -2,14 +2,12 @@
 
 use std::process::ExitCode;
 
-use quorate::{
-    registrator::{
-        cli::{self, Asked, Settings},
-        run::run,
-    },
-    shutdown,
-    telemetry::logs,
+use quorate_registrator::{
+    cli::{self, Asked, Settings},
+    run::run,
 };
+use quorate_telemetry::logs;
+use quorate_util::shutdown;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> =

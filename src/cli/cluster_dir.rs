@@ -2,16 +2,14 @@
 
 use std::path::Path;
 
+use quorate_api::{API_VERSION, KIND, manifest::Manifest};
+use quorate_hosts::process::{folder::Folder, lock::Lock, manifest::follow, setup, state::RecordFile};
+use quorate_util::files;
 use serde_json::json;
 
 use super::{
     exit::{self, CommandError, ExitCode},
     manifest,
-};
-use crate::{
-    api::{API_VERSION, KIND, manifest::Manifest},
-    files,
-    process::{folder::Folder, lock::Lock, manifest::follow, setup, state::RecordFile},
 };
 
 /// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec.
@@ -114,8 +112,10 @@ pub(super) fn existing(folder: &Folder) -> Result<&Folder, CommandError> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::manifest;
+    use quorate_plan::Record;
+
     use super::*;
-    use crate::{api::manifest, plan::Record};
 
     #[test]
     fn an_edit_during_startup_is_not_overwritten() {

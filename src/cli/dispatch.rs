@@ -5,12 +5,15 @@ mod backup;
 use std::path::Path;
 
 use clap::CommandFactory;
+use quorate_hosts::{hosts::admin::Admin, process::folder::Folder};
+use quorate_plan::{ClusterSize, MemberName, join::JoinRequest, status::ClusterStatus};
+use quorate_telemetry::logs::LogFormat;
 
 use super::{
     AskArgs, Build, Cli, ClusterArgs, Command, CommandError, Dir, JoinCommand, MemberCommand, RestartArgs,
     UpArgs, WaitArgs,
-    backup::local_restorer::LocalRestorer,
     backup::{
+        local_restorer::LocalRestorer,
         recover,
         restore::{self, RestoreArgs},
     },
@@ -24,12 +27,6 @@ use super::{
     manifest, manual, operator, report, requests, scratch, status,
     target::Place::{Hosts, Kubernetes, Local},
     up, version,
-};
-use crate::{
-    hosts::admin::Admin,
-    plan::{ClusterSize, MemberName, join::JoinRequest, status::ClusterStatus},
-    process::folder::Folder,
-    telemetry::logs::LogFormat,
 };
 
 /// Runs a parsed command. The binary passes in `build`, so that a new commit does not recompile the library.
@@ -197,7 +194,7 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
 
 /// Runs `quorate crds`.
 fn crds(plural: Option<&str>) -> Result<(), CommandError> {
-    use crate::api::crds;
+    use quorate_api::crds;
 
     let text = match plural {
         Some(plural) => crds::render_one(plural)?.unwrap_or_default(),

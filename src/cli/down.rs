@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_hosts::process::{
+    Members,
+    binaries::Binaries,
+    folder::Folder,
+    lock::{Lock, LockError},
+    requests, restore, setup,
+};
 
 use super::{
     Dir,
     backup::restore::confirm,
     exit::{self, CommandError, ExitCode},
     status,
-};
-use crate::process::{
-    Members,
-    binaries::Binaries,
-    folder::Folder,
-    lock::{Lock, LockError},
-    requests, restore, setup,
 };
 
 /// How long to wait for `quorate up` to stop its members. Each of up to nine may use its full grace period.

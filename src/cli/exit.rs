@@ -5,7 +5,9 @@ use std::{
     io::{self, Write},
 };
 
-use crate::{hosts::HostsError, join::JoinError, plan::restore::Refusal, process::folder::Folder};
+use quorate_hosts::{hosts::HostsError, process::folder::Folder};
+use quorate_join::JoinError;
+use quorate_plan::restore::Refusal;
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\

@@ -5,6 +5,14 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
+use quorate_engine::{Clients, look};
+use quorate_plan as plan;
+use quorate_plan::{
+    Decision, Policy, Rule, Ruling,
+    divergence::{Divergence, Outcome},
+    status::{ClusterStatus, ConditionType},
+};
+use quorate_telemetry::metrics::Metrics;
 use serde::Serialize;
 use serde_json::json;
 
@@ -12,15 +20,6 @@ use super::{
     ExplainOutput,
     client::direct::Direct,
     exit::{self, CommandError},
-};
-use crate::{
-    engine::{Clients, look},
-    plan::{
-        self, Decision, Policy, Rule, Ruling,
-        divergence::{Divergence, Outcome},
-        status::{ClusterStatus, ConditionType},
-    },
-    telemetry::metrics::Metrics,
 };
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {

@@ -5,26 +5,28 @@
 use std::{collections::BTreeMap, fs, os::unix::fs::DirBuilderExt, path::Path};
 
 use jiff::Timestamp;
-
-use super::{
-    client::direct::Direct,
-    exit::{self, CommandError, ExitCode},
-};
-use crate::{
-    files::{self, FileError},
+use quorate_hosts::{
     hosts::{
         admin::Admin,
         folder::{AGENT, PROGRAMS},
     },
-    join::authority_files,
-    pki::{Authorities, Password},
-    plan::{
-        Incarnation, Policy, Side, Sides,
-        auth::{ADMIN, CLIENT},
-        status::{ClusterStatus, ConditionType},
-    },
     process::{folder::Folder, tls::read_authorities},
+};
+use quorate_join::authority_files;
+use quorate_pki::{Authorities, Password};
+use quorate_plan::{
+    Incarnation, Policy, Side, Sides,
+    auth::{ADMIN, CLIENT},
+    status::{ClusterStatus, ConditionType},
+};
+use quorate_util::{
+    files::{self, FileError},
     programs::quoted,
+};
+
+use super::{
+    client::direct::Direct,
+    exit::{self, CommandError, ExitCode},
 };
 
 /// A shell command that stops an agent and leaves its etcd running, with or without systemd.

@@ -6,18 +6,16 @@ use std::{
 };
 
 use clap::Args;
+use quorate_member::{
+    Addresses,
+    guard::{
+        self, Setup,
+        protocol::{ASSIGNMENT, Assignment, CERTIFICATES, GUARD_PORT, POD_FOLDER, VOLUME},
+    },
+};
+use quorate_telemetry::logs::{self, Above, LogFormat};
 
 use super::{CommandError, exit::note};
-use crate::{
-    member::{
-        Addresses,
-        guard::{
-            self, Setup,
-            protocol::{ASSIGNMENT, Assignment, CERTIFICATES, GUARD_PORT, POD_FOLDER, VOLUME},
-        },
-    },
-    telemetry::logs::{self, Above, LogFormat},
-};
 
 /// The arguments of `quorate member run`.
 #[derive(Debug, Args)]

@@ -4,16 +4,14 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use clap::Args;
 use futures::future::join_all;
+use quorate_api::is_client_url;
+use quorate_join::{Access, Inspected, Inspection};
+use quorate_plan::{advisories, status::amount};
+use quorate_util::files::FileError;
 
 use super::{
     exit::{self, CommandError, ExitCode},
     table,
-};
-use crate::{
-    api::is_client_url,
-    files::FileError,
-    join::{Access, Inspected, Inspection},
-    plan::{advisories, status::amount},
 };
 
 /// The sampling period for client requests, in seconds.

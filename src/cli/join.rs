@@ -1,11 +1,10 @@
 //! The inspection with which `quorate up` starts a migration.
 
+use quorate_api::manifest::Manifest;
+use quorate_hosts::process::{folder::Folder, tls::ensure_password};
+use quorate_join::{Access, Inspection, Joiner};
+
 use super::exit::CommandError;
-use crate::{
-    api::manifest::Manifest,
-    join::{Access, Inspection, Joiner},
-    process::{folder::Folder, tls::ensure_password},
-};
 
 /// Inspects the source cluster that the manifest refers to. `local` sets [`Joiner::local`].
 pub(super) async fn inspect_source<'m>(

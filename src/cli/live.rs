@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, io::stderr, time::Duration};
 
 use indicatif::{HumanBytes, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use quorate_plan::status::{ClusterStatus, ConditionType, MemberStatus};
 
 use super::table;
-use crate::plan::status::{ClusterStatus, ConditionType, MemberStatus};
 
 /// The line templates while an operation is in progress, and while the cluster is idle.
 const BUSY: &str = "{spinner} {wide_msg}";

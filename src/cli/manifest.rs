@@ -5,21 +5,20 @@ use std::{
     path::Path,
 };
 
-use super::exit::{self, CommandError, ExitCode};
-use crate::{
-    api::{
-        manifest::{
-            self, Manifest,
-            hosts::{HostSettings, HostSpec},
-        },
-        validate,
+use quorate_api::{
+    manifest::{
+        self, Manifest,
+        hosts::{HostSettings, HostSpec},
     },
-    hosts::changes::{self, Change},
-    kubernetes::render,
-    member,
-    plan::{advisories, server_only},
-    yaml,
+    validate,
 };
+use quorate_hosts::hosts::changes::{self, Change};
+use quorate_kubernetes::render;
+use quorate_member as member;
+use quorate_plan::{advisories, server_only};
+use quorate_util::yaml;
+
+use super::exit::{self, CommandError, ExitCode};
 
 /// Prints the changes that a manifest makes to a cluster.
 pub(super) fn show_changes(cluster: &str, changes: &[Change]) -> Result<(), CommandError> {

@@ -2,14 +2,11 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use quorate_hosts::process::Failures;
+use quorate_plan::status::OptionalPart;
+use quorate_telemetry::http::{self, Program};
 use tokio::{net::TcpListener, time::sleep};
 use tracing::warn;
-
-use crate::{
-    plan::status::OptionalPart,
-    process::Failures,
-    telemetry::http::{self, Program},
-};
 
 /// How long to wait before trying the address again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);

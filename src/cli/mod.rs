@@ -44,8 +44,9 @@ pub use output::{ExplainOutput, ListOutput, Output, VersionOutput};
 pub use target::Target;
 pub use version::Build;
 
+use quorate_telemetry::logs::LogFormat;
+
 use self::backup::{recover, restore, take};
-use crate::telemetry::logs::LogFormat;
 
 const DEFAULT_DIR: &str = "./quorate";
 
@@ -264,7 +265,7 @@ pub enum Command {
     #[command(after_help = examples::CRDS)]
     Crds {
         /// Print only the CRD of this resource.
-        #[arg(value_name = "PLURAL", value_parser = crate::api::crds::PLURALS)]
+        #[arg(value_name = "PLURAL", value_parser = quorate_api::crds::PLURALS)]
         plural: Option<String>,
     },
     /// Run the Kubernetes operator.

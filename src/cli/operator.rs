@@ -6,24 +6,22 @@ mod images;
 use std::{future::Future, net::SocketAddr, sync::Arc};
 
 use clap::Args;
+use quorate_kubernetes::{
+    Context, api_server::client, controllers::run::run_with_image_pull, leader_election::Elector,
+    render::ImagePull,
+};
+use quorate_telemetry::{
+    health::{Health, Stage},
+    http,
+    logs::{self, Above, LogFormat},
+    metrics::Metrics,
+};
+use quorate_util::shutdown::StopSignals;
 use tokio::net::TcpListener;
 use tracing::info;
 
 use self::images::ImageArgs;
 use super::exit::CommandError;
-use crate::{
-    kubernetes::{
-        Context, api_server::client, controllers::run::run_with_image_pull, leader_election::Elector,
-        render::ImagePull,
-    },
-    shutdown::StopSignals,
-    telemetry::{
-        health::{Health, Stage},
-        http,
-        logs::{self, Above, LogFormat},
-        metrics::Metrics,
-    },
-};
 
 /// The default port for metrics and health checks.
 const PORT: u16 = 9180;

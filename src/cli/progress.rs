@@ -7,12 +7,10 @@ use std::{
 
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
+use quorate_backup::progress_text;
+use quorate_util::shutdown::{AbortSignals, StopSignals};
 
 use super::exit::{self, CommandError};
-use crate::{
-    backup::progress_text,
-    shutdown::{AbortSignals, StopSignals},
-};
 
 /// The error of a command that a signal ended before it changed anything.
 pub(super) const UNCHANGED: &str = "interrupted; the cluster's data was not changed";

@@ -1,15 +1,14 @@
 //! The commands that request a change: `scale`, `replace`, `restart`, `rotate-certificates` and `join`.
 
+use quorate_hosts::hosts::admin::Admin;
+use quorate_plan::{Side, join::JoinRequest};
+
 use super::{
     Target, WaitArgs,
     client::{Client, Receipt, Request, wait},
     exit::{self, CommandError},
     kubernetes::KubernetesClient,
     target::Place,
-};
-use crate::{
-    hosts::admin::Admin,
-    plan::{Side, join::JoinRequest},
 };
 
 impl Target {

@@ -6,10 +6,10 @@ use std::{
     path::Path,
 };
 
+use quorate_hosts::process::{restore::clear_abandoned, work::Work};
 use uuid::Uuid;
 
 use super::{Target, exit::CommandError, target::Place};
-use crate::process::{restore::clear_abandoned, work::Work};
 
 const PREFIX: &str = "quorate-";
 

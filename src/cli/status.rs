@@ -3,21 +3,18 @@
 use std::io::stdout;
 
 use indicatif::HumanBytes;
+use quorate_hosts::process::{folder::Folder, lock::Lock};
+use quorate_plan::{
+    backups::Restorable,
+    status::{ClusterStatus, Condition, ConditionType, MemberStatus, Role, SideStatus},
+};
+use quorate_util::{files, yaml};
 use serde::Serialize;
 
 use super::{
     ListOutput, Output,
     exit::{CommandError, ExitCode},
     table,
-};
-use crate::{
-    files,
-    plan::{
-        backups::Restorable,
-        status::{ClusterStatus, Condition, ConditionType, MemberStatus, Role, SideStatus},
-    },
-    process::{folder::Folder, lock::Lock},
-    yaml,
 };
 
 /// Formats a status for output.

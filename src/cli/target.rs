@@ -9,12 +9,12 @@ use clap::{
     ArgMatches, Args, CommandFactory, FromArgMatches, builder::NonEmptyStringValueParser, error::ErrorKind,
     parser::ValueSource,
 };
-
-use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
-use crate::{
+use quorate_hosts::{
     hosts::folder::{AGENT, HostFolder},
     process::folder::Folder,
 };
+
+use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
 
 /// The heading of the Kubernetes flags in `--help`.
 pub(super) const HEADING: &str = "Kubernetes options";

@@ -3,36 +3,40 @@
 use std::{io::IsTerminal, net::SocketAddr, sync::Arc};
 
 use futures::future::OptionFuture;
-use quorate_hosts::daemon::{self, Update};
+use quorate_api::{manifest::Manifest, validate};
+use quorate_hosts::{
+    daemon::{self, Update},
+    hosts::changes,
+    process::{
+        ProcessPlatform, binaries::Binaries, folder::Folder, logins::Logins, manifest::follow,
+        restore::clear_abandoned, setup, state::RecordFile,
+    },
+};
+use quorate_pki::Password;
+use quorate_plan::Record;
+use quorate_telemetry::{
+    health::Health,
+    logs::{self, Above, LogFormat},
+    metrics::Metrics,
+};
+use quorate_util::{
+    files,
+    shutdown::{AbortSignals, StopSignals},
+};
 use tokio::net::TcpListener;
 use tracing::info;
 
 use super::{
     UpArgs,
-    backup::local_restorer,
-    backup::restore::{self, PlaceArgs, Receiver},
+    backup::{
+        local_restorer,
+        restore::{self, PlaceArgs, Receiver},
+    },
     cluster_dir::{formed_record, open},
     exit::{self, CommandError},
     join::inspect_source,
     live::LiveView,
     manifest, metrics_server,
-};
-use crate::{
-    api::{manifest::Manifest, validate},
-    files,
-    hosts::changes,
-    pki::Password,
-    plan::Record,
-    process::{
-        ProcessPlatform, binaries::Binaries, folder::Folder, logins::Logins, manifest::follow,
-        restore::clear_abandoned, setup, state::RecordFile,
-    },
-    shutdown::{AbortSignals, StopSignals},
-    telemetry::{
-        health::Health,
-        logs::{self, Above, LogFormat},
-        metrics::Metrics,
-    },
 };
 
 pub(super) async fn run(

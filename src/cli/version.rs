@@ -1,9 +1,9 @@
 //! `quorate version`: prints the version, the commit and the supported etcd versions.
 
+use quorate_plan::version::{DEFAULT_VERSION, Minor};
 use serde_json::json;
 
 use super::{VersionOutput, exit::CommandError};
-use crate::plan::version::{DEFAULT_VERSION, Minor};
 
 /// Build information that only the binary crate knows.
 #[derive(Debug, Clone, Copy, Default)]

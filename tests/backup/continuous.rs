@@ -4,10 +4,8 @@ use std::{fs, path::Path, time::Duration};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp};
 use jiff::Timestamp;
-use quorate::{
-    backup::log::{Mark, SegmentName},
-    plan::version::Minor,
-};
+use quorate_backup::log::{Mark, SegmentName};
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use super::{ask, manifests, put, restore, restored, succeeds, with};

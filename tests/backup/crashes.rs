@@ -6,7 +6,9 @@
 
 use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};
 
-use quorate::{backup::layout::Place, files, plan::version::Minor};
+use quorate_backup::layout::Place;
+use quorate_plan::version::Minor;
+use quorate_util::files;
 
 use super::{ask, fill, manifests, put, retention::aged};
 use crate::{

@@ -7,11 +7,9 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::{
-    backup::{Identities, Origin, PastState, Programs, Source, layout::Until},
-    plan::version::Minor,
-    process::{folder::Folder, tls::ensure_password},
-};
+use quorate_backup::{Identities, Origin, PastState, Programs, Source, layout::Until};
+use quorate_hosts::process::{folder::Folder, tls::ensure_password};
+use quorate_plan::version::Minor;
 use serde_json::Value;
 
 use super::{
@@ -292,7 +290,7 @@ fn total_loss(minor: Minor) {
     let flags = ["--from", url, "--of", "demo", "--timeline", &timeline, "--identity", &key.file];
     let secrets = succeeds(&up::command(&[&["backup", "credentials"], &flags[..]].concat(), None));
     let secrets: Vec<Value> =
-        secrets.split("\n---\n").map(|text| quorate::yaml::from_str(text).unwrap()).collect();
+        secrets.split("\n---\n").map(|text| quorate_util::yaml::from_str(text).unwrap()).collect();
     let names: Vec<_> = secrets.iter().map(|secret| &secret["metadata"]["name"]).collect();
     assert_eq!(names, ["demo-peer-ca", "demo-client-ca", "demo-login"]);
     assert_eq!(secrets[2]["stringData"]["password"], password.reveal());
@@ -301,7 +299,7 @@ fn total_loss(minor: Minor) {
         let at = Some(Until::Revision(revision));
         let source = Source { own: "demo".into(), url: url.into(), cluster: None, at, seen: None };
         let selection =
-            quorate::backup::timeline::Selection { timeline: timeline.parse().ok(), ..Default::default() };
+            quorate_backup::timeline::Selection { timeline: timeline.parse().ok(), ..Default::default() };
         let origin = Origin::select(&source, &selection, &[]).await.unwrap().unwrap();
         let origin = origin.unlock(Identities::load([&key.file]).unwrap()).await.unwrap();
         assert_eq!(

@@ -3,17 +3,15 @@
 use std::{fs, path::Path, sync::Mutex, thread};
 
 use etcd_client::Client;
-use quorate::{
-    backup::{
-        Job, Programs,
-        layout::Owner,
-        log::Segment,
-        record::{Recorder, Told},
-        store::Store,
-    },
-    etcd::{Call, Change, Endpoint, MemberClient, http::Http},
-    plan::version::Minor,
+use quorate_backup::{
+    Job, Programs,
+    layout::Owner,
+    log::Segment,
+    record::{Recorder, Told},
+    store::Store,
 };
+use quorate_etcd::{Call, Change, Endpoint, MemberClient, http::Http};
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 use tokio::sync::Notify;
 

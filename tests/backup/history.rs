@@ -8,15 +8,13 @@ use std::{
 
 use etcd_client::{Client, GetOptions};
 use jiff::Timestamp;
-use quorate::{
-    backup::{
-        OnProgress, Origin, Programs, RestoreError, Restored, Seed, Source,
-        layout::{Owner, Place, Until},
-        log::{Lease, Revision, Segment, SegmentName},
-    },
-    etcd::{Change, Endpoint, MemberClient, http::Http, snapshot::Sum},
-    plan::{MemberName, version::Minor},
+use quorate_backup::{
+    OnProgress, Origin, Programs, RestoreError, Restored, Seed, Source,
+    layout::{Owner, Place, Until},
+    log::{Lease, Revision, Segment, SegmentName},
 };
+use quorate_etcd::{Change, Endpoint, MemberClient, http::Http, snapshot::Sum};
+use quorate_plan::{MemberName, version::Minor};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -1,10 +1,8 @@
 //! The guard of a cluster's first member restores a backup into its volume, even if it is interrupted.
 
 use etcd_client::Client;
-use quorate::{
-    backup::Source,
-    plan::{ClusterState, version::Minor},
-};
+use quorate_backup::Source;
+use quorate_plan::{ClusterState, version::Minor};
 
 use super::fill;
 use crate::{

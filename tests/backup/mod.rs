@@ -26,10 +26,8 @@ use std::{fs, path::Path};
 use etcd_client::{
     AlarmAction, AlarmType, Client, CompactionOptions, DeleteOptions, LeaseGrantOptions, PutOptions,
 };
-use quorate::{
-    backup::layout::{Manifest, Place},
-    plan::version::Minor,
-};
+use quorate_backup::layout::{Manifest, Place};
+use quorate_plan::version::Minor;
 
 use crate::{
     bad_input::says,

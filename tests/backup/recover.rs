@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use super::{ask, fill, put, restore, succeeds, with};

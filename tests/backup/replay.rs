@@ -9,7 +9,8 @@ use std::{
     thread,
 };
 
-use quorate::{etcd::Change, plan::version::Minor};
+use quorate_etcd::Change;
+use quorate_plan::version::Minor;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::history::{History, client, delete, files_below, put, restore};

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use jiff::Timestamp;
-use quorate::plan::{status::ClusterStatus, version::Minor};
+use quorate_plan::{status::ClusterStatus, version::Minor};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{

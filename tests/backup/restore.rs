@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{ask, fill, manifests, put, restore, succeeds, with};
 use crate::{

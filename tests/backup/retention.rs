@@ -2,10 +2,8 @@
 
 use std::{fs, path::Path};
 
-use quorate::{
-    backup::{layout::Place, log::SegmentName},
-    plan::version::Minor,
-};
+use quorate_backup::{layout::Place, log::SegmentName};
+use quorate_plan::version::Minor;
 
 use super::{manifests, put};
 use crate::{

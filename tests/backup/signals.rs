@@ -7,7 +7,8 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use quorate::{files, plan::version::Minor};
+use quorate_plan::version::Minor;
+use quorate_util::files;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -55,7 +56,7 @@ impl Stage {
 
     /// Returns the scratch directories that exist.
     fn scratch(&self) -> Vec<PathBuf> {
-        let own = quorate::process::folder::Folder::new(self.up.dir());
+        let own = quorate_hosts::process::folder::Folder::new(self.up.dir());
         let temporary = files::names(&self.tmp()).unwrap().into_iter().map(|name| self.tmp().join(name));
         temporary.chain([own.verifying(), own.restoring()]).filter(|dir| dir.exists()).collect()
     }

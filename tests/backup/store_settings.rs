@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::backup::store::Store;
+use quorate_backup::store::Store;
 
 use super::stores::{count, empty_bucket, open};
 use crate::{

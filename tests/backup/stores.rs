@@ -16,10 +16,8 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::{
-    backup::store::{Store, StoreError},
-    plan::version::Minor,
-};
+use quorate_backup::store::{Store, StoreError};
+use quorate_plan::version::Minor;
 
 use super::{ask, fill, manifests, restore, restored};
 use crate::{

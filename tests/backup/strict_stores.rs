@@ -7,7 +7,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use quorate::{backup::store::Store, plan::version::Minor};
+use quorate_backup::store::Store;
+use quorate_plan::version::Minor;
 use tokio::time::Instant;
 
 use super::{

@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Command};
 
 use jiff::Timestamp;
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{
     ask,

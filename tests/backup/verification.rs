@@ -2,11 +2,9 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use quorate::{
-    backup::{Job, Programs, layout::Owner, store::Store},
-    etcd::{Endpoint, MemberClient, http::Http},
-    plan::version::Minor,
-};
+use quorate_backup::{Job, Programs, layout::Owner, store::Store};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_plan::version::Minor;
 
 use super::{manifests, put, restore, restored, retention::aged};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{
     continuous::{log, policy},

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{Mounted, STATUS_TIMEOUT, ends, ids, says};
 use crate::common::{

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{STATUS_TIMEOUT, ends, lives, manifest_of, says, wait_for};
 use crate::common::{etcd::binary, up::Up, users::user};
@@ -103,7 +103,7 @@ fn a_misspelled_kind_deletes_no_user() {
     let manifest = up.dir().join("cluster.yaml");
     let text = fs::read_to_string(&manifest).unwrap();
     for (typed, words) in [("Kind: EtcdUser", "found the key Kind"), ("kind: User", "unknown kind User")] {
-        quorate::files::write(&manifest, &text.replace("kind: EtcdUser", typed)).unwrap();
+        quorate_util::files::write(&manifest, &text.replace("kind: EtcdUser", typed)).unwrap();
         assert_eq!(wait_for(&up, "SpecApplied", "False", &[words]).observed_generation, generation);
         assert!(key.exists());
     }

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use super::{Mounted, STATUS_TIMEOUT, ends, lives, manifest_of, says, wait_for};

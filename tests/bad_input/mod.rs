@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::common::{in_process::folders, up::Up};
 

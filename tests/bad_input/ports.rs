@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{ids, wait_for};
 use crate::common::{etcd::binary, up::Up};

@@ -7,8 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use quorate::plan::version::Minor;
-
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use super::{ends, manifest_of, says, wait_for};

@@ -1,6 +1,6 @@
 //! Tests of the manifests and Kustomize overlays in `deploy/`.
 
-use quorate::api;
+use quorate_api as api;
 use serde_json::{Value, json};
 
 use crate::common::{

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, path::Path};
 
 use clap::Parser;
-use quorate::{api, cli::Cli, yaml};
+use quorate::cli::Cli;
+use quorate_api as api;
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use crate::common::tree::{Objects, objects, only, read, run, said, tool};

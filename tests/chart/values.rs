@@ -1,6 +1,6 @@
 //! Checks that the values schema covers every value and rejects unknown ones.
 
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::common::tree::read;

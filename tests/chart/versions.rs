@@ -1,6 +1,6 @@
 //! Checks that the chart, the manifests and the manual agree with the versions in Cargo.toml.
 
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::common::tree::{objects, only, read};

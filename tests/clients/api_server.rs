@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{AUTHENTICATION, Process, Rotation, credentials, guide::Guide, poll, read, start};
 use crate::common::{etcd::binary, ports::free_port, up::Up};

@@ -9,7 +9,8 @@ use std::{
     process::Stdio,
 };
 
-use quorate::{plan::version::Minor, yaml};
+use quorate_plan::version::Minor;
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use super::{

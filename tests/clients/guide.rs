@@ -1,6 +1,7 @@
 //! Reads the code blocks of a client guide, so that the tests run what the manual shows.
 
-use quorate::{api::manifest, yaml};
+use quorate_api::manifest;
+use quorate_util::yaml;
 
 use super::{credentials, read};
 use crate::common::{

@@ -14,7 +14,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{plan::version::Minor, yaml};
+use quorate_plan::version::Minor;
+use quorate_util::yaml;
 use rustix::process::{Pid, Signal, getegid, geteuid, kill_process};
 use serde_json::{Value, json};
 

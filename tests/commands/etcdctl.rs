@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, env, os::unix::fs::symlink, process::Command};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::common::{etcd::binary, load::endpoints, up::Up};
 

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::says;
 use crate::common::{

@@ -84,7 +84,7 @@ fn a_directory_without_a_cluster_is_reported() {
 fn etcd_binaries_can_be_set_in_the_environment() {
     let folder = tempfile::tempdir().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/demo.yaml");
-    let etcd = binary(quorate::plan::version::Minor::V3_6).path;
+    let etcd = binary(quorate_plan::version::Minor::V3_6).path;
     // Paths are separated by colons. The error for the last path shows that all were checked.
     let programs = format!("{}:/bin/true", etcd.display());
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))

@@ -1,6 +1,7 @@
 //! Requests that the reconciler would not act on.
 
-use quorate::{plan::version::Minor, process::folder::Folder};
+use quorate_hosts::process::folder::Folder;
+use quorate_plan::version::Minor;
 
 use super::{ends, says};
 use crate::common::{HANG_TIMEOUT, etcd::binary, up::Up};

@@ -8,7 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::{api, pki::Certificate, plan::version::Minor, yaml};
+use quorate_api as api;
+use quorate_pki::Certificate;
+use quorate_plan::version::Minor;
+use quorate_util::yaml;
 use serde_json::Value;
 
 use super::{ends, etcdctl, says};

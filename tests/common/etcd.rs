@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::{EtcdVersion, version::Minor};
+use quorate_plan::{EtcdVersion, version::Minor};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -299,7 +299,7 @@ macro_rules! test_each_version {
         mod $name {
             $(#[test]
             fn $test() {
-                super::$name(quorate::plan::version::Minor::$minor);
+                super::$name(quorate_plan::version::Minor::$minor);
             })*
         }
     };

@@ -8,11 +8,9 @@ use std::{
     process::{Child, Command, ExitStatus, Stdio},
 };
 
-use quorate::{
-    etcd::{Endpoint, MemberClient, http::Http},
-    member::guard::protocol::{ASSIGNMENT, Assignment, GuardState, Phase, Start},
-    plan::{Admission, ClusterState, MemberName, Peer},
-};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_member::guard::protocol::{ASSIGNMENT, Assignment, GuardState, Phase, Start};
+use quorate_plan::{Admission, ClusterState, MemberName, Peer};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{

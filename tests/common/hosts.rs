@@ -14,12 +14,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::{
-    hosts::{admin::Admin, folder::HostFolder},
-    plan::{
-        status::{ClusterStatus, MemberStatus},
-        version::Minor,
-    },
+use quorate_hosts::hosts::{admin::Admin, folder::HostFolder};
+use quorate_plan::{
+    status::{ClusterStatus, MemberStatus},
+    version::Minor,
 };
 use tempfile::TempDir;
 

@@ -9,13 +9,12 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::{
-    api::manifest,
-    engine::{Engine, StepError},
-    plan::{self, Decision, Policy, Step, World},
-    process::{ProcessPlatform, binaries::Binaries, folder::Folder, setup},
-    telemetry::metrics::Metrics,
-};
+use quorate_api::manifest;
+use quorate_engine::{Engine, StepError};
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, folder::Folder, setup};
+use quorate_plan as plan;
+use quorate_plan::{Decision, Policy, Step, World};
+use quorate_telemetry::metrics::Metrics;
 use tokio::time::Instant;
 
 use super::up::Up;

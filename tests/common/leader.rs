@@ -1,9 +1,7 @@
 //! Moves leadership to a chosen member, because the course of a change depends on which member is the leader.
 
-use quorate::{
-    etcd::{Endpoint, MemberClient, http::Http},
-    plan::MemberId,
-};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_plan::MemberId;
 
 use super::up::Up;
 

@@ -17,7 +17,8 @@ use std::{
 use etcd_client::{Channel, Client, ConnectOptions, GetOptions};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
 use hyper_util::client::legacy::connect::HttpConnector;
-use quorate::{etcd::tls_config, pki::SecretKey};
+use quorate_etcd::tls_config;
+use quorate_pki::SecretKey;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::sync::OnceCell;
 use tower::{ServiceExt, util::BoxCloneSyncService};

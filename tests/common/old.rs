@@ -6,7 +6,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::{

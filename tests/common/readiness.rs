@@ -13,7 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::{process::state::MemberFile, yaml};
+use quorate_hosts::process::state::MemberFile;
+use quorate_util::yaml;
 
 use super::{
     etcd::http_status_within,

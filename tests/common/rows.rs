@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
-    etcd::{
-        Answer, Call, Class, Failure,
-        class::{Row, Scope, Sign, TABLE},
-    },
-    plan::version::Minor,
+use quorate_etcd::{
+    Answer, Call, Class, Failure,
+    class::{Row, Scope, Sign, TABLE},
 };
+use quorate_plan::version::Minor;
 
 /// The member name in the failure of a call that the product never makes, such as a put.
 const FOREIGN: &str = "foreign";

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::Value;
 
 /// Objects by kind, namespace and name.

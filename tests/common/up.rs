@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::plan::status::{ClusterStatus, MemberStatus};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -303,7 +303,7 @@ pub fn read_status(dir: &Path) -> ClusterStatus {
     if let Some((_, status)) = read.get(dir).filter(|(known, _)| *known == text) {
         return status.clone();
     }
-    let status: ClusterStatus = quorate::yaml::from_str(&text).unwrap();
+    let status: ClusterStatus = quorate_util::yaml::from_str(&text).unwrap();
     read.insert(dir.to_owned(), (text, status.clone()));
     status
 }

@@ -2,11 +2,9 @@
 
 use std::path::Path;
 
-use quorate::{
-    api::{manifest, validate},
-    kubernetes::render,
-    yaml,
-};
+use quorate_api::{manifest, validate};
+use quorate_kubernetes::render;
+use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::{

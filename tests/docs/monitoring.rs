@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::{

@@ -4,11 +4,9 @@
 use std::{fmt::Write, path::Path, process::Command};
 
 use clap::{Arg, ArgAction, CommandFactory};
-use quorate::{
-    api::crds,
-    cli::Cli,
-    plan::{RULES, advisories::ADVISORIES},
-};
+use quorate::cli::Cli;
+use quorate_api::crds;
+use quorate_plan::{RULES, advisories::ADVISORIES};
 use serde_json::Value;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::common::{
     etcd::binary,

@@ -8,15 +8,14 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    etcd::{Call, Class},
-    plan::{
-        ClusterSize, Desired, EtcdOptions,
-        backups::VerifiedBackup,
-        status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
-    },
-    registrator, telemetry,
+use quorate_etcd::{Call, Class};
+use quorate_plan::{
+    ClusterSize, Desired, EtcdOptions,
+    backups::VerifiedBackup,
+    status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
 };
+use quorate_registrator as registrator;
+use quorate_telemetry as telemetry;
 
 use crate::common::etcd::{Binary, Cluster};
 

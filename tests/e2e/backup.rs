@@ -3,7 +3,9 @@
 use std::{net::UdpSocket, path::Path, time::Instant};
 
 use kube::{ResourceExt, api::ListParams};
-use quorate::{api::EtcdBackup, backup::pod::REFUSED, kubernetes::labels};
+use quorate_api::EtcdBackup;
+use quorate_backup::pod::REFUSED;
+use quorate_kubernetes::labels;
 use serde_json::Value;
 
 use crate::{

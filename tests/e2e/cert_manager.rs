@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::{
     common::keys::assert_told_nowhere,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::kubernetes::labels;
+use quorate_kubernetes::labels;
 use serde_json::Value;
 
 use crate::{

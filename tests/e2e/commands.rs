@@ -6,7 +6,7 @@ use std::{
     process::{Command, Output},
 };
 
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 use serde_json::Value;
 
 use crate::namespace::TestNamespace;

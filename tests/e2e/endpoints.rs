@@ -9,7 +9,8 @@ use std::{
 use futures::TryStreamExt;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::{Api, Client, ResourceExt, runtime::watcher};
-use quorate::{api::EtcdCluster, kubernetes::labels};
+use quorate_api::EtcdCluster;
+use quorate_kubernetes::labels;
 
 use crate::{
     common::{SECONDS, load::connect},

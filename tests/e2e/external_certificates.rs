@@ -7,10 +7,8 @@ use std::{
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate::{
-    kubernetes::render,
-    pki::{Authority, Certificate, Issued, Request, SecretKey},
-};
+use quorate_kubernetes::render;
+use quorate_pki::{Authority, Certificate, Issued, Request, SecretKey};
 use serde_json::json;
 
 use crate::{

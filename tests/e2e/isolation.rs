@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::ListParams;
-use quorate::plan::status::{ClusterStatus, MemberStatus};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use crate::{
     backup::{CLAIM, UNREACHABLE_STORE},

@@ -219,7 +219,7 @@ fn one_with_tls_is_migrated_with_its_ca() {
     namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
     etcdctl(&namespace, "old-0", &format!("{files} --endpoints=https://demo:2379 put old client"));
     finish(&namespace);
-    let rotates = |status: &quorate::plan::status::ClusterStatus| {
+    let rotates = |status: &quorate_plan::status::ClusterStatus| {
         status.condition("CertificatesReady").is_some_and(|one| one.reason == "Rotating")
     };
     namespace.wait("demo", "the rotation to a separate peer CA starts", LIMIT, rotates);

@@ -7,12 +7,10 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::{
-    etcd::{Change, Credentials, Endpoint, KeyRange, MemberClient, http::Http, tls_config},
-    member::guard::protocol::CLIENT_TLS_PORT,
-    pki::{Password, SecretKey},
-    plan::status::ConditionType,
-};
+use quorate_etcd::{Change, Credentials, Endpoint, KeyRange, MemberClient, http::Http, tls_config};
+use quorate_member::guard::protocol::CLIENT_TLS_PORT;
+use quorate_pki::{Password, SecretKey};
+use quorate_plan::status::ConditionType;
 
 use crate::{
     adoption::until, backup::CLAIM, common::SECONDS, namespace::TestNamespace, restore::refused, tls::secret,

@@ -14,14 +14,12 @@ use kube::{
     Api, Client, Resource,
     api::{Patch, PatchParams, PostParams, WatchEvent, WatchParams},
 };
-use quorate::{
-    kubernetes::{
-        api_server::client,
-        events::{self, EventDraft, Kind},
-        leader_election::{Elector, Lost},
-    },
-    telemetry::metrics::Metrics,
+use quorate_kubernetes::{
+    api_server::client,
+    events::{self, EventDraft, Kind},
+    leader_election::{Elector, Lost},
 };
+use quorate_telemetry::metrics::Metrics;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 

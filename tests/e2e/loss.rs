@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use kube::ResourceExt;
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::{
     common::{SECONDS, load::RATE},

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::namespace::TestNamespace;
 

@@ -12,10 +12,8 @@ use k8s_openapi::api::{
     discovery::v1::EndpointSlice,
 };
 use kube::{Api, Client, ResourceExt, api::ListParams, core::PartialObjectMeta, runtime::watcher};
-use quorate::{
-    api::{EtcdCluster, EtcdMember},
-    plan::status::ClusterStatus,
-};
+use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_plan::status::ClusterStatus;
 
 use crate::common::{
     HANG_TIMEOUT,

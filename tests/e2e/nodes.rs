@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::{
     common::{SECONDS, etcd::wait_until, load::RATE},

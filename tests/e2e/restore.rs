@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use quorate::plan::status::ConditionType;
+use quorate_plan::status::ConditionType;
 
 use crate::{adoption::etcdctl, common::SECONDS, namespace::TestNamespace};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate::api::EtcdCluster;
+use quorate_api::EtcdCluster;
 
 use crate::{
     common::{

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, stream};
 use hyper::{Request, header::CONTENT_TYPE};
 use kube::Client;
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::{
@@ -218,13 +218,10 @@ fn kubectl_shows_the_status_columns_and_explains_the_fields() {
 fn the_api_server_stores_a_status_unchanged() {
     let namespace = Namespace::create("quorate-e2e-status");
     namespace.must(&["apply", "--filename", "-"], PAUSED);
-    let status = quorate::plan::status::ClusterStatus {
+    let status = quorate_plan::status::ClusterStatus {
         observed_generation: Some(1),
         cluster_id: Some("9a2f1c07d3b4e655".into()),
-        members: vec![quorate::plan::status::MemberStatus {
-            name: "demo-x4k2p".into(),
-            ..Default::default()
-        }],
+        members: vec![quorate_plan::status::MemberStatus { name: "demo-x4k2p".into(), ..Default::default() }],
         operation: Some(Default::default()),
         ..Default::default()
     };
@@ -232,7 +229,7 @@ fn the_api_server_stores_a_status_unchanged() {
     // Use a dry run, because the operator is about to write its own status.
     let patch = ["patch", "etcd", "demo", "--subresource=status", "--type=merge", "--patch", &patch];
     let kept = namespace.must(&[&patch[..], &["--dry-run=server", "--output=json"]].concat(), "");
-    let kept: quorate::api::EtcdCluster = serde_json::from_str(&kept).unwrap();
+    let kept: quorate_api::EtcdCluster = serde_json::from_str(&kept).unwrap();
     assert_eq!(kept.status, Some(status));
     assert_eq!(kept.spec.size, 3);
 }

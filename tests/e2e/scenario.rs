@@ -1,6 +1,6 @@
 //! The scenario on Kubernetes.
 
-use quorate::plan::status::MemberStatus;
+use quorate_plan::status::MemberStatus;
 
 use crate::{
     backup::CLAIM,

@@ -1,6 +1,6 @@
 //! Hibernation (`spec.asleep`), and changes made while the cluster is asleep.
 
-use quorate::pki::Certificate;
+use quorate_pki::Certificate;
 
 use crate::{
     adoption::etcdctl,

@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use quorate::{
-    backup::pod::REFUSED,
-    plan::status::{ClusterStatus, ConditionType, Reason},
-};
+use quorate_backup::pod::REFUSED;
+use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
 use crate::{
     adoption::{etcdctl, until},

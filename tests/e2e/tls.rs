@@ -13,7 +13,7 @@ use k8s_openapi::{
     ByteString,
     api::core::v1::{Pod, Secret},
 };
-use quorate::pki::{Authority, Certificate, Issued, Request, SecretKey};
+use quorate_pki::{Authority, Certificate, Issued, Request, SecretKey};
 use rustls::{
     ClientConnection,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
@@ -83,7 +83,7 @@ fn handshake(
     let authorities = port.authorities(namespace, member).ok_or("the Secret does not exist")?;
     let key = own.map(|(certificate, key)| (certificate, SecretKey::new(key)));
     let own = key.as_ref().map(|(certificate, key)| (*certificate, key));
-    let config = quorate::etcd::tls_config(&authorities, own).map_err(|error| error.to_string())?;
+    let config = quorate_etcd::tls_config(&authorities, own).map_err(|error| error.to_string())?;
     let name = ServerName::try_from(port.name(namespace)).unwrap();
     let mut session = ClientConnection::new(Arc::new(config), name).unwrap();
     let mut stream = connect(namespace, member, port)?;

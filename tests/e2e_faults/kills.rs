@@ -1,6 +1,6 @@
 //! The operator is killed repeatedly in the middle of its work, and loses its in-memory state each time.
 
-use quorate::kubernetes::labels::REPLACE_DATA;
+use quorate_kubernetes::labels::REPLACE_DATA;
 use serde_json::json;
 
 use crate::{

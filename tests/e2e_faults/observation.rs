@@ -7,10 +7,8 @@ use k8s_openapi::api::{
     policy::v1::PodDisruptionBudget,
 };
 use kube::{Api, Resource, ResourceExt, api::ListParams};
-use quorate::{
-    api::{EtcdCluster, EtcdMember},
-    kubernetes::labels,
-};
+use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_kubernetes::labels;
 
 use crate::{common::load::connect, namespace::TestNamespace};
 

@@ -3,7 +3,7 @@
 use std::{fmt::Write, time::Instant};
 
 use kube::api::ListParams;
-use quorate::api::EtcdCluster;
+use quorate_api::EtcdCluster;
 
 use crate::{
     common::SECONDS,

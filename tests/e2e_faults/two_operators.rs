@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use quorate::plan::status::ClusterStatus;
+use quorate_plan::status::ClusterStatus;
 
 use crate::{
     common::{HANG_TIMEOUT, SECONDS},

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::Value;
 
 /// The namespace of the operator.

@@ -2,10 +2,8 @@
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, ConnectOptions, Permission, PermissionType};
 use futures::future::join_all;
-use quorate::{
-    etcd::{Call, Class, Endpoint, MemberClient, http::Http},
-    plan::{Report, version::Minor},
-};
+use quorate_etcd::{Call, Class, Endpoint, MemberClient, http::Http};
+use quorate_plan::{Report, version::Minor};
 use tokio::time::sleep;
 
 use super::{client, endpoint, fails_as, raw};

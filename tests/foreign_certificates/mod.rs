@@ -4,11 +4,9 @@
 use std::{fs, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use quorate::{
-    etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
-    pki::{Authority, Certificate, Request, SecretKey},
-    plan::version::Minor,
-};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config};
+use quorate_pki::{Authority, Certificate, Request, SecretKey};
+use quorate_plan::version::Minor;
 
 use crate::common::{
     etcd::{Etcd, binary},

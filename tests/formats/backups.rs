@@ -8,10 +8,14 @@ use std::{
     process::{Command, Output},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use tempfile::TempDir;
 
-use super::{fixture, keys, keys::Key, turn, unpack};
+use super::{
+    fixture,
+    keys::{self, Key},
+    turn, unpack,
+};
 use crate::common::{
     SECONDS,
     etcd::binary,

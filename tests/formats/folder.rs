@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{fixture, keys, members, turn, unpack};
 use crate::common::{

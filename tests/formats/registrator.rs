@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, env, fs, path::Path};
 
 use etcd_client::{LeaseGrantOptions, PutOptions};
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::released;
 use crate::{

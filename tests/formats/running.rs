@@ -6,7 +6,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::released;
 use crate::common::{SECONDS, etcd::binary, load::Load, up::Up};

@@ -3,7 +3,7 @@
 
 use std::{fs, process::Command};
 
-use quorate::yaml;
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use crate::common::{hosts::succeeded, tree};

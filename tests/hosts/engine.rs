@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, thread::sleep, time::Instant};
 
-use quorate::plan::{status::ClusterStatus, version::Minor};
+use quorate_plan::{status::ClusterStatus, version::Minor};
 
 use super::RATE;
 use crate::common::{

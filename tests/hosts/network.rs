@@ -53,7 +53,7 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
 
     // Only the hosts can resolve the names. Delete twice, in case the status poller was writing.
     for _ in 0..2 {
-        quorate::files::remove_folder(&hosts.dir()).unwrap();
+        quorate_util::files::remove_folder(&hosts.dir()).unwrap();
         sleep(MILLIS(400));
     }
     let names: String = (1..=3).map(|n| format!("{} etcd{n}.test\n", hosts.address(10 + n))).collect();

@@ -32,7 +32,7 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
 
     // Delete twice, in case the test's status poller was writing to the directory.
     for _ in 0..2 {
-        quorate::files::remove_folder(&hosts.dir()).unwrap();
+        quorate_util::files::remove_folder(&hosts.dir()).unwrap();
         std::thread::sleep(MILLIS(400));
     }
     assert!(hosts.sh(2, "quorate status").contains("3 of 3 members are ready"));

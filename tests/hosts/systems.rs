@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, fs};
 
-use quorate::hosts::{
+use quorate_hosts::hosts::{
     admin::{Admin, Installation},
     folder::HostFolder,
 };

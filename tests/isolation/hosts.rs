@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::plan::status::MemberStatus;
+use quorate_plan::status::MemberStatus;
 
 use super::{STORE_DOWN, scrape};
 use crate::common::{

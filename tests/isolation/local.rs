@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener, path::Path};
 
-use quorate::plan::{status::MemberStatus, version::Minor};
+use quorate_plan::{status::MemberStatus, version::Minor};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{STORE_DOWN, scrape};
@@ -51,7 +51,7 @@ impl Isolated for Up {
 
     fn store_password(&mut self, password: &str) -> String {
         let file = self.dir().with_file_name("password");
-        quorate::files::write(&file, password).unwrap();
+        quorate_util::files::write(&file, password).unwrap();
         format!("{{file: '{}'}}", file.display())
     }
 

@@ -5,7 +5,7 @@ use std::{
     process::{Child, Stdio},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use super::{compact, delete, put, restore, start, state, undo};

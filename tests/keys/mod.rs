@@ -8,7 +8,7 @@ mod workload;
 use std::{collections::BTreeMap, fs, path::Path, process::Output};
 
 use etcd_client::{Client, CompactionOptions, ConnectOptions, DeleteOptions, GetOptions, Txn, TxnOp};
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::common::{
     HANG_TIMEOUT,

@@ -3,7 +3,7 @@
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt};
 
 use etcd_client::{PutOptions, WatchOptions};
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{ask, compact, delete, put, restore, revision, start, state, undo};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use serde_json::{Value, json};
 
 use super::{ask, put, start};

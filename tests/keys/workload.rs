@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use etcd_client::{DeleteOptions, Txn, TxnOp};
 use jiff::Timestamp;
-use quorate::plan::version::Minor;
 use quorate_keys::text::escaped;
+use quorate_plan::version::Minor;
 use serde_json::{Value, json};
 
 use super::{State, ask, compact, put, recording, restore, revision, start, state, undo};

@@ -10,10 +10,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    kubernetes::leader_election::{DEADLINE, Elector, Lost, TERM},
-    telemetry::metrics::Metrics,
-};
+use quorate_kubernetes::leader_election::{DEADLINE, Elector, Lost, TERM};
+use quorate_telemetry::metrics::Metrics;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::fake::{Link, Mode, Rng, Server};

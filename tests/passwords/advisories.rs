@@ -1,11 +1,9 @@
 //! etcd's advisories, with a release that has all of them.
 
 use etcd_client::{Client, ConnectOptions, Permission, PutOptions, Txn, TxnOp, TxnOpResponse, WatchOptions};
-use quorate::{
-    files,
-    plan::{advisories::ADVISORIES, status::ClusterStatus, version::Minor},
-    process::state::MemberFile,
-};
+use quorate_hosts::process::state::MemberFile;
+use quorate_plan::{advisories::ADVISORIES, status::ClusterStatus, version::Minor};
+use quorate_util::files;
 use serde_json::json;
 
 use super::{LIMIT, SERVER_ONLY, addresses};

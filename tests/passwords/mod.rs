@@ -6,7 +6,7 @@ mod rotation;
 
 use std::{fs, path::PathBuf, time::Duration};
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::common::{
     etcd::{binary, wait_until},

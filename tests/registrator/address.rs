@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::registrator::{
+use quorate_registrator::{
     container::{Binding, Container, Network, Owner, Port, State},
     rules::{Host, Rules},
     service::services,

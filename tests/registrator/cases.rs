@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::registrator::{
+use quorate_registrator::{
     cli::{self, Asked, Settings},
     container::{Binding, Container, Network, Owner, Port, State},
     rules::Host,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::registrator::{
+use quorate_registrator::{
     cli::{self, Asked, Refusal, Settings},
     layout::Format,
 };

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{

@@ -7,10 +7,8 @@ use std::{
 
 use etcd_client::PermissionType;
 use jiff::Timestamp;
-use quorate::{
-    pki::{Authority, Request},
-    plan::version::Minor,
-};
+use quorate_pki::{Authority, Request};
+use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use crate::{
@@ -297,7 +295,7 @@ async fn probes_metrics_and_json_logs_report_the_state() {
     };
     eventually("the registrator is ready", async || status("readyz").await == Some(200)).await;
     assert_eq!(status("healthz").await, Some(200));
-    let text = quorate::etcd::http::Http::new()
+    let text = quorate_etcd::http::Http::new()
         .get(&format!("http://{address}/metrics"), HANG_TIMEOUT)
         .await
         .unwrap()

@@ -1,7 +1,7 @@
 //! Malicious names, IDs and labels, which must result in a key inside the prefix or in no key.
 
 use proptest::prelude::*;
-use quorate::registrator::{
+use quorate_registrator::{
     container::Container,
     known::{Frame, Known},
     layout::{BadKey, Format, Output, Prefix, key::digest},

@@ -4,7 +4,7 @@
 use std::{net::UdpSocket, os::fd::AsRawFd};
 
 use etcd_client::LeaseGrantOptions;
-use quorate::registrator::{
+use quorate_registrator::{
     known::{Frame, Known},
     rules::Host,
 };

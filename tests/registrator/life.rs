@@ -2,12 +2,10 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use quorate::{
-    plan::version::Minor,
-    registrator::{
-        known::{Frame, Known},
-        rules::Host,
-    },
+use quorate_plan::version::Minor;
+use quorate_registrator::{
+    known::{Frame, Known},
+    rules::Host,
 };
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! `SERVICE_*` variables and labels, for cases that `cases.json` does not cover.
 
-use quorate::registrator::{
+use quorate_registrator::{
     container::{Binding, Owner, Port},
     rules::{Host, Rules},
     service::services,

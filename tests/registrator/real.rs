@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use crate::{
     common::etcd::{Cluster, binary},

@@ -1,6 +1,6 @@
 //! `-tags` templates, which must behave like Go's `text/template` with gliderlabs/registrator's functions.
 
-use quorate::registrator::template::{Answers, Template, TemplateError};
+use quorate_registrator::template::{Answers, Template, TemplateError};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

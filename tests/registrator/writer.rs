@@ -3,13 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate::{
-    plan::version::Minor,
-    registrator::{
-        diff::{Entries, Wanted},
-        etcd::writer::Writer,
-        metrics::Metrics,
-    },
+use quorate_plan::version::Minor;
+use quorate_registrator::{
+    diff::{Entries, Wanted},
+    etcd::writer::Writer,
+    metrics::Metrics,
 };
 use tokio::{
     sync::{oneshot, watch},

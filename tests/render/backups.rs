@@ -1,18 +1,16 @@
 //! The Pods that work with backups, and the Pod of a member that restores one.
 
 use jiff::Timestamp;
-use quorate::{
-    api::{BackupIdentity, EtcdCluster, EtcdMember},
-    backup::{
-        pod::{REFUSED, SELECTION},
-        timeline::Selection,
-    },
-    kubernetes::{
-        labels,
-        render::{self, StoreTask},
-    },
-    plan::ClusterId,
+use quorate_api::{BackupIdentity, EtcdCluster, EtcdMember};
+use quorate_backup::{
+    pod::{REFUSED, SELECTION},
+    timeline::Selection,
 };
+use quorate_kubernetes::{
+    labels,
+    render::{self, StoreTask},
+};
+use quorate_plan::ClusterId;
 use serde_json::{Value, json};
 
 use super::{cluster, member, named, surroundings};

@@ -1,12 +1,10 @@
 //! The operator's registry mirror and pull Secrets.
 
 use jiff::Timestamp;
-use quorate::{
-    api::EtcdMember,
-    kubernetes::{
-        labels,
-        render::{self, ImagePull, StoreTask},
-    },
+use quorate_api::EtcdMember;
+use quorate_kubernetes::{
+    labels,
+    render::{self, ImagePull, StoreTask},
 };
 use serde_json::{Value, json};
 

@@ -8,13 +8,11 @@ mod template;
 mod transport;
 
 use k8s_openapi::api::core::v1::Pod;
-use quorate::{
-    api::{EtcdCluster, EtcdMember, manifest, validate},
-    kubernetes::render::{self, Surroundings},
-    member::guard::protocol::Assignment,
-    plan::{MemberName, PeerDomain, Recipe, Scheme, Transport},
-    yaml,
-};
+use quorate_api::{EtcdCluster, EtcdMember, manifest, validate};
+use quorate_kubernetes::render::{self, Surroundings};
+use quorate_member::guard::protocol::Assignment;
+use quorate_plan::{MemberName, PeerDomain, Recipe, Scheme, Transport};
+use quorate_util::yaml;
 use serde_json::Value;
 
 /// Returns an EtcdCluster as an API server would return it.

@@ -1,9 +1,7 @@
 //! Tests of how an outdated Pod is detected.
 
-use quorate::{
-    api::EtcdMember,
-    kubernetes::{labels, render},
-};
+use quorate_api::EtcdMember;
+use quorate_kubernetes::{labels, render};
 
 use crate::render::{cluster, member, surroundings};
 

@@ -1,9 +1,7 @@
 //! Tests of a cluster's PVCs, Services and PodDisruptionBudget.
 
-use quorate::{
-    kubernetes::{labels, render},
-    plan::transport::Listen,
-};
+use quorate_kubernetes::{labels, render};
+use quorate_plan::transport::Listen;
 use serde_json::json;
 
 use crate::render::{cluster, member, named, pod};

@@ -1,6 +1,6 @@
 //! Tests of what a podTemplate can change and what the operator reserves.
 
-use quorate::kubernetes::{
+use quorate_kubernetes::{
     error::{RenderError, Template},
     labels, render,
 };

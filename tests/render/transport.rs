@@ -1,13 +1,11 @@
 //! Tests of the Pods of members that use TLS.
 
-use quorate::{
-    api::EtcdMember,
-    kubernetes::render,
-    member::guard::{self, protocol::Assignment},
-    plan::{
-        Sides,
-        transport::{AuthorityId, Channel, Listen},
-    },
+use quorate_api::EtcdMember;
+use quorate_kubernetes::render;
+use quorate_member::guard::{self, protocol::Assignment};
+use quorate_plan::{
+    Sides,
+    transport::{AuthorityId, Channel, Listen},
 };
 use serde_json::{Value, json};
 

@@ -10,18 +10,17 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate::{
-    engine::{Clients, look},
-    etcd::{
-        Credentials,
-        http::{Fault, Http},
-        tls_config,
-    },
-    pki::{Authority, Issued, Request, SecretKey},
-    plan::{self, Membership, Policy, version::Minor},
-    process::{ProcessPlatform, binaries::Binaries, folder::Folder},
-    telemetry::metrics::Metrics,
+use quorate_engine::{Clients, look};
+use quorate_etcd::{
+    Credentials,
+    http::{Fault, Http},
+    tls_config,
 };
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, folder::Folder};
+use quorate_pki::{Authority, Issued, Request, SecretKey};
+use quorate_plan as plan;
+use quorate_plan::{Membership, Policy, version::Minor};
+use quorate_telemetry::metrics::Metrics;
 
 use super::{DAY, SECONDS, UNSET, authority, files_below, read, runtime, serves, start, urls};
 use crate::common::{

@@ -4,10 +4,8 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate::{
-    pki::Certificate,
-    plan::{certificates::BACKDATED, version::Minor},
-};
+use quorate_pki::Certificate;
+use quorate_plan::{certificates::BACKDATED, version::Minor};
 use rustix::process::Signal;
 
 use super::{

@@ -3,10 +3,8 @@
 use std::fs;
 
 use jiff::Timestamp;
-use quorate::{
-    pki::{Certificate, Request, SecretKey},
-    plan::{status::ClusterStatus, version::Minor},
-};
+use quorate_pki::{Certificate, Request, SecretKey};
+use quorate_plan::{status::ClusterStatus, version::Minor};
 
 use super::{DAY, SECONDS, SECURED, authority, authority_files, processes_below, read, start};
 use crate::common::up::Up;

@@ -1,6 +1,6 @@
 //! Enables TLS, rotates the CAs and disables TLS again while the cluster serves clients.
 
-use quorate::plan::version::Minor;
+use quorate_plan::version::Minor;
 
 use super::{
     CHANGE_TIMEOUT, PLAIN, SECONDS, SECURED, UNSET, applied, processes_below, read, renewal::rotate_cas,

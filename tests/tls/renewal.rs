@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate::{
-    pki::Certificate,
-    plan::{Decision, MemberName, Policy, World, version::Minor},
-    process::{folder::Folder, requests},
-};
+use quorate_hosts::process::{folder::Folder, requests};
+use quorate_pki::Certificate;
+use quorate_plan::{Decision, MemberName, Policy, World, version::Minor};
 
 use super::{
     SECONDS, SECURED, all_authorities, authority, prepare, processes_below, read, rotated, runtime, serves,

@@ -53,8 +53,8 @@ pub fn measure(report: &mut Report, binary: &Binary) {
     up.run();
     up.wait_ready(3);
     let clear = || {
-        quorate::files::make_empty(&away.path().join("backups/store")).unwrap();
-        [&saved, &sealed].into_iter().for_each(|file| quorate::files::remove(file).unwrap());
+        quorate_util::files::make_empty(&away.path().join("backups/store")).unwrap();
+        [&saved, &sealed].into_iter().for_each(|file| quorate_util::files::remove(file).unwrap());
         rustix::fs::sync();
         sleep(PAUSE);
     };

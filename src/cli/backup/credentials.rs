@@ -1,17 +1,15 @@
 //! `quorate backup credentials`: prints the CAs and the admin password in a backup as Kubernetes Secrets.
 
 use clap::Args;
+use quorate_api::{BackupIdentity, BackupSource, BackupStore};
+use quorate_backup::{ClusterCredentials, layout::Owner, pod::FROM_BACKUP, timeline::TimelineId};
+use quorate_kubernetes::labels;
+use quorate_plan::auth::ADMIN;
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use super::{identity::store_error, restore::select};
-use crate::{
-    api::{BackupIdentity, BackupSource, BackupStore},
-    backup::{ClusterCredentials, layout::Owner, pod::FROM_BACKUP, timeline::TimelineId},
-    cli::exit::{self, CommandError, ExitCode},
-    kubernetes::labels,
-    plan::auth::ADMIN,
-    yaml,
-};
+use crate::cli::exit::{self, CommandError, ExitCode};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

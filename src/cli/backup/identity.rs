@@ -1,14 +1,12 @@
 //! The flags that supply the private keys for encrypted backups.
 
 use clap::Args;
+use quorate_api::BackupIdentity;
+use quorate_backup::{Identities, pod, store::StoreError};
 
-use crate::{
-    api::BackupIdentity,
-    backup::{Identities, pod, store::StoreError},
-    cli::{
-        exit::{CommandError, ExitCode},
-        target,
-    },
+use crate::cli::{
+    exit::{CommandError, ExitCode},
+    target,
 };
 
 /// The private keys for encrypted backups.

@@ -3,24 +3,22 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use quorate_api::{BackupPolicy, BackupStore};
+use quorate_backup::{
+    inventory,
+    layout::Owner,
+    pod,
+    store::Store,
+    timeline::{Backup, Point, Timeline},
+};
 use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
+use quorate_plan::status::amount;
 
 use super::store::StoreArgs;
-use crate::{
-    api::{BackupPolicy, BackupStore},
-    backup::{
-        inventory,
-        layout::Owner,
-        pod,
-        store::Store,
-        timeline::{Backup, Point, Timeline},
-    },
-    cli::{
-        ClusterArgs,
-        exit::{self, CommandError, ExitCode},
-        table,
-    },
-    plan::status::amount,
+use crate::cli::{
+    ClusterArgs,
+    exit::{self, CommandError, ExitCode},
+    table,
 };
 
 /// The arguments of `quorate backup list`.

@@ -3,30 +3,32 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use super::restore::{self as command, MOVED_ASIDE, PlaceArgs, Receiver, print_notes};
-use crate::{
-    api::{BackupSource, manifest::Manifest},
-    backup::{Origin, Restored, SalvageError, Salvaged, salvage},
-    cli::{
-        WaitArgs,
-        client::{
-            Client,
-            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses, newest_backup},
-            wait,
-        },
-        cluster_dir,
-        exit::{self, CommandError},
-        progress::{Progress, detachable, stoppable},
-        status,
+use quorate_api::{BackupSource, manifest::Manifest};
+use quorate_backup::{Origin, Restored, SalvageError, Salvaged, salvage};
+use quorate_engine::{Clients, look};
+use quorate_hosts::process::{
+    Members, ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, lock::Lock, manifest::follow,
+    restore, state::RecordFile, work::Work,
+};
+use quorate_plan::{MemberName, Policy, World, status::ConditionType};
+use quorate_telemetry::metrics::Metrics;
+use quorate_util::files;
+
+use super::{
+    restore as command,
+    restore::{MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
+};
+use crate::cli::{
+    WaitArgs,
+    client::{
+        Client,
+        restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses, newest_backup},
+        wait,
     },
-    engine::{Clients, look},
-    files,
-    plan::{MemberName, Policy, World, status::ConditionType},
-    process::{
-        Members, ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, lock::Lock,
-        manifest::follow, restore, state::RecordFile, work::Work,
-    },
-    telemetry::metrics::Metrics,
+    cluster_dir,
+    exit::{self, CommandError},
+    progress::{Progress, detachable, stoppable},
+    status,
 };
 
 const DEFAULT_PORT: u16 = 2379;

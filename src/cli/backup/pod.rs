@@ -7,23 +7,21 @@
 use std::{num::ParseIntError, path::PathBuf};
 
 use clap::Args;
+use quorate_backup::{
+    Encoding, KeyError, Protection, check_store,
+    in_pod::{PodWork, write_termination_message},
+    layout::Owner,
+    pod,
+    store::Store,
+    timeline::{Branch, Lineage, TimelineId},
+};
+use quorate_plan::{ClusterId, backups::StoreCheck};
+use quorate_telemetry::logs::{self, Above, LogFormat};
+use quorate_util::shutdown::StopSignals;
 
-use crate::{
-    backup::{
-        Encoding, KeyError, Protection, check_store,
-        in_pod::{PodWork, write_termination_message},
-        layout::Owner,
-        pod,
-        store::Store,
-        timeline::{Branch, Lineage, TimelineId},
-    },
-    cli::{
-        exit::CommandError,
-        progress::{Progress, stoppable},
-    },
-    plan::{ClusterId, backups::StoreCheck},
-    shutdown::StopSignals,
-    telemetry::logs::{self, Above, LogFormat},
+use crate::cli::{
+    exit::CommandError,
+    progress::{Progress, stoppable},
 };
 
 /// The cluster to back up and the backup store to write to.

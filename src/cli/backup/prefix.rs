@@ -6,8 +6,7 @@ use clap::{
     Args,
     builder::{OsStringValueParser, TypedValueParser},
 };
-
-use crate::plan::ClusterId;
+use quorate_plan::ClusterId;
 
 const HEADING: &str = "Options for one prefix";
 /// The flags that create a cluster. Each argument below conflicts with them, because clap does not insist on a required

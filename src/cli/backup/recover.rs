@@ -1,16 +1,14 @@
 //! `quorate recover`: rebuilds a cluster from one surviving member after a permanent loss of quorum.
 
 use clap::Args;
+use quorate_plan::backups::VerifiedBackup;
 
 use super::restore::{PlaceArgs, ask, confirm};
-use crate::{
-    cli::{
-        ClusterArgs,
-        client::restorer::{Candidate, Restorer, Survivors},
-        exit::{self, CommandError},
-        progress::stoppable,
-    },
-    plan::backups::VerifiedBackup,
+use crate::cli::{
+    ClusterArgs,
+    client::restorer::{Candidate, Restorer, Survivors},
+    exit::{self, CommandError},
+    progress::stoppable,
 };
 
 /// The arguments of `quorate recover`.
@@ -90,8 +88,9 @@ fn describe<Data>(Candidate { name, position, .. }: &Candidate<Data>) -> String 
 
 #[cfg(test)]
 mod tests {
+    use quorate_plan::MemberName;
+
     use super::*;
-    use crate::plan::MemberName;
 
     #[test]
     fn the_member_with_the_most_recent_data_is_chosen() {

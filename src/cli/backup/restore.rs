@@ -7,27 +7,25 @@ use std::{
 
 use clap::Args;
 use jiff::Timestamp;
+use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate};
+use quorate_backup::{
+    Origin, Programs, RestoreError, SelectError, Source,
+    layout::Until,
+    pod, target,
+    timeline::{Refusal, Selection, TimelineId},
+};
+use quorate_hosts::process::{binaries::Binaries, state::RecordFile};
+use quorate_plan::{ClusterId, EtcdVersion};
 
 use super::{
     identity::{self, IdentityArgs},
     prefix::PrefixArgs,
     store::StoreArgs,
 };
-use crate::{
-    api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate},
-    backup::{
-        Origin, Programs, RestoreError, SelectError, Source,
-        layout::Until,
-        pod, target,
-        timeline::{Refusal, Selection, TimelineId},
-    },
-    cli::{
-        ClusterArgs,
-        client::restorer::Restorer,
-        exit::{self, CommandError, ExitCode},
-    },
-    plan::{ClusterId, EtcdVersion},
-    process::{binaries::Binaries, state::RecordFile},
+use crate::cli::{
+    ClusterArgs,
+    client::restorer::Restorer,
+    exit::{self, CommandError, ExitCode},
 };
 
 /// The last line of a prompt, on platforms that keep the previous data.

@@ -1,13 +1,11 @@
 //! Selects the backup store of a command: the store in its flags, or else the store in `spec.backup`.
 
 use clap::Args;
+use quorate_api::{BackupPolicy, BackupStore};
 
-use crate::{
-    api::{BackupPolicy, BackupStore},
-    cli::{
-        exit::{CommandError, ExitCode},
-        target,
-    },
+use crate::cli::{
+    exit::{CommandError, ExitCode},
+    target,
 };
 
 /// The Kubernetes flags that select a backup store, in addition to its URL.

@@ -2,7 +2,10 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use quorate_api::{BackupPolicy, EtcdBackupSpec};
+use quorate_backup::{Outcome, schedule};
 use quorate_hosts::hosts::backups::{BackupAccess, back_up};
+use quorate_plan::status::amount;
 
 use super::{
     credentials::{self, CredentialsArgs},
@@ -11,15 +14,10 @@ use super::{
     store::StoreArgs,
     verify::{self, VerifyArgs},
 };
-use crate::{
-    api::{BackupPolicy, EtcdBackupSpec},
-    backup::{Outcome, schedule},
-    cli::{
-        ClusterArgs, Target, examples,
-        exit::{self, CommandError},
-        progress::{Progress, stoppable},
-    },
-    plan::status::amount,
+use crate::cli::{
+    ClusterArgs, Target, examples,
+    exit::{self, CommandError},
+    progress::{Progress, stoppable},
 };
 
 /// The arguments of `quorate backup`.

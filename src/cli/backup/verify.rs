@@ -4,26 +4,26 @@ use std::{cmp::Reverse, path::PathBuf};
 
 use clap::Args;
 use parking_lot::Mutex;
-use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
+use quorate_api::{BackupPolicy, BackupStore};
+use quorate_backup::{
+    Programs,
+    audit::{Audit, Finding, Verdict},
+    layout::Place,
+    pod, progress_text,
+    store::Store,
+    timeline::{Backup, TimelineId},
+};
+use quorate_hosts::{
+    hosts::{access::ClusterAccess, backups::store_url},
+    process::binaries::Binaries,
+};
 
 use super::{identity::IdentityArgs, list::clusters_in, store::StoreArgs};
-use crate::{
-    api::{BackupPolicy, BackupStore},
-    backup::{
-        Programs,
-        audit::{Audit, Finding, Verdict},
-        layout::Place,
-        pod, progress_text,
-        store::Store,
-        timeline::{Backup, TimelineId},
-    },
-    cli::{
-        ClusterArgs,
-        exit::{self, CommandError, ExitCode},
-        progress::{Progress, stoppable},
-        scratch, table,
-    },
-    process::binaries::Binaries,
+use crate::cli::{
+    ClusterArgs,
+    exit::{self, CommandError, ExitCode},
+    progress::{Progress, stoppable},
+    scratch, table,
 };
 
 pub(super) const EXAMPLES: &str = "\

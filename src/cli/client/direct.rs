@@ -1,15 +1,14 @@
 //! What `explain` and `export` read from a cluster in local mode or on hosts, which they observe themselves.
 
-use quorate_hosts::hosts::access::ClusterAccess;
-
-use crate::{
-    cli::exit::CommandError,
-    engine::Observed,
-    files,
-    hosts::admin::Admin,
-    plan::{Incarnation, status::ClusterStatus},
+use quorate_engine::Observed;
+use quorate_hosts::{
+    hosts::{access::ClusterAccess, admin::Admin},
     process::{Members, binaries::Binaries, folder::Folder},
 };
+use quorate_plan::{Incarnation, status::ClusterStatus};
+use quorate_util::files;
+
+use crate::cli::exit::CommandError;
 
 /// A cluster that a command can observe without its reconciler.
 pub(in crate::cli) trait Direct: ClusterAccess {

@@ -3,20 +3,18 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_hosts::hosts::{
+    Wish,
+    admin::{Admin, Survey},
+    folder::AGENT,
+    register::Register,
+};
+use quorate_plan::{MemberName, Policy, Side, status::ClusterStatus};
 
 use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size, wait};
-use crate::{
-    cli::{
-        WaitArgs,
-        exit::{self, CommandError},
-    },
-    hosts::{
-        Wish,
-        admin::{Admin, Survey},
-        folder::AGENT,
-        register::Register,
-    },
-    plan::{MemberName, Policy, Side, status::ClusterStatus},
+use crate::cli::{
+    WaitArgs,
+    exit::{self, CommandError},
 };
 
 /// How long a waiting command keeps quiet about the lack of a leading agent, which is normal during an election.

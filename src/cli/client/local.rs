@@ -5,21 +5,19 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jiff::Timestamp;
+use quorate_api::manifest;
+use quorate_hosts::process::{folder::Folder, lock::Lock, manifest::follow, requests, state::RecordFile};
+use quorate_plan::{
+    MemberName, Policy,
+    status::{ClusterStatus, ConditionType, blind},
+};
+use quorate_util::files;
 
 use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size};
-use crate::{
-    api::manifest,
-    cli::{
-        WaitArgs,
-        exit::{self, CommandError, ExitCode},
-        manifest as manifest_file, status,
-    },
-    files,
-    plan::{
-        MemberName, Policy,
-        status::{ClusterStatus, ConditionType, blind},
-    },
-    process::{folder::Folder, lock::Lock, manifest::follow, requests, state::RecordFile},
+use crate::cli::{
+    WaitArgs,
+    exit::{self, CommandError, ExitCode},
+    manifest as manifest_file, status,
 };
 
 #[async_trait(?Send)]

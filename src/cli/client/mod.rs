@@ -14,20 +14,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jiff::Timestamp;
+use quorate_api::{EtcdClusterSpec, Tls};
+use quorate_plan::{
+    ClusterSize, MemberName, Policy, Side,
+    certificates::Source,
+    join::JoinRequest,
+    status::{ClusterStatus, ConditionType, Reason},
+};
 
 use self::situation::Situation;
 use super::{
     WaitArgs,
     exit::{CommandError, ExitCode},
-};
-use crate::{
-    api::{EtcdClusterSpec, Tls},
-    plan::{
-        ClusterSize, MemberName, Policy, Side,
-        certificates::Source,
-        join::JoinRequest,
-        status::{ClusterStatus, ConditionType, Reason},
-    },
 };
 
 /// A client for one cluster.
@@ -158,10 +156,10 @@ fn has_ended(status: &ClusterStatus, request: JoinRequest) -> Result<bool, Comma
 
 #[cfg(test)]
 mod tests {
+    use quorate_plan::status::MemberStatus;
     use serde_json::json;
 
     use super::*;
-    use crate::plan::status::MemberStatus;
 
     /// Returns a poll of a cluster of size 3 with one condition, in which member `a` is ready and `b` is not.
     fn poll(kind: &str, status: &str, reason: &str) -> Poll {

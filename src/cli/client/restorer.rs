@@ -3,17 +3,16 @@
 //! Unlike the requests of [`Client`](super::Client), these carry data, and must work without a reconciler.
 
 use futures::future::OptionFuture;
+use quorate_api::{BackupPolicy, BackupSource};
 use quorate_hosts::hosts::{access::ClusterAccess, backups::check};
-
-use crate::{
-    api::{BackupPolicy, BackupSource},
-    cli::exit::{CommandError, ExitCode},
-    plan::{
-        self, MemberName, World,
-        backups::VerifiedBackup,
-        restore::{Losses, Next},
-    },
+use quorate_plan as plan;
+use quorate_plan::{
+    MemberName, World,
+    backups::VerifiedBackup,
+    restore::{Losses, Next},
 };
+
+use crate::cli::exit::{CommandError, ExitCode};
 
 /// Replaces the data of one cluster.
 pub(in crate::cli) trait Restorer {

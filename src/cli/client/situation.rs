@@ -1,14 +1,13 @@
 //! Checks whether the reconciler will act on a request, so that no command reports a change that never happens.
 
-use super::Request;
-use crate::{
-    api::{EtcdClusterSpec, ExternalCertificates, Tls},
-    plan::{
-        Side,
-        certificates::Source,
-        status::{ClusterStatus, ConditionType, Reason},
-    },
+use quorate_api::{EtcdClusterSpec, ExternalCertificates, Tls};
+use quorate_plan::{
+    Side,
+    certificates::Source,
+    status::{ClusterStatus, ConditionType, Reason},
 };
+
+use super::Request;
 
 /// The state of a cluster before a request is submitted.
 pub(in crate::cli) struct Situation {
@@ -122,10 +121,11 @@ impl Situation {
 
 #[cfg(test)]
 mod tests {
+    use quorate_plan::MemberName;
+    use quorate_util::yaml;
     use serde_json::json;
 
     use super::*;
-    use crate::{plan::MemberName, yaml};
 
     /// Returns a ready cluster on Kubernetes that uses TLS, with a condition that is True unless it is `Joined`.
     fn situation(fields: &str, (kind, reason): (&str, &str)) -> Situation {

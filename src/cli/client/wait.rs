@@ -2,19 +2,17 @@
 
 use std::{io::IsTerminal, time::Duration};
 
+use quorate_plan::{
+    OperationKind,
+    status::{ClusterStatus, ConditionType, Reason},
+};
 use tokio::time::Instant;
 
 use super::{Actor, Client, Receipt, Request};
-use crate::{
-    cli::{
-        WaitArgs,
-        exit::{self, CommandError, ExitCode},
-        live::LiveView,
-    },
-    plan::{
-        OperationKind,
-        status::{ClusterStatus, ConditionType, Reason},
-    },
+use crate::cli::{
+    WaitArgs,
+    exit::{self, CommandError, ExitCode},
+    live::LiveView,
 };
 
 /// With `--wait`, waits until a submitted request is complete.

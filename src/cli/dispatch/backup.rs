@@ -1,21 +1,20 @@
 //! Dispatches `quorate backup` and its subcommands.
 
-use crate::{
-    cli::{
-        CommandError,
-        backup::{
-            credentials,
-            list::{self, ListArgs},
-            pod,
-            take::{self, BackupArgs, BackupCommand},
-            verify,
-        },
-        cluster_dir::existing,
-        kubernetes,
-        target::Place::{Hosts, Kubernetes, Local},
+use quorate_hosts::hosts::admin::Admin;
+use quorate_telemetry::logs::LogFormat;
+
+use crate::cli::{
+    CommandError,
+    backup::{
+        credentials,
+        list::{self, ListArgs},
+        pod,
+        take::{self, BackupArgs, BackupCommand},
+        verify,
     },
-    hosts::admin::Admin,
-    telemetry::logs::LogFormat,
+    cluster_dir::existing,
+    kubernetes,
+    target::Place::{Hosts, Kubernetes, Local},
 };
 
 pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), CommandError> {

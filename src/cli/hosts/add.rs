@@ -3,24 +3,22 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use clap::Args;
+use quorate_api::manifest::hosts::{self, HostSpec};
+use quorate_hosts::hosts::{
+    Wish,
+    admin::{Admin, Installation},
+    changes,
+    register::{HostEntry, Register},
+};
+use quorate_plan::Side;
 
 use super::{
     refused,
     setup::{self, Install},
 };
-use crate::{
-    api::manifest::hosts::{self, HostSpec},
-    cli::{
-        Dir,
-        exit::{self, CommandError},
-    },
-    hosts::{
-        Wish,
-        admin::{Admin, Installation},
-        changes,
-        register::{HostEntry, Register},
-    },
-    plan::Side,
+use crate::cli::{
+    Dir,
+    exit::{self, CommandError},
 };
 
 /// The arguments of `quorate host add`.

@@ -13,11 +13,7 @@ use std::{
 
 use clap::Args;
 use parking_lot::Mutex;
-use tokio::{net::TcpListener, time::timeout};
-use tracing::{info, warn};
-
-use crate::{
-    cli::{exit::CommandError, metrics_server},
+use quorate_hosts::{
     hosts::{
         HostsError, Wish,
         admin::Admin,
@@ -25,13 +21,17 @@ use crate::{
         folder::{AGENT, HostFolder, PROGRAMS},
     },
     process::{Members, binaries::Binaries, folder::Folder},
-    shutdown::StopSignals,
-    telemetry::{
-        http::Program,
-        logs::{self, Above, LogFormat},
-        metrics::Metrics,
-    },
 };
+use quorate_telemetry::{
+    http::Program,
+    logs::{self, Above, LogFormat},
+    metrics::Metrics,
+};
+use quorate_util::shutdown::StopSignals;
+use tokio::{net::TcpListener, time::timeout};
+use tracing::{info, warn};
+
+use crate::cli::{exit::CommandError, metrics_server};
 
 /// How long to wait until the member can be stopped safely. The compose file's grace period is one minute.
 const SAFE_STOP_TIMEOUT: Duration = Duration::from_secs(40);

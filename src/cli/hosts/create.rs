@@ -3,34 +3,34 @@
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-
-use super::{
-    data, refused,
-    setup::{self, Inspected, Install},
+use quorate_api::{
+    BackupSource, Kept,
+    manifest::{
+        Manifest,
+        hosts::{self, HostSettings, HostSpec},
+    },
 };
-use crate::{
-    api::{
-        BackupSource, Kept,
-        manifest::{
-            Manifest,
-            hosts::{self, HostSettings, HostSpec},
-        },
-    },
-    cli::{
-        backup::restore::{self, Receiver},
-        client::restorer::Restorer,
-        exit::{self, CommandError},
-        join::inspect_source,
-    },
+use quorate_hosts::{
     hosts::{
         admin::{Admin, take_in_with},
         changes,
         register::{Register, Replica},
     },
-    join::Access,
-    pki::Password,
-    plan::Side,
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
+};
+use quorate_join::Access;
+use quorate_pki::Password;
+use quorate_plan::Side;
+
+use super::{
+    data, refused,
+    setup::{self, Inspected, Install},
+};
+use crate::cli::{
+    backup::restore::{self, Receiver},
+    client::restorer::Restorer,
+    exit::{self, CommandError},
+    join::inspect_source,
 };
 
 /// The creation of a cluster on hosts that have none.

@@ -5,26 +5,27 @@
 use std::{cell::Cell, path::PathBuf};
 
 use futures::future::join_all;
-
-use crate::{
-    api::{BackupSource, validate},
-    backup::{Fetched, Origin, Programs, Restored},
-    cli::{
-        WaitArgs,
-        backup::restore::{self, MOVED_ASIDE, Receiver},
-        client::{
-            hosts::until,
-            restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, narrowed, newest_backup},
-        },
-        exit::{self, CommandError},
-        progress::{Progress, detachable, stoppable},
-    },
+use quorate_api::{BackupSource, validate};
+use quorate_backup::{Fetched, Origin, Programs, Restored};
+use quorate_hosts::{
     hosts::{
         admin::{Admin, losses},
         register::{HostEntry, Replica},
     },
-    plan::{self, EtcdVersion, MemberName, status::ConditionType},
     process::{binaries::Binaries, state::RecordFile, work::Work},
+};
+use quorate_plan as plan;
+use quorate_plan::{EtcdVersion, MemberName, status::ConditionType};
+
+use crate::cli::{
+    WaitArgs,
+    backup::restore::{self, MOVED_ASIDE, Receiver},
+    client::{
+        hosts::until,
+        restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, narrowed, newest_backup},
+    },
+    exit::{self, CommandError},
+    progress::{Progress, detachable, stoppable},
 };
 
 /// The [`Restorer`] for a cluster on hosts.

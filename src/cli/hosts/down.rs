@@ -1,14 +1,12 @@
 //! `quorate down` on hosts.
 
 use futures::future::join_all;
+use quorate_hosts::hosts::{admin::Admin, folder::AGENT, register::Register};
 
-use crate::{
-    cli::{
-        backup::restore::confirm,
-        down::DURING_MIGRATION,
-        exit::{self, CommandError, ExitCode},
-    },
-    hosts::{admin::Admin, folder::AGENT, register::Register},
+use crate::cli::{
+    backup::restore::confirm,
+    down::DURING_MIGRATION,
+    exit::{self, CommandError, ExitCode},
 };
 
 /// Stops the members on all hosts. Always asks for confirmation, because on a host the command could be

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
+use quorate_hosts::hosts::admin::Admin;
 
 use super::HostArgs;
-use crate::{
-    cli::{
-        Dir,
-        client::hosts::{until, until_observed},
-        exit::{self, CommandError},
-        seconds,
-    },
-    hosts::admin::Admin,
+use crate::cli::{
+    Dir,
+    client::hosts::{until, until_observed},
+    exit::{self, CommandError},
+    seconds,
 };
 
 /// The arguments of `quorate host drain`.

@@ -1,12 +1,11 @@
 //! `quorate host list`.
 
-use crate::{
-    cli::{
-        exit::{self, CommandError},
-        table,
-    },
-    hosts::admin::Admin,
-    plan::{hosts::Host, status::MemberStatus},
+use quorate_hosts::hosts::admin::Admin;
+use quorate_plan::{hosts::Host, status::MemberStatus};
+
+use crate::cli::{
+    exit::{self, CommandError},
+    table,
 };
 
 pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {

@@ -19,17 +19,16 @@ pub(super) use self::{
     down::down,
     up::{restore_new, up},
 };
+use quorate_hosts::hosts::{Wish, admin::Admin};
+use quorate_plan::hosts::choose;
+use quorate_telemetry::logs::LogFormat;
+
 use super::{
     Dir, WaitArgs,
     client::hosts::until,
     examples,
     exit::{self, CommandError, ExitCode},
     target::Place,
-};
-use crate::{
-    hosts::{Wish, admin::Admin},
-    plan::hosts::choose,
-    telemetry::logs::LogFormat,
 };
 
 /// The subcommands of `quorate host`.

@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
+use quorate_hosts::hosts::admin::{Admin, Survey};
+use quorate_plan::{
+    auth::ADMIN,
+    status::{ConditionType, Reason},
+};
 
-use crate::{
-    cli::{
-        Dir,
-        client::hosts::until_observed,
-        exit::{self, CommandError},
-        seconds,
-    },
-    hosts::admin::{Admin, Survey},
-    plan::{
-        auth::ADMIN,
-        status::{ConditionType, Reason},
-    },
+use crate::cli::{
+    Dir,
+    client::hosts::until_observed,
+    exit::{self, CommandError},
+    seconds,
 };
 
 pub(super) const EXAMPLES: &str = "\

@@ -8,22 +8,23 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{data, refused};
-use crate::{
-    api::manifest::hosts::{HostSettings, HostSpec},
-    cli::{
-        Dir,
-        exit::{self, CommandError},
-        manifest,
-        target::Place,
-    },
+use quorate_api::manifest::hosts::{HostSettings, HostSpec};
+use quorate_hosts::{
     hosts::{
         admin::{Admin, Installation},
         folder::HostFolder,
         register::{HostEntry, Register},
     },
-    plan::EtcdVersion,
     process::{binaries::Binaries, folder::Folder, state::RecordFile},
+};
+use quorate_plan::EtcdVersion;
+
+use super::{data, refused};
+use crate::cli::{
+    Dir,
+    exit::{self, CommandError},
+    manifest,
+    target::Place,
 };
 
 /// The hosts that a command acts on.

@@ -3,18 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_api::manifest::hosts::{self, HostSpec};
+use quorate_hosts::hosts::{Wish, admin::Installation, folder::AGENT, register::Register};
+use quorate_plan::quorum;
 
 use super::{open, refused, setup};
-use crate::{
-    api::manifest::hosts::{self, HostSpec},
-    cli::{
-        Dir,
-        backup::restore::confirm,
-        exit::{self, CommandError},
-        manifest,
-    },
-    hosts::{Wish, admin::Installation, folder::AGENT, register::Register},
-    plan::quorum,
+use crate::cli::{
+    Dir,
+    backup::restore::confirm,
+    exit::{self, CommandError},
+    manifest,
 };
 
 /// The arguments of `quorate host uninstall`.

@@ -5,7 +5,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_hosts::daemon::etcdctl;
+use quorate_api::{
+    Tls,
+    manifest::{Manifest, hosts::HostSpec},
+};
+use quorate_hosts::{
+    daemon::etcdctl,
+    hosts::{
+        admin::{Admin, Survey},
+        register::Register,
+    },
+    process::logins::Logins,
+};
+use quorate_plan::{
+    auth::ADMIN,
+    status::{ClusterStatus, ConditionType, Reason},
+};
 
 use super::{
     create::Creation,
@@ -13,27 +28,12 @@ use super::{
     setup::{Inspected, inspect},
     update::update,
 };
-use crate::{
-    api::{
-        Tls,
-        manifest::{Manifest, hosts::HostSpec},
-    },
-    cli::{
-        Dir, UpArgs, WaitArgs,
-        backup::restore::RestoreArgs,
-        client::hosts::until,
-        exit::{self, CommandError},
-        manifest,
-    },
-    hosts::{
-        admin::{Admin, Survey},
-        register::Register,
-    },
-    plan::{
-        auth::ADMIN,
-        status::{ClusterStatus, ConditionType, Reason},
-    },
-    process::logins::Logins,
+use crate::cli::{
+    Dir, UpArgs, WaitArgs,
+    backup::restore::RestoreArgs,
+    client::hosts::until,
+    exit::{self, CommandError},
+    manifest,
 };
 
 /// How long to wait for users that are not ready when the cluster is.

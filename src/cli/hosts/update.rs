@@ -6,30 +6,31 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    refused,
-    setup::{self, Inspected, Install},
+use quorate_api::manifest::{
+    Manifest,
+    hosts::{self, HostSettings, HostSpec},
 };
-use crate::{
-    api::manifest::{
-        Manifest,
-        hosts::{self, HostSettings, HostSpec},
-    },
-    cli::{
-        UpArgs,
-        backup::restore::confirm,
-        exit::{self, CommandError},
-        manifest,
-    },
+use quorate_hosts::{
     hosts::{
         Wish,
         admin::Admin,
         changes,
         register::{HostEntry, Register},
     },
-    join::Access,
-    plan::quorum,
     process::{logins::Logins, manifest::follow, state::RecordFile},
+};
+use quorate_join::Access;
+use quorate_plan::quorum;
+
+use super::{
+    refused,
+    setup::{self, Inspected, Install},
+};
+use crate::cli::{
+    UpArgs,
+    backup::restore::confirm,
+    exit::{self, CommandError},
+    manifest,
 };
 
 /// How long the agents may take to elect a leader after they have learned new addresses.

@@ -8,18 +8,15 @@ use std::{
     sync::Arc,
 };
 
-use quorate_hosts::hosts::access::ClusterAccess;
+use quorate_api::BackupPolicy;
+use quorate_backup::Programs;
+use quorate_engine::{Clients, look};
+use quorate_etcd::{MemberClient, http::Http};
+use quorate_hosts::{hosts::access::ClusterAccess, process::work::Work};
+use quorate_plan::{Policy, maintenance::quota};
 
 use super::stored::{Messages, Query, Workplace, messages};
-use crate::{
-    api::BackupPolicy,
-    backup::Programs,
-    cli::{backup::restore::PlaceArgs, exit::CommandError},
-    engine::{Clients, look},
-    etcd::{MemberClient, http::Http},
-    plan::{Policy, maintenance::quota},
-    process::work::Work,
-};
+use crate::cli::{backup::restore::PlaceArgs, exit::CommandError};
 
 /// A cluster as the commands need it.
 pub(in crate::cli) struct Cluster {

@@ -4,11 +4,14 @@ use std::{ffi::OsString, os::unix::ffi::OsStrExt, path::PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
+use quorate_api::BackupSource;
+use quorate_backup::{layout::Until, target, timeline::TimelineId};
 use quorate_keys::{
     Members,
     compare::{Difference, Side, Version},
     text::escaped,
 };
+use quorate_plan::status::amount;
 use serde::Serialize;
 use serde_json::json;
 
@@ -17,15 +20,10 @@ use super::{
     access::KeyAccess,
     states::{Comparison, Past, Reader, State},
 };
-use crate::{
-    api::BackupSource,
-    backup::{layout::Until, target, timeline::TimelineId},
-    cli::{
-        ClusterArgs,
-        backup::{identity::IdentityArgs, store::StoreArgs},
-        exit::CommandError,
-    },
-    plan::status::amount,
+use crate::cli::{
+    ClusterArgs,
+    backup::{identity::IdentityArgs, store::StoreArgs},
+    exit::CommandError,
 };
 
 /// The arguments of `quorate diff`.

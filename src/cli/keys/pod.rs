@@ -7,6 +7,7 @@ use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use futures::StreamExt;
+use quorate_backup::Programs;
 use quorate_keys::transfer::{self, Failed, Message, Token};
 use tokio::{
     io::AsyncReadExt,
@@ -15,12 +16,9 @@ use tokio::{
 };
 
 use super::stored::{Query, Workplace, messages};
-use crate::{
-    backup::Programs,
-    cli::{
-        exit::{CommandError, ExitCode},
-        progress::stoppable,
-    },
+use crate::cli::{
+    exit::{CommandError, ExitCode},
+    progress::stoppable,
 };
 
 /// The port that the command forwards to.

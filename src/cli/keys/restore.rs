@@ -8,6 +8,8 @@ use quorate_keys::{
     plan::{Action, NoRoom, RESERVED, Rules, Summary},
     text::{escaped, visible},
 };
+use quorate_plan::{ClusterId, status::amount};
+use quorate_util::programs::quoted;
 
 use super::{
     Printer,
@@ -15,14 +17,10 @@ use super::{
     show_keys,
     states::{Comparison, Past, Reader},
 };
-use crate::{
-    cli::{
-        backup::restore::{RestoreArgs, ask},
-        exit::{self, CommandError, ExitCode},
-        progress::Progress,
-    },
-    plan::{ClusterId, status::amount},
-    programs::quoted,
+use crate::cli::{
+    backup::restore::{RestoreArgs, ask},
+    exit::{self, CommandError, ExitCode},
+    progress::Progress,
 };
 
 /// The advice after a restore that stopped between two writes.

@@ -3,6 +3,9 @@
 use std::{fmt, path::PathBuf};
 
 use futures::{StreamExt, TryStreamExt, future::ready, stream::LocalBoxStream};
+use quorate_api::BackupSource;
+use quorate_backup::layout::Until;
+use quorate_etcd::Page;
 use quorate_keys::{
     KeysError, Members, Spool,
     compare::{Merge, Side, Step},
@@ -15,14 +18,9 @@ use super::{
     show_keys,
     stored::Query,
 };
-use crate::{
-    api::BackupSource,
-    backup::layout::Until,
-    cli::{
-        exit::{self, CommandError, ExitCode},
-        progress::Progress,
-    },
-    etcd::Page,
+use crate::cli::{
+    exit::{self, CommandError, ExitCode},
+    progress::Progress,
 };
 
 /// How often a comparison is started if compactions keep interrupting it.

@@ -8,19 +8,17 @@ use futures::{
     future::ready,
     stream::{self, LocalBoxStream},
 };
+use quorate_api::BackupSource;
+use quorate_backup::{Origin, PastState, Programs, inventory, progress_text};
 use quorate_keys::{
     Members, pages,
     transfer::{Loaded, Message},
 };
+use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, Sender};
 
-use crate::{
-    api::BackupSource,
-    backup::{Origin, PastState, Programs, inventory, progress_text},
-    cli::{backup::restore::select, exit::CommandError},
-    plan::ClusterId,
-};
+use crate::cli::{backup::restore::select, exit::CommandError};
 
 /// The keys to read from a store. A Pod receives this as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -9,17 +9,15 @@ use quorate_keys::{
     text::escaped,
     usage::{Ranking, Tally, Usage},
 };
+use quorate_plan::status::amount;
 use serde_json::{Value, json};
 
 use super::{KeysOutput, access::KeyAccess, show_keys};
-use crate::{
-    cli::{
-        ClusterArgs,
-        exit::{self, CommandError},
-        progress::Progress,
-        table,
-    },
-    plan::status::amount,
+use crate::cli::{
+    ClusterArgs,
+    exit::{self, CommandError},
+    progress::Progress,
+    table,
 };
 
 /// The arguments of `quorate usage`.

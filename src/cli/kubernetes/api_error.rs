@@ -1,9 +1,8 @@
 //! Turns Kubernetes API errors into command errors with advice for the user.
 
-use crate::{
-    cli::exit::{CommandError, ExitCode},
-    etcd::chain,
-};
+use quorate_etcd::chain;
+
+use crate::cli::exit::{CommandError, ExitCode};
 
 /// Returns the message and exit code for a failed API call.
 ///

@@ -4,19 +4,17 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use quorate_api::EtcdBackup;
+use quorate_kubernetes::labels;
 
 use super::{
     server::{Server, backup_policy},
     store_pod::verify_backups,
 };
-use crate::{
-    api::EtcdBackup,
-    cli::{
-        backup::take::{BackupArgs, BackupCommand, summary},
-        exit::{self, CommandError},
-        progress::Progress,
-    },
-    kubernetes::labels,
+use crate::cli::{
+    backup::take::{BackupArgs, BackupCommand, summary},
+    exit::{self, CommandError},
+    progress::Progress,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

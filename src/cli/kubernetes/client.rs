@@ -5,21 +5,19 @@ use std::{collections::BTreeMap, time::Duration};
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
+use quorate_api::EtcdMember;
+use quorate_kubernetes::labels;
+use quorate_plan::{MemberName, status::ClusterStatus};
 use serde_json::Value;
 
 use super::{
     server::{Cluster, Server},
     status::{shown, unmanaged},
 };
-use crate::{
-    api::EtcdMember,
-    cli::{
-        Target, WaitArgs,
-        client::{Actor, Client, Poll, Receipt, Request, situation::Situation, spec_size},
-        exit::{CommandError, ExitCode},
-    },
-    kubernetes::labels,
-    plan::{MemberName, status::ClusterStatus},
+use crate::cli::{
+    Target, WaitArgs,
+    client::{Actor, Client, Poll, Receipt, Request, situation::Situation, spec_size},
+    exit::{CommandError, ExitCode},
 };
 
 /// The client for one EtcdCluster.

@@ -4,27 +4,25 @@ use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
+use quorate_api::EtcdMember;
+use quorate_kubernetes::{cache::cached::MemberView, platform::incarnation, render};
+use quorate_member::{
+    Addresses,
+    guard::{
+        self,
+        protocol::{CERTIFICATES, VOLUME},
+    },
+};
+use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
 use super::{
     server::{Cluster, Server},
     status::shown,
 };
-use crate::{
-    api::EtcdMember,
-    cli::{
-        ExplainOutput, Target,
-        exit::{self, CommandError},
-        explain::{Explanation, Member},
-    },
-    kubernetes::{cache::cached::MemberView, platform::incarnation, render},
-    member::{
-        Addresses,
-        guard::{
-            self,
-            protocol::{CERTIFICATES, VOLUME},
-        },
-    },
-    plan::status::{ClusterStatus, ConditionType, Reason},
+use crate::cli::{
+    ExplainOutput, Target,
+    exit::{self, CommandError},
+    explain::{Explanation, Member},
 };
 
 /// Runs `quorate explain`.
@@ -146,10 +144,10 @@ fn domain(object: &EtcdMember, status: &ClusterStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_plan::transport::Listen;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::plan::transport::Listen;
 
     const DOMAIN: &str = "demo-peers.ns.svc.corp";
 

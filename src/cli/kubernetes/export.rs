@@ -3,22 +3,19 @@
 
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::util::intstr::IntOrString};
 use kube::ResourceExt;
+use quorate_api::EtcdMember;
+use quorate_kubernetes::{labels, render};
+use quorate_member::guard::protocol::{ASSIGNMENT, GUARD_PORT, METRICS_PORT};
+use quorate_pki::{Authorities, Password};
+use quorate_plan::{Side, Sides};
+use quorate_util::{programs::quoted, yaml};
 use serde_json::{Value, json};
 
 use super::{explain, server::Server, status::shown};
-use crate::{
-    api::EtcdMember,
-    cli::{
-        Target,
-        exit::{CommandError, ExitCode},
-        export::Export,
-    },
-    kubernetes::{labels, render},
-    member::guard::protocol::{ASSIGNMENT, GUARD_PORT, METRICS_PORT},
-    pki::{Authorities, Password},
-    plan::{Side, Sides},
-    programs::quoted,
-    yaml,
+use crate::cli::{
+    Target,
+    exit::{CommandError, ExitCode},
+    export::Export,
 };
 
 /// Builds the export of a cluster on Kubernetes.

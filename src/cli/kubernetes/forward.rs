@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
+use quorate_etcd::chain;
 use tokio::{
     io::{DuplexStream, copy_bidirectional},
     net::TcpListener,
@@ -11,7 +12,7 @@ use tokio::{
 };
 
 use super::server::Server;
-use crate::{cli::exit::CommandError, etcd::chain};
+use crate::cli::exit::CommandError;
 
 /// Forwards ports of the Pods in one namespace.
 #[derive(Clone)]

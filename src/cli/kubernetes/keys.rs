@@ -5,7 +5,13 @@ use std::{cell::RefCell, io, os::unix::ffi::OsStringExt, path::PathBuf, sync::Ar
 
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
+use quorate_api::{BackupStore, validate};
+use quorate_backup::pod::VOLUME;
+use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config};
 use quorate_keys::transfer::{self, Failed, Message, Token};
+use quorate_kubernetes::{controllers::backup::PodProgress, labels, render::StoreTask};
+use quorate_pki::{Password, SecretKey};
+use quorate_plan::{EtcdOptions, Scheme, maintenance::quota};
 use serde_json::Value;
 use tokio::{
     io::DuplexStream,
@@ -19,22 +25,14 @@ use super::{
     server::{self, Server, backup_policy},
     store_pod::{StorePod, failure},
 };
-use crate::{
-    api::{BackupStore, validate},
-    backup::pod::VOLUME,
-    cli::{
-        ClusterArgs, Target,
-        exit::CommandError,
-        keys::{
-            access::{Cluster, KeyAccess},
-            pod::{CONNECT_TIMEOUT, PORT},
-            stored::{Messages, Query},
-        },
+use crate::cli::{
+    ClusterArgs, Target,
+    exit::CommandError,
+    keys::{
+        access::{Cluster, KeyAccess},
+        pod::{CONNECT_TIMEOUT, PORT},
+        stored::{Messages, Query},
     },
-    etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config},
-    kubernetes::{controllers::backup::PodProgress, labels, render::StoreTask},
-    pki::{Password, SecretKey},
-    plan::{EtcdOptions, Scheme, maintenance::quota},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -5,27 +5,25 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use quorate_api::{BackupSource, BackupStore, DataRequest, validate};
+use quorate_backup::pod::REFUSED;
+use quorate_kubernetes::labels;
+use quorate_plan::{
+    MemberName,
+    restore::Refusal,
+    status::{ClusterStatus, ConditionType, MemberStatus, Reason},
+};
 use serde_json::Value;
 
 use super::{
     server::{Cluster, Server, backup_policy},
     store_pod::newest_backup,
 };
-use crate::{
-    api::{BackupSource, BackupStore, DataRequest, validate},
-    backup::pod::REFUSED,
-    cli::{
-        ClusterArgs,
-        backup::identity::check_for_pod,
-        client::restorer::{Candidate, Restorer, Subject, Survivors, no_such_survivor},
-        exit::{self, CommandError, ExitCode},
-    },
-    kubernetes::labels,
-    plan::{
-        MemberName,
-        restore::Refusal,
-        status::{ClusterStatus, ConditionType, MemberStatus, Reason},
-    },
+use crate::cli::{
+    ClusterArgs,
+    backup::identity::check_for_pod,
+    client::restorer::{Candidate, Restorer, Subject, Survivors, no_such_survivor},
+    exit::{self, CommandError, ExitCode},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

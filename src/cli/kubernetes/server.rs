@@ -15,25 +15,23 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
     core::{ApiResource, DynamicObject, GroupVersionKind, Object},
 };
+use quorate_api::{BackupPolicy, DataRequest, EtcdBackup, EtcdCluster, EtcdMember};
+use quorate_etcd::chain;
+use quorate_kubernetes::{
+    api_server::{client, writes::ApiWriter},
+    certificates::SecretView,
+    labels,
+    render::Held,
+};
+use quorate_plan::{join::JoinRequest, status::ClusterStatus};
+use quorate_telemetry::metrics::Metrics;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::api_error;
-use crate::{
-    api::{BackupPolicy, DataRequest, EtcdBackup, EtcdCluster, EtcdMember},
-    cli::{
-        Target,
-        exit::{CommandError, ExitCode},
-    },
-    etcd::chain,
-    kubernetes::{
-        api_server::{client, writes::ApiWriter},
-        certificates::SecretView,
-        labels,
-        render::Held,
-    },
-    plan::{join::JoinRequest, status::ClusterStatus},
-    telemetry::metrics::Metrics,
+use crate::cli::{
+    Target,
+    exit::{CommandError, ExitCode},
 };
 
 /// How many lines [`Server::log_tail`] requests.

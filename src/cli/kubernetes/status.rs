@@ -2,17 +2,15 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use quorate_plan::status::{ClusterStatus, ConditionType, blind};
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use super::server::{Cluster, Server};
-use crate::{
-    cli::{
-        Output, Target,
-        exit::{self, CommandError},
-        table,
-    },
-    plan::status::{ClusterStatus, ConditionType, blind},
-    yaml,
+use crate::cli::{
+    Output, Target,
+    exit::{self, CommandError},
+    table,
 };
 
 /// Runs `quorate status -A`.

@@ -3,25 +3,23 @@
 use std::time::Duration;
 
 use kube::ResourceExt;
+use quorate_api::{BackupPolicy, BackupStore, EtcdMember};
+use quorate_backup::timeline::TimelineId;
+use quorate_kubernetes::{
+    controllers::backup::{PodProgress, progress},
+    labels,
+    render::{self, StoreTask, Surroundings},
+};
+use quorate_plan::backups::{Backups, StoreCheck, VerifiedBackup};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::server::{Cluster, Server, backup_policy};
-use crate::{
-    api::{BackupPolicy, BackupStore, EtcdMember},
-    backup::timeline::TimelineId,
-    cli::{
-        ClusterArgs,
-        backup::{identity::check_for_pod, verify::VerifyArgs},
-        exit::{self, CommandError, ExitCode},
-        progress::{Progress, stoppable},
-    },
-    kubernetes::{
-        controllers::backup::{PodProgress, progress},
-        labels,
-        render::{self, StoreTask, Surroundings},
-    },
-    plan::backups::{Backups, StoreCheck, VerifiedBackup},
+use crate::cli::{
+    ClusterArgs,
+    backup::{identity::check_for_pod, verify::VerifyArgs},
+    exit::{self, CommandError, ExitCode},
+    progress::{Progress, stoppable},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,8 +1,7 @@
 //! The flags that say how the Pods of the clusters pull their images.
 
 use clap::Args;
-
-use crate::kubernetes::render::ImagePull;
+use quorate_kubernetes::render::ImagePull;
 
 /// The maximum length of a Secret's name.
 const NAME_LENGTH: usize = 253;

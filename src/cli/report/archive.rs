@@ -9,11 +9,9 @@ use std::{
 
 use flate2::{Compression, write::GzEncoder};
 use jiff::Timestamp;
+use quorate_util::files::FileError;
 
-use crate::{
-    cli::exit::{CommandError, ExitCode},
-    files::FileError,
-};
+use crate::cli::exit::{CommandError, ExitCode};
 
 /// The directory that holds all files of the archive.
 const ROOT: &str = "quorate-report";

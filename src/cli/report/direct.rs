@@ -3,25 +3,25 @@
 use std::path::Path;
 
 use futures::future::join_all;
-use quorate_hosts::hosts::access::ClusterAccess;
-
-use super::part::{Content, DEADLINE, Part, in_time};
-use crate::{
-    cli::{
-        client::{Client, direct::Direct},
-        exit::CommandError,
-        explain,
-    },
-    etcd::http::Http,
-    files,
+use quorate_etcd::http::Http;
+use quorate_hosts::{
     hosts::{
+        access::ClusterAccess,
         admin::Admin,
         folder::HostFolder,
         logs::{self, MemberLog},
         register::HostEntry,
     },
-    plan::MemberName,
     process::{folder::Folder, lock::Lock, state::MemberFile},
+};
+use quorate_plan::MemberName;
+use quorate_util::files;
+
+use super::part::{Content, DEADLINE, Part, in_time};
+use crate::cli::{
+    client::{Client, direct::Direct},
+    exit::CommandError,
+    explain,
 };
 
 /// Collects a report in local mode. Fails only if the directory has no trace of a cluster.

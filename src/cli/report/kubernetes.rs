@@ -3,23 +3,21 @@
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
+use quorate_api::{EtcdBackup, EtcdMember, EtcdUser};
+use quorate_hosts::hosts::logs::LIMIT;
+use quorate_kubernetes::labels;
+use quorate_member::guard::protocol::METRICS_PORT;
+use quorate_plan::MemberName;
 use serde_json::{Value, json};
 
 use super::part::{Content, Part, in_time};
-use crate::{
-    api::{EtcdBackup, EtcdMember, EtcdUser},
-    cli::{
-        ClusterArgs,
-        exit::{CommandError, ExitCode},
-        kubernetes::{
-            explain::explained,
-            server::{Server, is_name},
-        },
+use crate::cli::{
+    ClusterArgs,
+    exit::{CommandError, ExitCode},
+    kubernetes::{
+        explain::explained,
+        server::{Server, is_name},
     },
-    hosts::logs::LIMIT,
-    kubernetes::labels,
-    member::guard::protocol::METRICS_PORT,
-    plan::MemberName,
 };
 
 /// How many of the newest Events are kept.

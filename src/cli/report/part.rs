@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_hosts::hosts::logs::LIMIT;
+use quorate_util::yaml;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::redact;
-use crate::{
-    cli::{ExplainOutput, exit::CommandError, explain::Explanation},
-    hosts::logs::LIMIT,
-    yaml,
-};
+use crate::cli::{ExplainOutput, exit::CommandError, explain::Explanation};
 
 /// How long one part may take. A host that is down takes 10 s: 5 s for its agent, and then 5 s for SSH.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);

@@ -1,7 +1,8 @@
 //! The objects and notes of a release.
 
 use kube::core::cel::{Validator, compile_schema};
-use quorate::{api::crds, yaml};
+use quorate_api::crds;
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use super::{CHART, helm, names, render};

@@ -1,6 +1,6 @@
 //! Cases for the etcd options in `spec.etcd`.
 
-use quorate::plan::{
+use quorate_plan::{
     options::{OPTIONS, REFUSED_FLAGS, Takes, typed_flags},
     version::Minor,
 };

@@ -7,7 +7,8 @@ use std::{
 };
 
 use etcd_client::{Client, ConnectOptions, Error, GetOptions, GetResponse};
-use quorate::{etcd::tls_config, pki::SecretKey};
+use quorate_etcd::tls_config;
+use quorate_pki::SecretKey;
 
 use crate::common::{SECONDS, in_process::runtime, load::channel_to};
 

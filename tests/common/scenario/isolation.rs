@@ -4,7 +4,7 @@
 //! condition and its metric must report it. The members are then restarted one at a time and all at once, and one
 //! loses its data. Each time, all members must serve again, and the user must keep its password.
 
-use quorate::plan::status::{ClusterStatus, MemberStatus};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use super::{
     PREFIX, Platform, USER,

@@ -13,7 +13,7 @@ use std::{
     time::Instant,
 };
 
-use quorate::plan::status::{ClusterStatus, MemberStatus};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use self::client::{Contents, Endpoint, Files, Keys, Login};
 use super::{MILLIS, SECONDS, up::program, users::user};

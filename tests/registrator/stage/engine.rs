@@ -109,7 +109,7 @@ impl Run {
 
 /// Derives a container ID of 64 hexadecimal digits from a name.
 pub fn id_of(name: &str) -> String {
-    let mixed = quorate::registrator::layout::key::digest(name);
+    let mixed = quorate_registrator::layout::key::digest(name);
     format!("{mixed:016x}").repeat(4)
 }
 
