@@ -1,7 +1,7 @@
 //! Quorate runs etcd clusters: it scales, replaces and repairs members without losing a write.
 //!
-//! This package holds the two binaries and the command line ([`cli`]). It re-exports the other crates of the
-//! workspace:
+//! This package holds the two binaries and the command line ([`cli`]). It re-exports the released items of
+//! the other crates of the workspace:
 //!
 //! | Module | Purpose |
 //! | --- | --- |
@@ -28,18 +28,9 @@
 //! ```
 
 pub mod cli;
+mod library;
 
-pub use quorate_api as api;
-pub use quorate_backup as backup;
-pub use quorate_engine as engine;
-pub use quorate_etcd as etcd;
-pub use quorate_hosts::{hosts, process};
-pub use quorate_join as join;
-pub use quorate_keys as keys;
-pub use quorate_kubernetes as kubernetes;
-pub use quorate_member as member;
-pub use quorate_pki as pki;
-pub use quorate_plan as plan;
-pub use quorate_registrator as registrator;
-pub use quorate_telemetry as telemetry;
-pub use quorate_util::{files, programs, shutdown, yaml};
+pub use library::{
+    api, backup, engine, etcd, files, hosts, join, keys, kubernetes, member, pki, plan, process, programs,
+    registrator, shutdown, telemetry, yaml,
+};

@@ -1,0 +1,135 @@
+//! The planner: `decide` takes a `World`, which is one observation of a cluster, and returns the next
+//! `Decision`.
+
+pub use quorate_plan::{
+    Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Data, Decision,
+    Desired, Draining, EtcdOptions, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership,
+    MissingRole, OPERATOR, OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence,
+    Process, RULES, Recipe, Record, Report, Rule, Ruling, Scheme, Side, Sides, Silence, SizeError, Snapshot,
+    SnapshotState, Step, Successor, Transport, World, apply_rules, auth_changes, decide, elapsed, joining,
+    quorum,
+};
+
+/// etcd users and roles: their current state, their desired state, and the changes between the two.
+pub mod auth {
+    pub use quorate_plan::auth::{
+        ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, ROOT, UserState, Users,
+    };
+}
+
+/// The state of a cluster's backups.
+pub mod backups {
+    pub use quorate_plan::backups::{Backups, Recording, Restorable, StoreCheck, VerifiedBackup};
+}
+
+/// The observed state of certificates and CAs, their expiry, and when a certificate must be reissued.
+pub mod certificates {
+    pub use quorate_plan::certificates::{
+        Authority, BACKDATED, Certificates, Kept, Leaf, LeafFacts, Source, WantedLeaf, awaited, leaf_due,
+        made, renewal,
+    };
+}
+
+/// Decides when to compare the voters' data, and at which revision.
+pub mod comparison {
+    pub use quorate_plan::comparison::{agreed, due};
+}
+
+/// Decides whether a member's database is worth defragmenting.
+pub mod defragmentation {
+    pub use quorate_plan::defragmentation::is_due;
+}
+
+/// Detects data divergence by comparing the HashKV results of all voters at the same revision.
+pub mod divergence {
+    pub use quorate_plan::divergence::{Divergence, Hash, Outcome, Question, compare, describe};
+}
+
+/// Finds evidence about a member's data in the last lines of its log.
+pub mod evidence {
+    pub use quorate_plan::evidence::{
+        V2_DATA, lines_before, of_a_difference, of_a_full_disk, of_corruption, shorten, telling_line,
+    };
+}
+
+/// The machines that members run on: Linux hosts, each of which runs at most one member, or Kubernetes nodes.
+pub mod hosts {
+    pub use quorate_plan::hosts::{Host, choose, zone_warning};
+}
+
+/// Migration of an existing etcd cluster.
+pub mod join {
+    pub use quorate_plan::join::{CLAIM, Join, JoinPhase, JoinRequest, LEADER};
+}
+
+/// Database maintenance: the tasks that the spec enables, and the measurements that they rely on.
+pub mod maintenance {
+    pub use quorate_plan::maintenance::{
+        DEFAULT_QUOTA, Findings, Maintenance, NOSPACE, Sample, Syncs, quota,
+    };
+}
+
+/// The table of etcd options, with one row for each option.
+pub mod options {
+    pub use quorate_plan::options::{
+        DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, ELECTION_TIMEOUT_LIMIT, EtcdOption,
+        EtcdOptions, FEATURE_GATES, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, REFUSED_FLAGS,
+        Refused, Takes, Value, difference, refused_flag, refused_value, refused_variable, typed_features,
+        typed_flags,
+    };
+
+    /// Deserializes scalars as strictly as the Kubernetes API server does: a quoted number is a string, and
+    /// is rejected where a number is expected.
+    pub mod scalars {
+        pub use quorate_plan::options::scalars::{Scalar, flag, null_is_default, optional};
+    }
+}
+
+/// The conditions under which password logins are safe, so that a client that has not logged in gains
+/// nothing.
+pub mod passwords {
+    pub use quorate_plan::passwords::{admin_is_ready, has_server_only_member};
+}
+
+/// The policy for replacing a cluster's data, which is the same on every platform.
+pub mod restore {
+    pub use quorate_plan::restore::{Losses, Next, Refusal, losses, next, refusal};
+}
+
+/// The cluster status, computed from the observed state and the decision.
+pub mod status {
+    pub use quorate_plan::status::{
+        ASLEEP, AT_RISK, AUTH_READY, CertificatesStatus, ClusterStatus, Condition, ConditionType, JOINED,
+        MemberStatus, OperationStatus, Reason, Role, SideStatus, amount, blind, describe, in_service,
+    };
+
+    /// The backup conditions.
+    pub mod backups {
+        pub use quorate_plan::status::backups::{BACKED_UP, RECORDING, RESTORED};
+    }
+
+    /// Rate-limits status updates by their significance, because each update is a write.
+    pub mod notable {
+        pub use quorate_plan::status::notable::due_after;
+    }
+}
+
+/// The part of a member template that covers connections: plaintext or TLS listeners, and the trusted CAs.
+pub mod transport {
+    pub use quorate_plan::transport::{
+        AuthorityId, Channel, Listen, PeerDomain, Scheme, Side, Sides, Transport,
+    };
+}
+
+/// .
+pub mod upgrade {
+    pub use quorate_plan::upgrade::{asks_cluster_version, asks_raft_snapshots};
+}
+
+/// The supported etcd versions, and the upgrades and downgrades between them.
+pub mod version {
+    pub use quorate_plan::version::{
+        DEFAULT_VERSION, EtcdVersion, LOWEST_VERSION, Minor, TransitionError, VersionError,
+        asks_cluster_version, asks_raft_snapshots, floor, transition,
+    };
+}

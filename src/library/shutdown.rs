@@ -1,0 +1,3 @@
+//! Handles the stop signals SIGINT (Ctrl-C) and SIGTERM.
+
+pub use quorate_util::shutdown::StopSignals;

@@ -1,0 +1,33 @@
+//! The logs, Prometheus metrics and health endpoints of Quorate's binaries.
+
+pub use quorate_telemetry::Register;
+
+/// Suppresses repeated log lines for a recurring error.
+pub mod complaint {
+    pub use quorate_telemetry::complaint::Complaint;
+}
+
+/// The liveness and readiness of the operator or `quorate up`, as reported by `/healthz` and `/readyz`.
+pub mod health {
+    pub use quorate_telemetry::health::{Health, PassGuard, Stage, TaskGuard};
+}
+
+/// The HTTP server for `/metrics`, `/healthz` and `/readyz`.
+pub mod http {
+    pub use quorate_telemetry::http::{Program, everywhere, serve};
+}
+
+/// Logging to stderr, as text or JSON.
+pub mod logs {
+    pub use quorate_telemetry::logs::{Above, Line, LogFormat, init};
+}
+
+/// The Prometheus metrics of the reconciler.
+pub mod metrics {
+    pub use quorate_telemetry::metrics::Metrics;
+}
+
+/// The metrics that only the Kubernetes operator exports.
+pub mod operator {
+    pub use quorate_telemetry::operator::{OperatorMetrics, Waiting};
+}
