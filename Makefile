@@ -39,7 +39,7 @@ test-all: setup ## run every test, or one suite of tests/suites.txt with SUITE=N
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
 	@scripts/robustness $(SCENARIO)
 
-lint: setup ## check formatting, clippy lints, dependencies, shell scripts, workflows and alert rules
+lint: setup ## check formatting, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	# --all-targets leaves out the end-to-end tests.
@@ -47,6 +47,11 @@ lint: setup ## check formatting, clippy lints, dependencies, shell scripts, work
 	# This is a separate statement, because a failed substitution inside a command does not stop the recipe.
 	deny=$$(scripts/tool cargo-deny)
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
+	ruff=$$(scripts/tool ruff)
+	mypy=$$(scripts/tool mypy)
+	"$$ruff" check --no-cache tests/interface
+	"$$ruff" format --no-cache --line-length 130 --check tests/interface
+	"$$mypy" --strict --cache-dir /dev/null tests/interface
 	if command -v gofmt >/dev/null; then
 	  # scripts/robustness runs go vet, which needs the modules' dependencies.
 	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'
