@@ -30,6 +30,7 @@ use crate::{
         lock::{Lock, LockError},
         state::RecordFile,
     },
+    test_timers,
 };
 
 /// The delay after a failed reconcile pass.
@@ -69,7 +70,7 @@ pub async fn run(
     let (folder, recording, check) =
         (platform.folder().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
     let published = files::read_yaml(&folder.status()).ok().flatten();
-    let mut engine = Engine::new(platform, Policy::default(), metrics, published);
+    let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
     let backups = Backups::new(&folder, &folder, &recording, &check);
     let (serves, generation) = watch::channel(None);
     let members = async {

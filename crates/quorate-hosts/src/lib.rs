@@ -17,3 +17,4 @@
 pub mod daemon;
 pub mod hosts;
 pub mod process;
+mod test_timers;

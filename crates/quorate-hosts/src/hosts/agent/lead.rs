@@ -186,7 +186,8 @@ impl Agent {
         *self.metrics.lock() = Arc::clone(&metrics);
         let connections = ConnectionLimit::new(1);
         connections.settled(true);
-        let mut engine = Engine::new(platform, Policy::hosts(), metrics, None).sharing(connections);
+        let timers = crate::test_timers::apply(Policy::hosts());
+        let mut engine = Engine::new(platform, timers, metrics, None).sharing(connections);
         engine.run(&mut LeaderDriver { agent: self, serves }).await;
         // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {
