@@ -6,72 +6,37 @@ use std::{
     path::Path,
 };
 
-use crate::{
-    common::tree,
-    purity::{sources, words},
-};
+use crate::common::{source, tree};
 
-/// The modules of `quorate-kubernetes`, from the top down, and the modules that each may use.
-const KUBERNETES: &[(&str, &[&str])] = &[
-    (
-        "controllers",
-        &["api_server", "cache", "certificates", "error", "events", "labels", "platform", "render"],
-    ),
-    ("platform", &["api_server", "cache", "certificates", "error", "labels", "render", "resources"]),
-    ("resources", &["api_server", "cache", "certificates", "error", "labels", "render"]),
-    ("certificates", &["api_server", "cache", "error", "labels", "render"]),
-    ("api_server", &["cache", "error", "labels", "render"]),
-    ("cache", &["labels"]),
-    ("render", &["error", "labels"]),
+/// The layers of `quorate-kubernetes`, from the top down. A module may use those of any lower layer.
+const KUBERNETES: &[&[&str]] = &[
+    &["controllers"],
+    &["events", "leader_election", "platform"],
+    &["resources"],
+    &["certificates"],
+    &["api_server"],
+    &["cache", "render"],
+    &["error", "labels"],
 ];
 
-/// Returns the segments of every crate-local path in a source file. A braced `use` yields one path per item.
+/// Returns every crate-local path in the source of a module, from the root of the crate.
 fn paths(source: &str, module: &[String]) -> Vec<Vec<String>> {
-    let words: Vec<_> = words(source).into_iter().map(|(_, word)| word).filter(|word| word != ":").collect();
-    let mut found = Vec::new();
-    for (index, word) in words.iter().enumerate() {
-        let inside = index > 0 && words[index - 1] == "super";
-        let from = match word.as_str() {
-            "crate" => Vec::new(),
-            "super" if !inside => module[..module.len().saturating_sub(1)].to_vec(),
-            _ => continue,
-        };
-        expand(&words[index + 1..], from, &mut found);
-    }
-    found
-}
-
-/// Adds the paths that continue `path`, and returns the number of tokens consumed.
-fn expand(words: &[String], mut path: Vec<String>, found: &mut Vec<Vec<String>>) -> usize {
-    let mut at = 0;
-    while let Some(word) = words.get(at) {
-        match word.as_str() {
-            "super" => _ = path.pop(),
-            "{" => {
-                at += 1;
-                while words.get(at).is_some_and(|word| word != "}") {
-                    at += expand(&words[at..], path.clone(), found);
-                    at += usize::from(words.get(at).is_some_and(|word| word == ","));
-                }
-                return at + 1;
-            }
-            "*" => path.push("*".to_owned()),
-            name if name.chars().all(|c| c.is_alphanumeric() || c == '_') => path.push(name.to_owned()),
-            _ => break,
+    let resolve = |path: Vec<String>| {
+        let up = path.iter().take_while(|segment| *segment == "super").count();
+        match path[0].as_str() {
+            "crate" => Some(path[1..].to_vec()),
+            "super" => Some([&module[..module.len().saturating_sub(up)], &path[up..]].concat()),
+            _ => None,
         }
-        at += 1;
-    }
-    found.push(path);
-    at
+    };
+    source::paths(source).into_iter().filter_map(resolve).collect()
 }
 
 /// Returns the dependencies between the modules in a directory, excluding tests.
 fn dependencies(root: &Path, folder: &str) -> BTreeMap<String, BTreeSet<String>> {
     let base: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
-    let mut files = Vec::new();
-    sources(&root.join(folder), &mut files);
     let mut found = BTreeMap::<_, BTreeSet<_>>::new();
-    for file in files {
+    for file in source::files(&root.join(folder)) {
         let place = file.strip_prefix(root).unwrap().with_extension("");
         let mut module: Vec<_> = place.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
         if module.iter().any(|part| ["tests", "bin", "deprecated"].contains(&part.as_str())) {
@@ -93,11 +58,15 @@ fn dependencies(root: &Path, folder: &str) -> BTreeMap<String, BTreeSet<String>>
 
 #[test]
 fn the_modules_of_kubernetes_use_only_those_below_them() {
-    let allowed = KUBERNETES
-        .iter()
-        .map(|(from, to)| (from.to_string(), to.iter().map(ToString::to_string).collect::<BTreeSet<_>>()));
+    let layer = |module: &str| {
+        let layer = KUBERNETES.iter().position(|layer| layer.contains(&module));
+        layer.unwrap_or_else(|| panic!("add the module {module} to a layer in this file"))
+    };
     let found = dependencies(&tree::path("crates/quorate-kubernetes/src"), "");
-    assert_eq!(found, allowed.collect(), "the imports differ from the table in this file");
+    assert!(found.contains_key("controllers"), "{found:?}");
+    for (from, used) in &found {
+        used.iter().for_each(|to| assert!(layer(from) < layer(to), "{from} must not use {to}"));
+    }
 }
 
 #[test]
@@ -114,8 +83,7 @@ fn no_modules_depend_on_each_other_in_a_cycle() {
     let crates = fs::read_dir(tree::path("crates")).unwrap().map(|entry| entry.unwrap().path().join("src"));
     let mut cycles = BTreeMap::new();
     for root in crates.chain([tree::path("src")]) {
-        let mut files = Vec::new();
-        sources(&root, &mut files);
+        let files = source::files(&root);
         let folders: BTreeSet<_> =
             files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
         for folder in folders {
@@ -132,11 +100,23 @@ fn no_modules_depend_on_each_other_in_a_cycle() {
 }
 
 #[test]
-fn the_registrator_builds_without_kube() {
+fn the_registrator_library_builds_without_kube() {
     let arguments = ["tree", "--locked", "--package=quorate-registrator", "--edges=normal", "--prefix=none"];
     let packages = tree::said(&tree::run(Path::new(env!("CARGO")), &arguments)).unwrap();
     let depends_on = |name: &str| packages.lines().any(|line| line.starts_with(name));
     assert!(depends_on("etcd-client ") && !depends_on("kube") && !depends_on("k8s-openapi "), "{packages}");
+}
+
+/// Both binaries are in one package, so that one `cargo install` installs them. Cargo therefore compiles kube for
+/// either, but must not link it into the registrator.
+#[test]
+fn the_registrator_binary_contains_no_kube() {
+    let grep_kube = |binary: &str| {
+        let arguments = ["--quiet", "--fixed-strings", "-e", "kube_client", "-e", "k8s_openapi", binary];
+        tree::run(Path::new("grep"), &arguments).status.code()
+    };
+    assert_eq!(grep_kube(env!("CARGO_BIN_EXE_quorate")), Some(0));
+    assert_eq!(grep_kube(env!("CARGO_BIN_EXE_quorate-registrator")), Some(1));
 }
 
 #[test]
@@ -146,5 +126,6 @@ fn every_path_syntax_is_recognized() {
     assert_eq!(seen("use crate::{api::X, plan::{self, World}};"), ["api::X", "plan::self", "plan::World"]);
     assert_eq!(seen("use super::{store::*};"), ["kubernetes::cache::store::*"]);
     assert_eq!(seen("fn f() { super::super::labels::NAME }"), ["kubernetes::labels::NAME"]);
+    assert_eq!(seen("fn f(a: crate::b::C) { m!(x, crate::d::e::<u8>()) }"), ["b::C", "d::e"]);
     assert_eq!(seen("// crate::engine\nlet x = \"crate::engine\";"), [""; 0]);
 }

@@ -1,206 +1,74 @@
-//! Scans the source of the decision logic to check that it uses no I/O, clock, randomness or client types.
+//! Checks that pure modules use no crate that performs I/O. Clippy checks their use of `std`; see clippy.toml.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, process::Command};
 
-/// The directories and files that are pure.
-const PURE: &[&str] = &[
-    "crates/quorate-backup/src/layout.rs",
-    "crates/quorate-backup/src/log",
-    "crates/quorate-backup/src/schedule.rs",
-    "crates/quorate-backup/src/timeline",
-    "crates/quorate-keys/src/compare.rs",
-    "crates/quorate-keys/src/plan.rs",
-    "crates/quorate-keys/src/text.rs",
-    "crates/quorate-keys/src/usage.rs",
-    "crates/quorate-plan/src",
-    "crates/quorate-member/src/flags.rs",
-    "crates/quorate-member/src/guard/judge.rs",
-    "crates/quorate-kubernetes/src/render",
-    "crates/quorate-registrator/src/address.rs",
-    "crates/quorate-registrator/src/cli",
-    "crates/quorate-registrator/src/container.rs",
-    "crates/quorate-registrator/src/diff.rs",
-    "crates/quorate-registrator/src/docker/flavor.rs",
-    "crates/quorate-registrator/src/docker/legacy.rs",
-    "crates/quorate-registrator/src/etcd/ownership.rs",
-    "crates/quorate-registrator/src/family.rs",
-    "crates/quorate-registrator/src/known.rs",
-    "crates/quorate-registrator/src/layout",
-    "crates/quorate-registrator/src/metadata.rs",
-    "crates/quorate-registrator/src/service.rs",
-    "crates/quorate-registrator/src/tags.rs",
-    "crates/quorate-registrator/src/template",
-    "crates/quorate-registrator/src/unread.rs",
-    "src/cli/report/redact",
-];
+use crate::common::{source, tree};
 
-/// The only pure code that may use Kubernetes types, because it builds Kubernetes objects.
-const MAY_NAME_KUBERNETES: &str = "crates/quorate-kubernetes/src/render";
+/// The attribute that declares a module and its submodules pure.
+const PURE: &str =
+    "#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]";
 
-/// The modules of `std` that interact with the operating system.
-const STD: &[&str] = &["fs", "net", "process", "env", "io", "thread", "os"];
+const IO_CRATES: &[&str] =
+    &["axum", "etcd_client", "getrandom", "hyper", "rand", "reqwest", "rustix", "tokio", "tracing", "uuid"];
 
-/// Identifiers that indicate a side effect or a clock wherever they appear.
-const WORDS: &[&str] = &[
-    "SystemTime",
-    "Instant",
-    "tokio",
-    "etcd_client",
-    "reqwest",
-    "hyper",
-    "axum",
-    "rustix",
-    "rand",
-    "uuid",
-    "getrandom",
-    "tracing",
-    "println",
-    "print",
-    "eprintln",
-    "eprint",
-    "dbg",
-    "include_str",
-    "include_bytes",
-];
-
-/// Forbidden sequences that are matched as plain text.
-const PHRASES: &[&str] = &["Timestamp::now", "Zoned::now", "jiff::tz", "static mut", "thread_local"];
-
-const KUBERNETES: &[&str] = &["kube", "k8s_openapi"];
-
-/// Returns the tokens of a source file with their line numbers, without comments and strings.
-pub fn words(source: &str) -> Vec<(usize, String)> {
-    let mut words = Vec::new();
-    for (number, line) in source.lines().enumerate() {
-        let code = line.split("//").next().unwrap_or_default();
-        // Every second part of a line is inside quotes. Escaped quotes are removed first.
-        let code: Vec<_> = code.replace("\\\"", "").split('"').step_by(2).map(str::to_owned).collect();
-        let spaced: String = code
-            .join(" \" ")
-            .chars()
-            .flat_map(|c| {
-                let part = c.is_alphanumeric() || c == '_';
-                if part { vec![c] } else { vec![' ', c, ' '] }
-            })
-            .collect();
-        words.extend(spaced.split_whitespace().map(|word| (number + 1, word.to_owned())));
-    }
-    words
-}
-
-/// Returns the impure tokens of a source file with their line numbers.
-fn impurities(source: &str, kubernetes: bool) -> Vec<(usize, String)> {
-    let words = words(source);
-    let mut found = Vec::new();
-    let at = |index: usize| words.get(index).map_or("", |(_, word)| word.as_str());
-    for (index, (line, word)) in words.iter().enumerate() {
-        let forbidden =
-            WORDS.contains(&word.as_str()) || (!kubernetes && KUBERNETES.contains(&word.as_str()));
-        // A field or method with the same name is unrelated.
-        if forbidden && at(index.wrapping_sub(1)) != "." {
-            found.push((*line, word.clone()));
-        }
-        if word == "std" && at(index + 1) == ":" {
-            for reached in reached(&words[index + 3..]) {
-                if STD.contains(&reached.as_str()) {
-                    found.push((*line, format!("std::{reached}")));
-                }
-            }
-        }
-    }
-    for (number, line) in source.lines().enumerate() {
-        let code = line.split("//").next().unwrap_or_default();
-        found.extend(PHRASES.iter().filter(|p| code.contains(**p)).map(|p| (number + 1, (*p).to_owned())));
-    }
-    found
-}
-
-/// Returns the first path segment after `std::`, or that of each item in a braced group.
-fn reached(rest: &[(usize, String)]) -> Vec<String> {
-    let mut segments = Vec::new();
-    let (mut depth, mut first) = (0, true);
-    for (_, word) in rest {
-        match word.as_str() {
-            "{" => depth += 1,
-            "}" => depth -= 1,
-            "," => first = depth == 1,
-            name => {
-                if first && name != ":" {
-                    segments.push(name.to_owned());
-                    first = false;
-                }
-            }
-        }
-        if depth == 0 || word == ";" {
-            break;
-        }
-    }
-    segments
-}
-
-pub fn sources(path: &Path, found: &mut Vec<PathBuf>) {
-    if path.is_dir() {
-        for entry in fs::read_dir(path).unwrap() {
-            sources(&entry.unwrap().path(), found);
-        }
-    } else if path.extension().is_some_and(|extension| extension == "rs") && path.exists() {
-        found.push(path.to_owned());
-    }
-}
+/// Only the pure modules of `quorate-kubernetes` may use these crates, because they build Kubernetes objects.
+const KUBERNETES_CRATES: &[&str] = &["k8s_openapi", "kube"];
 
 #[test]
-fn decision_logic_is_pure() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut read = 0;
+fn pure_modules_use_no_crate_with_side_effects() {
+    let files = ["crates", "src"].map(|dir| source::files(&tree::path(dir))).concat();
+    let pure: Vec<_> = (files.iter().filter(|file| fs::read_to_string(file).unwrap().contains(PURE)))
+        .map(|file| match file.ends_with("mod.rs") || file.ends_with("lib.rs") {
+            true => file.parent().unwrap().to_owned(),
+            false => file.with_extension(""),
+        })
+        .collect();
+    assert!(pure.contains(&tree::path("crates/quorate-plan/src")), "the planner is not among {pure:?}");
+
     let mut found = Vec::new();
-    for pure in PURE {
-        let mut files = Vec::new();
-        sources(&root.join(pure), &mut files);
-        assert!(!files.is_empty(), "{pure} does not exist");
-        for file in files {
-            let source = fs::read_to_string(&file).unwrap();
-            read += 1;
-            for (line, word) in impurities(&source, *pure == MAY_NAME_KUBERNETES) {
-                found.push(format!("{}:{line}: {word}", file.strip_prefix(root).unwrap().display()));
+    for file in files.iter().filter(|file| pure.iter().any(|dir| file.with_extension("").starts_with(dir))) {
+        let builds_objects = file.starts_with(tree::path("crates/quorate-kubernetes"));
+        for path in source::paths(&fs::read_to_string(file).unwrap()) {
+            let name = path[0].as_str();
+            if IO_CRATES.contains(&name) || (KUBERNETES_CRATES.contains(&name) && !builds_objects) {
+                found.push(format!("{}: {}", file.display(), path.join("::")));
             }
         }
     }
-    assert!(read > 30, "only {read} files were found");
     assert!(found.is_empty(), "not pure:\n{}", found.join("\n"));
 }
 
 #[test]
-fn the_scanner_finds_impure_code() {
-    let bad = [
-        ("use std::fs;", "std::fs"),
-        ("use std::{collections::BTreeMap, fs::File};", "std::fs"),
-        ("use std::{\n    fmt,\n    net::TcpStream,\n};", "std::net"),
-        ("use std::{fmt, time::{Duration, Instant}};", "Instant"),
-        ("let now = std::time::SystemTime::now();", "SystemTime"),
-        ("let now = jiff::Timestamp::now();", "Timestamp::now"),
-        ("let home = std::env::var(\"HOME\");", "std::env"),
-        ("tokio::spawn(async {});", "tokio"),
-        ("fn f(client: &etcd_client::Client) {}", "etcd_client"),
-        ("use kube::Api;", "kube"),
-        ("use k8s_openapi::api::core::v1::Pod;", "k8s_openapi"),
-        ("let id = uuid::Uuid::new_v4();", "uuid"),
-        ("println!(\"{x}\");", "println"),
-        ("std::process::exit(1)", "std::process"),
+fn clippy_rejects_side_effects_only_in_pure_modules() {
+    let calls = [
+        ("std::fs::read", "use std::fs::read as load; _ = load(\"a\");"),
+        ("std::path::Path::exists", "_ = std::path::Path::new(\"a\").exists();"),
+        ("std::net::TcpStream", "_ = std::net::TcpStream::connect(\"a\");"),
+        ("std::time::Instant", "_ = std::time::Instant::now();"),
+        ("std::env::var", "_ = std::env::var(\"A\");"),
+        ("std::process::exit", "_ = || std::process::exit(1);"),
+        ("std::println", "println!(\"a\");"),
     ];
-    for (source, word) in bad {
-        let found = impurities(source, false);
-        assert!(found.iter().any(|(_, one)| one == word), "{source}: {found:?}");
+    let dir = tempfile::tempdir().unwrap();
+    let clippy = |attribute: &str| {
+        let body = calls.map(|(_, code)| code).join("\n");
+        let file = dir.path().join("example.rs");
+        fs::write(&file, format!("pub mod inner {{ {attribute} pub fn run() {{\n{body}\n}} }}")).unwrap();
+        let mut command = Command::new("clippy-driver");
+        command.args([
+            "--edition=2024",
+            "--crate-type=lib",
+            "--emit=metadata",
+            "-Aclippy::style",
+            "--out-dir",
+        ]);
+        command.args([dir.path(), &file]).env("CLIPPY_CONF_DIR", tree::path("")).output().unwrap()
+    };
+    let (other, pure) = (clippy(""), clippy(PURE));
+    assert!(other.status.success(), "{other:?}");
+    let errors = String::from_utf8_lossy(&pure.stderr);
+    for (name, _) in calls {
+        let names = |line: &str| line.starts_with("error: use of a disallowed") && line.contains(name);
+        assert!(errors.lines().any(names), "{name}: {errors}");
     }
-}
-
-#[test]
-fn the_scanner_accepts_pure_code() {
-    let good = "//! No std::fs, no tokio here.\nuse std::{fmt, time::Duration};\nlet x = view.process; // println!\n\
-                let s = \"quorate uses tokio\";\nstruct Process { since: Timestamp }\nlet y = one.rand();\n\
-                use std::collections::BTreeMap as fs;";
-    assert_eq!(impurities(good, false), []);
-    assert_eq!(impurities("use k8s_openapi::api::core::v1::Pod;", true), []);
 }

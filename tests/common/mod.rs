@@ -30,6 +30,7 @@ pub mod rows;
 pub mod scenario;
 pub mod schema;
 pub mod shell;
+pub mod source;
 pub mod systemd;
 pub mod tree;
 pub mod up;

@@ -15,6 +15,9 @@
 //! is needed to choose a backup and to continue a log is never encoded. An encoded snapshot has the extension `.zst`,
 //! `.age` or `.zst.age`.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
 use jiff::Timestamp;

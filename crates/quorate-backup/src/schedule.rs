@@ -1,5 +1,8 @@
 //! Decides when a scheduled backup is due, and parses retention periods. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use cronexpr::{Crontab, FallbackTimezoneOption, ParseOptions, parse_crontab_with};
 use jiff::{
     SignedDuration, Timestamp,

@@ -1,5 +1,8 @@
 //! Compares two states by merging their sorted pages. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{cmp::Ordering, collections::VecDeque};
 
 use quorate_etcd::{Entry, Page};

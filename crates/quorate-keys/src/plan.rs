@@ -1,5 +1,8 @@
 //! Decides what a partial restore does with each difference, and groups its writes into transactions. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::collections::{BTreeMap, HashSet};
 
 use quorate_etcd::{Change, GuardedChange};

@@ -1,5 +1,8 @@
 //! Turns keys and values into text that is safe to print. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 /// Returns `bytes` as one line of visible text, from which `printf %b` recreates them.
 ///
 /// Invalid UTF-8, control characters, invisible characters and a trailing space become `\xNN`, `\n` or `\t`. A

@@ -1,5 +1,8 @@
 //! Adds up keys, bytes and writes by prefix. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// The keys of one prefix.

@@ -3,6 +3,9 @@
 //! Quorate uses neither a configuration file nor environment variables. etcd silently ignores unknown
 //! settings in a file, and ignores all flags when a file is given.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::path::PathBuf;
 
 use quorate_plan::{

@@ -4,6 +4,9 @@
 //! A port that is only exposed is reachable if the container uses the host network (`--net=host`) or a LAN
 //! network (macvlan, ipvlan). With `-internal`, every network counts as reachable.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use core::net::IpAddr;
 
 use super::{

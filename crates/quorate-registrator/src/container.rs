@@ -2,6 +2,9 @@
 //!
 //! Environment variables other than `SERVICE_*` never reach these types. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::collections::BTreeMap;
 
 use super::family::Family;

@@ -3,6 +3,9 @@
 //! Every operation is guarded by the revision at which its key was last observed. Transactions are atomic,
 //! so a key that another client wrote in the meantime is never overwritten or deleted by mistake.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The desired state of a key.

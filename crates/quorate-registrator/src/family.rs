@@ -1,5 +1,8 @@
 //! IP address families.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use core::{fmt, net::IpAddr};
 
 /// IPv4 or IPv6.

@@ -2,6 +2,9 @@
 //!
 //! Does no I/O. The caller passes the time as milliseconds since an arbitrary origin.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,

@@ -4,6 +4,9 @@
 //! ports, an entry that names the protocol wins. Among equally specific entries, labels override environment
 //! variables, and later entries override earlier ones.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,

@@ -4,6 +4,9 @@
 //! docs/reference/registrator.md.
 //! They deviate only where that project writes a key that no client can use, and a comment gives the reason.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{

@@ -2,6 +2,9 @@
 //!
 //! Empty tags are dropped, whitespace is kept, and the order is reversed. Consumers may depend on that order.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 /// Splits `text` at commas and returns the tags in reverse order. `\,` is a literal comma.
 pub fn split(text: &str) -> Vec<String> {
     let mut parts = Vec::new();

@@ -5,6 +5,9 @@
 //! SHA-256. A compressed or encrypted segment is wrapped in a second one, which has only the numbers and times of
 //! the revisions.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod buffer;
 pub(crate) mod digests;
 mod segments;

@@ -3,6 +3,9 @@
 //! A revision number identifies a state only within a timeline. A new timeline begins whenever a cluster starts
 //! empty, is restored or recovered, or no longer has the history that the store has of it.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod lineage;
 #[cfg(test)]
 mod model;

@@ -3,6 +3,9 @@
 //! The functions are pure: they use no client and no clock. The caller compares the result with the existing
 //! objects.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod backup;
 mod budget;
 mod certificate;

@@ -1,5 +1,8 @@
 //! Decides whether etcd may start on the member's volume. This module does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use quorate_plan::{ClusterState, MemberName};
 use serde::{Deserialize, Serialize};
 

@@ -2,6 +2,9 @@
 //!
 //! The flags are a superset of those of gliderlabs/registrator, and the shared flags have the same meaning.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 pub mod flags;
 mod table;
 pub mod uri;

@@ -1,6 +1,9 @@
 //! Corrects for engines whose networking differs from what `docker inspect` suggests: rootless Docker and
 //! Podman. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use serde_json::Value;
 
 use crate::container::Container;

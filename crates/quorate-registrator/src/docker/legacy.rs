@@ -1,6 +1,9 @@
 //! Restores the fields that Docker 29 (API 1.52) removed from `docker inspect`, because existing `-tags`
 //! templates use them. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use serde_json::{Value, json};
 
 /// Adds the removed fields to an inspected container, with the values that earlier releases reported. Leaves

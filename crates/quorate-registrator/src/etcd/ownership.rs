@@ -1,5 +1,8 @@
 //! Decides whether a key in etcd belongs to this host. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 use crate::{diff::Owner, layout::Output};
 
 /// The lease and the outputs that identify this host's keys.

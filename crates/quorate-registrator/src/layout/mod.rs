@@ -2,6 +2,9 @@
 //!
 //! Every format except `plain` has a submodule, which names the consumer that the format is for.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod grpc;
 mod json;
 pub mod key;

@@ -4,6 +4,9 @@
 //! `block`, `template`, `break` and `continue` are not, because tag lists do not need them. Container
 //! metadata is only ever treated as data, and the work and output of a template are bounded. Does no I/O.
 
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod evaluate;
 mod functions;
 mod parse;
