@@ -275,6 +275,13 @@ pub fn program() -> PathBuf {
         .map_or_else(|| env!("CARGO_BIN_EXE_quorate").into(), PathBuf::from)
 }
 
+/// Returns the `quorate` binary of an earlier release, which `scripts/test` builds.
+pub fn release(commit: &str) -> PathBuf {
+    std::env::var_os(format!("QUORATE_{}", commit.to_uppercase()))
+        .expect("run this test with scripts/test")
+        .into()
+}
+
 /// Runs `quorate`, on the cluster directory `dir` if one is given.
 pub fn command(arguments: &[&str], dir: Option<&Path>) -> Output {
     prepared(arguments, dir).output().unwrap()

@@ -19,6 +19,7 @@ mod connection;
 mod crash_loop;
 mod kills;
 mod manual_changes;
+mod mixed_versions;
 #[path = "../e2e/namespace.rs"]
 #[allow(dead_code, reason = "the other test program that uses this module uses more of it")]
 mod namespace;

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::Arc,
 };
@@ -26,11 +26,22 @@ impl Operator {
     /// Starts an operator that manages `namespaces`. With an `identity`, it takes part in leader election in
     /// the first namespace.
     pub fn start(proxy: &Proxy, namespaces: &[&str], script: Script, identity: Option<&str>) -> Self {
+        Self::start_binary(Path::new(env!("CARGO_BIN_EXE_quorate")), proxy, namespaces, script, identity)
+    }
+
+    /// Like `start`, with another build of `quorate`.
+    pub fn start_binary(
+        binary: &Path,
+        proxy: &Proxy,
+        namespaces: &[&str],
+        script: Script,
+        identity: Option<&str>,
+    ) -> Self {
         let (connection, server) = proxy.connect(script);
         let dir = tempfile::tempdir().unwrap();
         let (kubeconfig, log) = (dir.path().join("kubeconfig"), dir.path().join("log"));
         std::fs::write(&kubeconfig, config(&server)).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut command = Command::new(binary);
         command
             .args(["operator", "--image", "quorate:dev", "--cluster-domain", "cluster.local"])
             .args(["--lease-namespace", namespaces[0], "--http", "127.0.0.1:0"])

@@ -8,6 +8,7 @@ mod backups;
 mod folder;
 mod hosts;
 pub mod keys;
+mod mixed_versions;
 mod registrator;
 mod running;
 

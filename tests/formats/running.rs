@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    path::Path,
     process::{Child, Command, Stdio},
 };
 
@@ -23,13 +24,17 @@ impl Drop for Earlier {
 
 #[test]
 fn members_under_38b947e_run_on_under_the_next_up() {
-    let released = released();
+    assert_members_keep_running(&released().join("quorate"));
+}
+
+/// Starts a cluster with an earlier `quorate` binary, and continues it with the current one.
+pub fn assert_members_keep_running(old: &Path) {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     up.write_spec(&format!(
         "{{size: 3, version: {}, etcd: {{snapshotCount: 5000, extraArgs: {{max-txn-ops: \"256\"}}}}}}",
         up.binary.version
     ));
-    let earlier = Command::new(released.join("quorate"))
+    let earlier = Command::new(old)
         .args(["up", "--dir"])
         .arg(up.dir())
         .arg("--etcd")

@@ -6,14 +6,14 @@ use super::{ALL, RATE, etcd_pids, on_all, reboot_leader};
 use crate::common::{
     etcd::wait_until,
     hosts::{Hosts, assert_refused, succeeded},
+    up::release,
     users::user,
 };
 
 #[test]
 fn an_upgrade_from_08effe3_restarts_no_member() {
     let mut hosts = Hosts::with_systemd(3);
-    let old = std::env::var_os("QUORATE_08EFFE3").expect("run this test with scripts/test");
-    let new = replace(&mut hosts.program, old.into());
+    let new = replace(&mut hosts.program, release("08effe3"));
     hosts.up("size: 3", 3);
     hosts.program = new;
     let (members, pids) = (hosts.wait_well(), etcd_pids(&hosts));
