@@ -47,6 +47,7 @@ mod resize;
 mod rolling;
 mod scaling;
 mod scenario;
+mod suites;
 mod systemd;
 mod tls;
 mod users;
