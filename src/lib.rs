@@ -28,6 +28,7 @@
 //! ```
 
 pub mod cli;
+mod compat;
 mod library;
 
 pub use library::{

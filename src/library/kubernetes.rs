@@ -191,15 +191,15 @@ pub mod platform {
 
 /// Renders the desired Kubernetes objects of a cluster, with one function for each kind.
 pub mod render {
+    pub use crate::compat::backup_pod::backup_pod_with_status;
     pub use quorate_kubernetes::render::{
         Certificate, CertificateSpec, DEFAULT_MODE, Held, ImagePull, InPlaceFields, StoreTask, Surroundings,
-        assignment, authority_secret, backup_pod, backup_pod_with_status, budget, certificate_names,
-        certificates, check, check_service, claim, claim_metadata, claims_go_with, client_secret,
-        client_service, client_urls, data_request, differ_in_place, difference, fingerprint, first_data,
-        ignored, ignored_of_service, image, issued_sides, literal, login_secret, member_secret, member_spec,
-        names_of_all, not_applied, owners_to_wait, peer_domain, peer_service, pod, pod_fingerprint, program,
-        recorder, scheduled_backup, store_pod, succeeds, told_client_listen, transport_annotation,
-        user_secret, warnings, without_user,
+        assignment, authority_secret, backup_pod, budget, certificate_names, certificates, check,
+        check_service, claim, claim_metadata, claims_go_with, client_secret, client_service, client_urls,
+        data_request, differ_in_place, difference, fingerprint, first_data, ignored, ignored_of_service,
+        image, issued_sides, literal, login_secret, member_secret, member_spec, names_of_all, not_applied,
+        owners_to_wait, peer_domain, peer_service, pod, pod_fingerprint, program, recorder, scheduled_backup,
+        store_pod, succeeds, told_client_listen, transport_annotation, user_secret, warnings, without_user,
     };
 }
 

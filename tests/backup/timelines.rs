@@ -1,10 +1,16 @@
 //! Clusters that are copied, rolled back, lost and recreated share one store. A restore returns the cluster's own
 //! data, or refuses.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    hash::{BuildHasher, RandomState},
+    path::Path,
+    process::Command,
+};
 
 use jiff::Timestamp;
 use quorate_plan::version::Minor;
+use quorate_util::yaml;
 
 use super::{
     ask,
@@ -62,10 +68,24 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     says(&succeeds(&restore(&new, &url, &["--timeline", &copy])), &[&format!("/{copy}/")]);
 
     // The command finds the cluster's port by itself.
-    let etcd = production.binary.path.to_str().unwrap();
+    let etcd = &production.binary.path.display().to_string();
     let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
     says(&said, &[&format!("replaces  timeline {own}"), &format!(" --port {}", production.port)]);
+    // No decision depends on the message, so the first backup still records what the restore did.
+    let path = production.dir().join("record.yaml");
+    let mut record: serde_json::Value = yaml::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
+    let random = format!("{:x}", RandomState::new().hash_one(0));
+    *record.pointer_mut("/restored/message").unwrap() = random.clone().into();
+    fs::write(&path, yaml::to_string(&record).unwrap()).unwrap();
     serve(&mut production);
+    assert_eq!(ask(&production, keys::all), orders, "{said}");
+    wait_for(&production, "Restored", "True", &[&random]);
+    let successor = id(&production);
+    wait_for(&production, "BackedUp", "True", &[&successor]);
+    says(&production.succeed(&["backup", "list"]), &[&format!("restored from {own} at revision")]);
+    // Only its ancestry leads from the restored cluster to the time before the restore, and past the drill.
+    let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
+    says(&said, &[&format!("parent    timeline {own}"), &format!("replaces  timeline {successor}")]);
     assert_eq!(ask(&production, keys::all), orders, "{said}");
 }
 

@@ -32,7 +32,14 @@ fn pods(cluster: &EtcdCluster, member: &EtcdMember) -> [Result<Value, String>; 3
     let backup = render::scheduled_backup(cluster, policy, Timestamp::UNIX_EPOCH);
     let check = StoreTask::Check { cluster_id: ClusterId(0xcd), expected: Some("s3://a/b") };
     [
-        render::backup_pod_with_status(&backup, cluster.status.as_ref(), Some(policy), &members, &around),
+        render::backup_pod_with_lineage(
+            &backup,
+            cluster.status.as_ref(),
+            render::lineage(cluster),
+            Some(policy),
+            &members,
+            &around,
+        ),
         render::recorder(cluster, policy, &members, &around),
         render::store_pod(check, &policy.store, policy.pod_template.as_ref(), &members, &around),
     ]
@@ -54,6 +61,32 @@ fn the_pods_name_their_cluster_and_its_lineage() {
     let flags = ["check", "--of=tests/demo", "--to=s3://a", "--cluster-id=cd", "--expected=s3://a/b"];
     assert_eq!(container(&check)["command"].as_array().unwrap()[2..], flags);
     assert_eq!(secrets(&check), ["keys"], "a check needs no access to the members");
+}
+
+#[test]
+fn the_stored_lineage_does_not_depend_on_the_message() {
+    let flags = |annotation: &str, message: Option<String>| {
+        let mut cluster = restored("store: {url: s3://a}", 0);
+        cluster.metadata.annotations = Some([(labels::LINEAGE.to_owned(), annotation.to_owned())].into());
+        let condition = &mut cluster.status.as_mut().unwrap().conditions[0];
+        condition.message = message.unwrap_or(condition.message.clone());
+        let [backup, recorder, _] = pods(&cluster, &member("{size: 3}")).map(Result::unwrap);
+        let [backup, recorder] = [backup, recorder].map(|pod| {
+            let command = container(&pod)["command"].to_string();
+            command.split_once(r#""--cluster-id=cd""#).unwrap().1.to_owned()
+        });
+        assert_eq!(backup, recorder);
+        backup
+    };
+    let lineage = r#"{"parent":{"timeline":"ef-2","revision":9},"replaces":"ef"}"#;
+    for message in [None, Some(Timestamp::now().to_string())] {
+        assert_eq!(flags(&format!("cd/{lineage}"), message), r#","--parent=ef-2@9","--replaces=ef"]"#);
+    }
+    let outdated = flags(&format!("ab/{lineage}"), None);
+    assert_eq!(
+        outdated, r#","--parent=ab@7","--replaces=ab"]"#,
+        "an older operator restored the cluster again"
+    );
 }
 
 #[test]

@@ -12,7 +12,7 @@ use object_store::{
     gcp::GoogleCloudStorageBuilder,
 };
 
-use self::transport::{Connector, element, root_cause};
+use self::transport::{Connector, element, is_no_response, root_cause};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a response, or for the next bytes of its body. The wait for a response includes
@@ -241,7 +241,7 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         _ if output.contains("CaUsedAsEndEntity") => {
             "; the backup store presents a CA certificate as its own; give it a certificate with CA:FALSE"
         }
-        _ if output.starts_with("no response from") => "; check the endpoint, the network and any proxy",
+        _ if is_no_response(error) => "; check the endpoint, the network and any proxy",
         _ => "",
     };
     format!("{message}{hint}")

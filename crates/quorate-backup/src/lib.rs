@@ -16,6 +16,7 @@ mod alone;
 pub mod audit;
 mod check;
 mod cloud;
+pub mod compat;
 mod continuity;
 mod encoding;
 mod find;

@@ -24,7 +24,7 @@ use super::{
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
-    timeline::{Lineage, Refusal, Selection},
+    timeline::{Branch, Lineage, Refusal, Selection},
 };
 
 /// An error restoring a cluster.
@@ -214,25 +214,26 @@ impl Origin {
     }
 
     /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable
-    /// unless this call succeeds.
+    /// unless this call succeeds. Also returns the parent, as [`Self::fetch_with_parent`] does.
     ///
     /// # Errors
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
-    pub async fn restore(
+    pub async fn restore_with_parent(
         &self,
         programs: &Programs,
         seed: &Seed<'_>,
         seen: Option<i64>,
         on_progress: OnProgress<'_>,
-    ) -> Result<Restored, RestoreError> {
+    ) -> Result<(Restored, Option<Branch>), RestoreError> {
         let work = seed.folder.join("fetched");
         files::make_empty(&work)?;
-        let Fetched { file, notes, newest } = self.fetch(programs, &work, on_progress).await?;
+        let (Fetched { file, notes, newest }, parent) =
+            self.fetch_with_parent(programs, &work, on_progress).await?;
         on_progress("restoring", 0, 0);
         let mut restored = restore(programs, &file, seed, seen.max(newest)).await?;
         files::remove_folder(&work)?;
         restored.notes.splice(..0, notes);
-        Ok(restored)
+        Ok((restored, parent))
     }
 
     /// Returns the data as one local snapshot, which is created in the directory `work` unless it exists
@@ -246,6 +247,19 @@ impl Origin {
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Fetched, RestoreError> {
+        Ok(self.fetch_with_parent(programs, work, on_progress).await?.0)
+    }
+
+    /// Like [`Self::fetch`], but also returns the timeline and the revision of the data if it is from a backup store.
+    ///
+    /// # Errors
+    /// See [`Self::fetch`].
+    pub async fn fetch_with_parent(
+        &self,
+        programs: &Programs,
+        work: &Path,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(Fetched, Option<Branch>), RestoreError> {
         let mut file = work.join("snapshot.db");
         match self {
             Self::File(there) | Self::Survivor(_, there) => file.clone_from(there),
@@ -255,10 +269,11 @@ impl Origin {
                 store.download(store.prefix(), *size, &file, on_progress).await?;
             }
             Self::Backup(store, found, _) => {
-                return fetch_backup(store, found, programs, work, on_progress).await;
+                let (fetched, parent) = fetch_backup(store, found, programs, work, on_progress).await?;
+                return Ok((fetched, Some(parent)));
             }
         }
-        Ok(Fetched { file, notes: vec![("restored".into(), self.to_string())], newest: None })
+        Ok((Fetched { file, notes: vec![("restored".into(), self.to_string())], newest: None }, None))
     }
 }
 
@@ -269,7 +284,7 @@ async fn fetch_backup(
     programs: &Programs,
     work: &Path,
     on_progress: OnProgress<'_>,
-) -> Result<Fetched, RestoreError> {
+) -> Result<(Fetched, Branch), RestoreError> {
     let (file, mut found) = (work.join("snapshot.db"), found.clone());
     let recent = loop {
         let fetched = match store.secrets(&found.place).await {
@@ -301,7 +316,7 @@ async fn fetch_backup(
         notes.push(("replayed".into(), replayed.to_string()));
     }
     notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
-    Ok(Fetched { file, notes, newest: found.newest })
+    Ok((Fetched { file, notes, newest: found.newest }, found.branch))
 }
 
 /// Chooses another backup if `error` shows that `found` is damaged. No other error, such as a wrong key, leads to

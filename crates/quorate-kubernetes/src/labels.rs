@@ -49,6 +49,9 @@ pub const REPLACES: &str = "quorate.dev/replaces";
 /// Annotation on an EtcdCluster that was restored: the etcd cluster ID, a slash, and the message of the `Restored`
 /// condition. It is written together with [`FORMED`].
 pub const RESTORED: &str = "quorate.dev/restored";
+/// Annotation on an EtcdCluster that was restored: the etcd cluster ID, a slash, and its lineage as JSON. It is
+/// written together with [`FORMED`].
+pub const LINEAGE: &str = "quorate.dev/lineage";
 /// Annotation on an EtcdCluster: any change of its value requests a check of the backup store.
 pub const CHECK_BACKUPS: &str = "quorate.dev/check-backups";
 /// Annotation on an EtcdCluster with `spec.backup`: the operator's image, from which the Pods that the `quorate`

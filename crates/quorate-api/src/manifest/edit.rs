@@ -12,7 +12,7 @@ use super::{ManifestError, read_document};
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     let (_, document) = read_document(text)?;
     let refuse = |why: &str| ManifestError::SizeNotEditable { why: why.to_owned() };
-    let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error, &document))?;
+    let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error.into(), &document))?;
     let node = nodes
         .iter()
         .find(|node| node.path == ["spec", "size"])

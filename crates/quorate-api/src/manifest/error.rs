@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_util::yaml::{self, Position, Shape};
+use quorate_util::yaml::{self, ErrorKind, ParseError, Position, Shape};
 
 use super::{API_VERSION, KIND, node_at};
 use crate::{rules, user_rules};
@@ -96,7 +96,7 @@ impl fmt::Display for UnknownField {
 }
 
 /// Converts a YAML error to a manifest error that names the affected field.
-pub(super) fn from_yaml(error: yaml::Error, document: &str) -> ManifestError {
+pub(super) fn from_yaml(ParseError { error, kind }: ParseError, document: &str) -> ManifestError {
     let nodes = yaml::outline(document).unwrap_or_default();
     let node = error.at.and_then(|at| node_at(&nodes, at));
     let mut field = node.map(yaml::Node::dotted).unwrap_or_default();
@@ -107,20 +107,20 @@ pub(super) fn from_yaml(error: yaml::Error, document: &str) -> ManifestError {
         let object = error.at.map(|at| object_at(&nodes, at)).unwrap_or_default();
         field = if object.is_empty() { missing.to_owned() } else { format!("{object}.{missing}") };
         message = format!("required field is missing{}", hint(&field));
-    } else if message.starts_with("duplicate key") && ["apiVersion", "kind"].contains(&field.as_str()) {
+    } else if kind == ErrorKind::DuplicateKey && ["apiVersion", "kind"].contains(&field.as_str()) {
         message =
             format!("duplicate key {field}; if another document begins here, put a line with --- before it");
-    } else if message.starts_with("expected a string: write it in quotes")
+    } else if kind == ErrorKind::NeedsQuotes
         && let Some(Shape::Plain(text)) = node.map(|node| &node.shape)
     {
         message = not_a_string(&field, text).unwrap_or(message);
     } else if let Some(node) = node
-        && let Some(rest) = message.strip_prefix("this is")
+        && let ErrorKind::WrongType(expected) = kind
         && let Shape::Plain(text) | Shape::Text(text) = &node.shape
     {
         let is_empty = node.bytes.as_ref().is_some_and(std::ops::Range::is_empty);
         let text = if is_empty { "an empty value".to_owned() } else { format!("{text:?}") };
-        message = format!("{text} is{rest}{}", hint(&field));
+        message = format!("{text} is not {expected}{}", hint(&field));
         // The parser may have reported the position of the key. Use the position of the value.
         at = Some(node.at);
     }

@@ -72,7 +72,7 @@ pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
 /// Like [`read`], but also returns the EtcdCluster document.
 fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
     let document = cluster_document(text)?;
-    let (whole, ignored) = match yaml::from_str_with_ignored::<Document>(&document) {
+    let (whole, ignored) = match yaml::parse_with_ignored::<Document>(&document) {
         Ok(read) => read,
         Err(error) => return Err(error::from_yaml(error, &document)),
     };
@@ -131,8 +131,8 @@ fn cluster_document(text: &str) -> Result<String, ManifestError> {
     let mut clusters = Vec::new();
     let mut others = Vec::new();
     for document in yaml::split(text) {
-        let header = yaml::from_str::<Option<Header>>(document.alone())
-            .or_else(|_| yaml::from_str(&document.in_place()));
+        let header =
+            yaml::parse::<Option<Header>>(document.alone()).or_else(|_| yaml::parse(&document.in_place()));
         let Some(header) = header.map_err(|error| error::from_yaml(error, &document.in_place()))? else {
             continue;
         };

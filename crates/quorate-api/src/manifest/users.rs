@@ -40,8 +40,8 @@ pub fn read_users(text: &str, cluster: &str) -> Result<BTreeMap<String, EtcdUser
         if !kind.trim_end_matches('s').eq_ignore_ascii_case(KIND) {
             continue;
         }
-        let (read, ignored) = yaml::from_str_with_ignored::<Document>(document.alone())
-            .or_else(|_| yaml::from_str_with_ignored(&document.in_place()))
+        let (read, ignored) = yaml::parse_with_ignored::<Document>(document.alone())
+            .or_else(|_| yaml::parse_with_ignored(&document.in_place()))
             .map_err(|why| error::from_yaml(why, &document.in_place()))?;
         let name = read.metadata.name.unwrap_or_default();
         let unknown =

@@ -137,6 +137,11 @@ pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     causes(error).last().unwrap_or(error).to_string()
 }
 
+/// Returns whether a request failed because the store sent no complete response.
+pub(super) fn is_no_response(error: &(dyn Error + 'static)) -> bool {
+    causes(error).any(|cause| cause.is::<NoResponse>())
+}
+
 #[cfg(test)]
 #[test]
 fn only_entries_with_invalid_keys_are_removed_from_a_listing() {

@@ -133,12 +133,13 @@ impl Store {
             }
             Ok(())
         };
-        self.bounded("listing", &dir, listed).await
+        self.bounded(super::LISTING, &dir, listed).await
     }
 
     /// Returns the keys of the directories immediately below `dir`.
     async fn directories(&self, dir: &str) -> Result<Vec<String>, StoreError> {
-        let listed = self.bounded("listing", dir, self.inner.list_with_delimiter(Some(&path(dir)))).await?;
+        let listed =
+            self.bounded(super::LISTING, dir, self.inner.list_with_delimiter(Some(&path(dir)))).await?;
         Ok(listed.common_prefixes.iter().map(ToString::to_string).collect())
     }
 

@@ -74,6 +74,9 @@ pub enum StoreError {
     File(#[from] FileError),
 }
 
+/// The operation in a [`StoreError::Failed`] for a listing.
+const LISTING: &str = "listing";
+
 impl StoreError {
     /// Returns whether an object is encrypted and the private key is missing or wrong. The object is not damaged.
     pub fn needs_key(&self) -> bool {
@@ -83,7 +86,7 @@ impl StoreError {
     /// Returns whether the credentials may not list the store. `object_store` reports this only as text.
     pub(crate) fn is_listing_denied(&self) -> bool {
         let denials = ["AccessDenied", "AuthorizationPermissionMismatch", "403 Forbidden"];
-        matches!(self, Self::Failed { doing: "listing", why, .. } if denials.iter().any(|text| why.contains(text)))
+        matches!(self, Self::Failed { doing: LISTING, why, .. } if denials.iter().any(|text| why.contains(text)))
     }
 }
 
@@ -175,7 +178,7 @@ impl Store {
     /// Lists the keys of all objects under a directory.
     pub(super) async fn keys(&self, dir: &str) -> Result<BTreeSet<String>, StoreError> {
         let keys = self.inner.list(Some(&path(dir))).map_ok(|object| object.location.to_string());
-        self.bounded("listing", dir, keys.try_collect()).await
+        self.bounded(LISTING, dir, keys.try_collect()).await
     }
 
     /// Deletes objects under a directory, in no particular order.

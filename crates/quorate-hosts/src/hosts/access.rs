@@ -9,7 +9,11 @@ use quorate_util::files;
 use crate::{
     hosts::{HostsError, Wish, admin::Admin},
     process::{
-        Members, ProcessPlatform, backups::BackupsFile, binaries::Binaries, folder::Folder, state::RecordFile,
+        Members, ProcessPlatform,
+        backups::BackupsFile,
+        binaries::Binaries,
+        folder::Folder,
+        state::{RecordFile, StoredRecord},
     },
 };
 
@@ -17,6 +21,11 @@ use crate::{
 pub trait ClusterAccess {
     /// Returns the cluster record, which includes the accepted spec.
     fn read_record(&self) -> impl Future<Output = Result<RecordFile, HostsError>>;
+
+    /// Like [`Self::read_record`], with the fields that [`RecordFile`] lacks.
+    fn read_stored_record(&self) -> impl Future<Output = Result<StoredRecord, HostsError>> {
+        async { Ok(self.read_record().await?.into()) }
+    }
 
     /// Observes the cluster without changing it.
     fn observed(&self) -> impl Future<Output = Result<Observed, HostsError>>;
@@ -40,6 +49,10 @@ pub trait ClusterAccess {
 
 impl ClusterAccess for Folder {
     async fn read_record(&self) -> Result<RecordFile, HostsError> {
+        Ok(self.read_stored_record().await?.file)
+    }
+
+    async fn read_stored_record(&self) -> Result<StoredRecord, HostsError> {
         let missing = || HostsError::NotFound(format!("no cluster found in {}", self.root().display()));
         files::read_yaml(&self.record())?.ok_or_else(missing)
     }
@@ -71,6 +84,10 @@ impl ClusterAccess for Folder {
 impl ClusterAccess for Admin {
     async fn read_record(&self) -> Result<RecordFile, HostsError> {
         Ok(self.survey().await?.replica.register.cluster)
+    }
+
+    async fn read_stored_record(&self) -> Result<StoredRecord, HostsError> {
+        Ok(self.survey().await?.replica.register.stored_record())
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {

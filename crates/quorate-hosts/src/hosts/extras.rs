@@ -18,7 +18,7 @@ use super::{
     error::{HostsError, Result},
     register::{Register, Replica},
 };
-use crate::process::logins::Logins;
+use crate::process::{logins::Logins, state::StoredRecord};
 
 /// A request to change these settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -115,6 +115,11 @@ pub(super) fn drain_notice(host: &str) -> String {
 }
 
 impl Register {
+    /// Returns the cluster record with all its fields.
+    pub(super) fn stored_record(&self) -> StoredRecord {
+        StoredRecord { file: self.cluster.clone(), lineage: self.extras.lineage }
+    }
+
     /// Returns whether `quorate host drain` keeps the member on this host stopped.
     pub fn is_drained(&self, host: &str) -> bool {
         self.extras.drained.contains(host)

@@ -8,6 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
+use quorate_backup::timeline::Lineage;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     Admission, MemberName, Policy, Recipe, Side, Sides,
@@ -110,14 +111,14 @@ pub struct Register {
     /// The users whose credential files every agent maintains.
     pub(super) user_files: UserFiles,
     #[serde(default, skip_serializing_if = "Extras::is_default")]
-    pub(super) extras: Extras,
+    pub(crate) extras: Extras,
 }
 
 /// The parts of the cluster state that the first release lacks. An agent of that release ignores these fields, so
 /// none of them may matter until its feature is used.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Extras {
+pub(crate) struct Extras {
     /// The hosts whose members are kept stopped.
     pub drained: BTreeSet<String>,
     /// The hosts that were removed or forgotten, which an outdated manifest may still list.
@@ -140,6 +141,9 @@ pub(super) struct Extras {
     /// Whether the last restore replaced members that all had `serverOnly` on an affected etcd version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaced_exposed_members: bool,
+    /// Where the restored data came from. An agent up to 08effe3 drops this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
 }
 
 impl Extras {
@@ -151,7 +155,7 @@ impl Extras {
 /// The part of the cluster state that concerns rotations of the admin password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct PasswordHistory {
+pub(crate) struct PasswordHistory {
     /// The fingerprints of the passwords, the current one first and the original one last. Empty until the first
     /// rotation.
     pub fingerprints: Vec<String>,

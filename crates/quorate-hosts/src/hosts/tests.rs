@@ -2,8 +2,11 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::{EtcdClusterSpec, Kept, manifest::Manifest};
+use quorate_backup::timeline::Lineage;
 use quorate_pki::Authorities;
 use quorate_plan::{Admission, ClusterId, Data, MemberName, Process, Recipe, Side, version::DEFAULT_VERSION};
+use quorate_util::yaml;
+use serde_json::json;
 
 use super::{
     HostsError, Wish,
@@ -12,7 +15,7 @@ use super::{
     protocol::{HostReport, MemberReport, Report},
     register::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp},
 };
-use crate::process::state::RecordFile;
+use crate::process::state::{RecordFile, Restore, StoredRecord};
 
 mod passwords;
 mod requests;
@@ -61,6 +64,36 @@ fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
     }
     let stranger = Replica::from(register());
     assert_eq!(stranger.clone().merged(at(9, 9, 9)), stranger);
+}
+
+#[test]
+fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
+    let lineage = Lineage { parent: "ab-2@7".parse().ok(), replaces: "ab".parse().ok() };
+    let mut state = register();
+    let message = "restored: /b. parent: timeline ab-2 at revision 7. replaces: timeline ab".to_owned();
+    (state.cluster.restored, state.extras.lineage) = (Some(Restore { revision: 9, message }), Some(lineage));
+    for (field, value) in
+        [("/cluster/restored/message", json!(uuid::Uuid::new_v4().to_string())), ("/extras", json!({}))]
+    {
+        let mut stored = json!(state);
+        *stored.pointer_mut(field).unwrap() = value;
+        assert_eq!(
+            serde_json::from_value::<Register>(stored).unwrap().stored_record().lineage(),
+            lineage,
+            "{field}"
+        );
+    }
+}
+
+#[test]
+fn a_stored_record_has_the_bytes_and_the_values_of_the_released_one() {
+    let mut file = register().cluster;
+    file.users = ["123", "y", "null", "1e3"].map(|name| (name.to_owned(), Vec::new())).into();
+    file.spec.pod_template = Some(json!({ "on": "no", "1": 1.5 }));
+    file.record.cluster_id = Some(ClusterId(0x1234_5678_9012_3456));
+    let (text, stored) = (yaml::to_string(&file).unwrap(), StoredRecord::from(file));
+    assert_eq!(yaml::to_string(&stored).unwrap(), text);
+    assert_eq!(yaml::from_str::<StoredRecord>(&text).unwrap(), stored);
 }
 
 #[test]

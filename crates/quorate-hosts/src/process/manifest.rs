@@ -16,8 +16,14 @@ use quorate_plan::{Desired, Sides, Transport, certificates::Source};
 use quorate_util::files::{self, FileError};
 
 use super::{
-    applied::not_applied, binaries::Binaries, folder::Folder, logins::Logins, observe::readable_members,
-    requests, state::RecordFile, tls,
+    applied::not_applied,
+    binaries::Binaries,
+    folder::Folder,
+    logins::Logins,
+    observe::readable_members,
+    requests,
+    state::{RecordFile, StoredRecord},
+    tls,
 };
 
 /// The result of checking the manifest against the last accepted spec.
@@ -26,7 +32,7 @@ pub(super) struct Accepted {
     /// The reasons why the manifest was rejected, or why the passwords of some users were.
     pub(super) problems: Vec<String>,
     /// The cluster record to write, if the manifest has a new spec or new users.
-    pub(super) renewed: Option<RecordFile>,
+    pub(super) renewed: Option<StoredRecord>,
     /// The logins of the users, unless the manifest was rejected.
     pub(super) logins: Option<Logins<Password>>,
     /// Why nothing may be written to a backup store: the rejected manifest asks for other encryption than the
@@ -61,7 +67,7 @@ impl ParseCache {
 
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
-pub(super) fn accept(folder: &Folder, record: &RecordFile, cache: &ParseCache) -> Accepted {
+pub(super) fn accept(folder: &Folder, record: &StoredRecord, cache: &ParseCache) -> Accepted {
     let path = folder.manifest();
     let (text, problems) = match files::read(&path) {
         Ok(Some(text)) => match check_manifest(&text, record, cache) {
@@ -104,7 +110,7 @@ fn asks_for_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &Par
 
 /// Returns the cluster record with the manifest's spec, which `up` may not have accepted yet, or else why no backup
 /// may be written.
-pub(crate) fn for_backups(folder: &Folder, record: RecordFile) -> Result<RecordFile, String> {
+pub(crate) fn for_backups(folder: &Folder, record: StoredRecord) -> Result<StoredRecord, String> {
     let Accepted { renewed, stops_backups, .. } = accept(folder, &record, &ParseCache::default());
     stops_backups.map_or(Ok(renewed.unwrap_or(record)), Err)
 }
@@ -161,17 +167,15 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     Ok(desired)
 }
 
-fn check_manifest(text: &str, record: &RecordFile, cache: &ParseCache) -> Result<Accepted, Vec<String>> {
+fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Result<Accepted, Vec<String>> {
     let parsed = cache.parse(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
     let Parsed { manifest, users } = &*parsed;
     let spec = follow(record, manifest)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
     let (logins, unreadable) = Logins::of_users(users);
-    let renewed = (spec != record.spec || manifest.users != record.users).then(|| RecordFile {
-        spec,
-        users: manifest.users.clone(),
-        generation: record.generation + 1,
-        ..record.clone()
+    let renewed = (spec != record.spec || manifest.users != record.users).then(|| {
+        let (users, generation) = (manifest.users.clone(), record.generation + 1);
+        StoredRecord { file: RecordFile { spec, users, generation, ..record.file.clone() }, ..record.clone() }
     });
     let problems = unreadable.iter().map(|why| format!("cluster.yaml: {why}")).collect();
     Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })
@@ -235,7 +239,7 @@ mod tests {
         let file = directory.path().join("password");
         let (cache, text) =
             (ParseCache::default(), with_user(&format!("password: {{file: {}}}", file.display())));
-        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster());
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster()).into();
         let logins = |password: &str| {
             std::fs::write(&file, password).unwrap();
             check_manifest(&text, &record, &cache).unwrap().logins.unwrap()
@@ -247,7 +251,7 @@ mod tests {
     #[test]
     fn an_unreadable_password_does_not_reject_the_rest_of_the_manifest() {
         let text = with_user("password: {file: /missing}");
-        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster());
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster()).into();
         let accepted =
             check_manifest(&text.replace("size: 3", "size: 5"), &record, &ParseCache::default()).unwrap();
         assert_eq!(accepted.renewed.unwrap().spec.size, 5);

@@ -50,7 +50,7 @@ use self::{
     logins::Logins,
     manifest::{Accepted, ParseCache},
     observe::Fingerprint,
-    state::RecordFile,
+    state::{RecordFile, StoredRecord},
     tls::TlsError,
 };
 pub use self::{error::ProcessError, failures::Failures, members::Members};
@@ -129,7 +129,7 @@ impl ProcessPlatform {
         &self.folder
     }
 
-    fn record_file(&self) -> Result<RecordFile, ProcessError> {
+    fn record_file(&self) -> Result<StoredRecord, ProcessError> {
         let path = self.folder.record();
         read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
     }
@@ -148,7 +148,7 @@ impl ProcessPlatform {
     pub fn glance(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let mut accepted = manifest::accept(&self.folder, &record, &self.parsed);
-        self.observe_with(accepted.renewed.take().unwrap_or(record), accepted)
+        self.observe_with(accepted.renewed.take().unwrap_or(record).file, accepted)
     }
 
     fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, ProcessError> {
@@ -199,7 +199,7 @@ impl Platform for ProcessPlatform {
         let Accepted { mut renewed, logins, .. } = manifest::accept(&self.folder, &record, &self.parsed);
         let has_changed = logins.map(|logins| manifest::store_logins(&self.folder, &logins)).transpose()?;
         if has_changed == Some(true) && record.record.cluster_id.is_some() {
-            renewed.get_or_insert_with(|| RecordFile { generation: record.generation + 1, ..record.clone() });
+            renewed.get_or_insert_with(|| record.clone()).generation = record.generation + 1;
         }
         let newest = renewed.as_ref().unwrap_or(&record);
         self.members.set_names(Names::of(&newest.spec));
@@ -221,7 +221,7 @@ impl Platform for ProcessPlatform {
     async fn observe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.folder, &record, &self.parsed);
-        self.observe_with(record, accepted)
+        self.observe_with(record.file, accepted)
     }
 
     fn rotation_window(&self) -> Option<Duration> {

@@ -32,7 +32,7 @@ use super::{
     folder::Folder,
     observe::readable_members,
     ports,
-    state::{MemberFile, RecordFile, Restore},
+    state::{MemberFile, RecordFile, Restore, StoredRecord},
     tls,
     work::Work,
 };
@@ -98,10 +98,11 @@ pub async fn load(
     let token = format!("{}-{name}", record.uid);
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &place };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
-    let mut restored = origin.restore(&programs, &seed, seen, on_progress).await?;
+    let (mut restored, parent) = origin.restore_with_parent(&programs, &seed, seen, on_progress).await?;
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
-    engine.platform().record_restored(&name, &token, &restored, record)?;
+    let lineage = Lineage { parent, replaces: record.record.cluster_id.map(Into::into) };
+    engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
     Ok((work, restored))
 }
 
@@ -209,14 +210,12 @@ impl ProcessPlatform {
     }
 
     /// Records that a member holds the restored data and is the only member of the cluster.
-    ///
-    /// # Errors
-    /// Returns an error if the records cannot be written.
-    pub fn record_restored(
+    pub(crate) fn record_seed(
         &self,
         name: &MemberName,
         token: &str,
         restored: &Restored,
+        lineage: Option<Lineage>,
         accepted: &RecordFile,
     ) -> Result<(), ProcessError> {
         let (_, peer_url) = self.place(name)?;
@@ -230,13 +229,13 @@ impl ProcessPlatform {
             file.admission = Some(admission);
             file.started = true;
         })?;
-        let names = self.record_file()?.record;
-        let record = RecordFile {
+        let stored = self.record_file()?;
+        let file = RecordFile {
             restored: Some(Restore { revision: restored.revision, message: restored.message() }),
-            record: Record { cluster_id: Some(restored.cluster_id), ..names },
+            record: Record { cluster_id: Some(restored.cluster_id), ..stored.record.clone() },
             ..accepted.clone()
         };
-        Ok(files::write_yaml(&self.folder.record(), &record)?)
+        Ok(files::write_yaml(&self.folder.record(), &StoredRecord { file, lineage })?)
     }
 }
 

@@ -1,12 +1,16 @@
 //! The formats of the files in a cluster directory.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    ops::{Deref, DerefMut},
+};
 
 use jiff::Timestamp;
 use quorate_api::{
     EtcdClusterSpec, Kept,
     manifest::{Manifest, UserSpecs},
 };
+use quorate_backup::{compat::lineage_in_message, timeline::Lineage};
 use quorate_etcd::Endpoint;
 use quorate_plan::{
     Admission, EtcdOptions, EtcdVersion, MemberName, Recipe, Record, Scheme, Side, Sides, Transport,
@@ -15,6 +19,49 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 
 /// The cluster record, `record.yaml`: the facts that cannot be observed again, and the last accepted spec.
+///
+/// Whatever rewrites the file must read it as this type, because [`RecordFile`] lacks the newer fields.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StoredRecord {
+    /// The fields that 08effe3 has.
+    #[serde(flatten)]
+    pub file: RecordFile,
+    /// Where the restored data came from. Use [`Self::lineage`] to read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<Lineage>,
+}
+
+impl StoredRecord {
+    /// Returns where the cluster's data came from.
+    pub fn lineage(&self) -> Lineage {
+        let in_message = || Some(lineage_in_message(&self.restored.as_ref()?.message));
+        self.lineage.or_else(in_message).unwrap_or_default()
+    }
+}
+
+impl From<RecordFile> for StoredRecord {
+    fn from(file: RecordFile) -> Self {
+        Self { file, lineage: None }
+    }
+}
+
+impl Deref for StoredRecord {
+    type Target = RecordFile;
+
+    fn deref(&self) -> &RecordFile {
+        &self.file
+    }
+}
+
+impl DerefMut for StoredRecord {
+    fn deref_mut(&mut self) -> &mut RecordFile {
+        &mut self.file
+    }
+}
+
+/// The released fields of the cluster record. New fields go into [`StoredRecord`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordFile {

@@ -234,9 +234,12 @@ impl Platform for KubernetesPlatform {
         let formed = formed::annotation(&self.objects.uid, cluster_id);
         let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
         annotations.insert(super::velero::evidence::ORIGIN, Some(super::velero::evidence::origin(&cluster)));
-        // The first backup needs the lineage in this message, so the cluster ID is never recorded without it.
-        if let Some(message) = self.restored_message().await? {
-            annotations.insert(labels::RESTORED, Some(format!("{cluster_id}/{message}")));
+        // The first backup needs the lineage, so the cluster ID is never recorded without it.
+        let (message, lineage) = Box::pin(self.restored_data(&cluster)).await?;
+        for (name, value) in
+            [(labels::RESTORED, message), (labels::LINEAGE, lineage.map(|one| json!(one).to_string()))]
+        {
+            annotations.extend(value.map(|value| (name, Some(format!("{cluster_id}/{value}")))));
         }
         // The request to replace the data is fulfilled, so the same write removes it.
         if render::data_request(&cluster).is_some() {
@@ -336,19 +339,6 @@ impl KubernetesPlatform {
         warn!(reason = why, "withdrawing a restore request");
         self.discard(&name).await?;
         self.withdraw_request(&why).await
-    }
-
-    /// Returns the guard's description of the restored data, if the only member was created for a restore.
-    async fn restored_message(&self) -> Result<Option<String>, KubernetesError> {
-        let members = self.objects.members();
-        let [member] = members.as_slice() else { return Ok(None) };
-        if member.object.spec.restores.is_none() {
-            return Ok(None);
-        }
-        let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
-        let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
-        let (guard, _) = self.shared.guards.ask(&pod).await.ok_or_else(stale)?;
-        Ok(guard.restored)
     }
 
     async fn change_authorities(&self, side: Side, entries: Entries) -> Result<(), KubernetesError> {

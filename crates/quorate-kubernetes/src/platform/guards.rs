@@ -7,6 +7,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use quorate_backup::timeline::Lineage;
 use quorate_etcd::http::Http;
 use quorate_member::guard::protocol::{
     GUARD_PORT, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
@@ -56,6 +57,18 @@ impl Guards {
             http.get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE).await.ok()?;
         let state = (reply.status == 200).then(|| serde_json::from_slice(&reply.body).ok()).flatten()?;
         Some((state, reply.date))
+    }
+
+    /// Returns the lineage that the guard in a Pod stored when it restored the member's data, if it did. The outer
+    /// `None` means that the guard gave no usable response.
+    pub(crate) async fn lineage(&self, pod: &PodView) -> Option<Option<Lineage>> {
+        let url = format!("{}/lineage", url(Scheme::Http, pod.address.as_ref()?, GUARD_PORT));
+        let reply = self.one_shot.get(&url, DEADLINE).await.ok()?;
+        match reply.status {
+            200 => serde_json::from_slice(&reply.body).ok().map(Some),
+            404 => Some(None),
+            _ => None,
+        }
     }
 
     /// Returns the revision of the etcd in a Pod from its metrics, which need no credentials and no quorum.

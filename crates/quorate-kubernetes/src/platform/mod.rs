@@ -12,6 +12,7 @@ mod join;
 mod nodes;
 mod observe;
 pub(crate) mod observe_member;
+mod restored;
 mod snapshot;
 mod tolerations;
 mod users;

@@ -8,11 +8,7 @@ use quorate_api::{
 };
 use quorate_backup::{pod, timeline::Lineage};
 use quorate_member::guard::protocol::{CLIENT_PORT, POD_FOLDER};
-use quorate_plan::{
-    ClusterId, Scheme, Side,
-    status::{ClusterStatus, ConditionType},
-    transport::Listen,
-};
+use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Listen};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -20,7 +16,7 @@ use super::{
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
-    restore::{optional_secret, source_volumes, store_volumes, unmounted},
+    restore::{lineage, optional_secret, source_volumes, store_volumes, unmounted},
     secret::client_urls,
     template,
 };
@@ -51,13 +47,13 @@ const READ_DEADLINE_SECONDS: u32 = 600;
 /// neither compressed nor encrypted. Returns `None` if there are no members.
 ///
 /// # Errors
-/// See [`backup_pod_with_status`].
+/// See [`backup_pod_with_lineage`].
 pub fn backup_pod(
     backup: &EtcdBackup,
     members: &[&EtcdMember],
     around: &Surroundings,
 ) -> Option<Result<Pod, RenderError>> {
-    backup_pod_with_status(backup, None, None, members, around)
+    backup_pod_with_lineage(backup, None, Lineage::default(), None, members, around)
 }
 
 /// Renders the Pod that takes a backup of the etcd cluster that `status` describes, with the compression and
@@ -65,9 +61,10 @@ pub fn backup_pod(
 ///
 /// # Errors
 /// Fails if `podTemplate` is not a valid Pod template, or if the store is a directory without a volume.
-pub fn backup_pod_with_status(
+pub fn backup_pod_with_lineage(
     backup: &EtcdBackup,
     status: Option<&ClusterStatus>,
+    lineage: Lineage,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
     around: &Surroundings,
@@ -89,7 +86,7 @@ pub fn backup_pod_with_status(
         },
         "spec": {"restartPolicy": "Never"},
     });
-    let mut pod = writing_pod(arguments, &spec.store, status, policy, members, around)?;
+    let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, around)?;
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     request_scratch_space(&mut pod, status.filter(|_| !spec.skip_verification), template);
     Some(merged(pod, &spec.store, template, &own, format!("Pod {}", backup.name_any())))
@@ -99,7 +96,7 @@ pub fn backup_pod_with_status(
 /// members. The recorder connects through the client Service, so it does not depend on any single member.
 ///
 /// # Errors
-/// See [`backup_pod_with_status`].
+/// See [`backup_pod_with_lineage`].
 pub fn recorder(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
@@ -117,7 +114,8 @@ pub fn recorder(
         "record".to_owned(),
         format!("--member={scheme}://{service}:{CLIENT_PORT}"),
     ];
-    let mut pod = writing_pod(arguments, &policy.store, status, Some(policy), members, around)?;
+    let mut pod =
+        writing_pod(arguments, &policy.store, status, lineage(cluster), Some(policy), members, around)?;
     let made_from = meta::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that a growing database does not restart the recorder.
     request_scratch_space(&mut pod, status, template);
@@ -172,7 +170,7 @@ pub enum StoreTask<'t> {
 /// run. Returns `None` if there are no members.
 ///
 /// # Errors
-/// See [`backup_pod_with_status`].
+/// See [`backup_pod_with_lineage`].
 pub fn store_pod(
     task: StoreTask<'_>,
     store: &BackupStore,
@@ -270,6 +268,7 @@ fn writing_pod(
     mut arguments: Vec<String>,
     store: &BackupStore,
     status: Option<&ClusterStatus>,
+    lineage: Lineage,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
     around: &Surroundings,
@@ -283,11 +282,9 @@ fn writing_pod(
         format!("--cluster-uid={}", member.spec.cluster_uid),
     ]);
     arguments.extend(policy.into_iter().flat_map(encoding_flags));
-    if let Some(status) = status {
-        arguments.extend(status.cluster_id.as_ref().map(|id| format!("--cluster-id={id}")));
-        let restored = status.get(ConditionType::Restored);
-        arguments.extend(restored.into_iter().flat_map(|restored| Lineage::of(&restored.message).flags()));
-    }
+    arguments
+        .extend(status.and_then(|status| status.cluster_id.as_ref()).map(|id| format!("--cluster-id={id}")));
+    arguments.extend(lineage.flags());
     let under_tls = members.iter().any(|member| member.spec.transport.client.listen != Listen::Plain);
     let mut volumes: Vec<_> = under_tls.then(|| client_certificates(cluster)).into_iter().collect();
     // Few clusters have admin credentials, and only those whose certificates Quorate issues have CAs.

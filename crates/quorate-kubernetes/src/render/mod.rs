@@ -25,7 +25,7 @@ mod secret;
 mod service;
 mod template;
 
-pub use backup::{StoreTask, backup_pod, backup_pod_with_status, recorder, scheduled_backup, store_pod};
+pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, scheduled_backup, store_pod};
 pub use budget::budget;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, names_of_all};
 pub use claim::{claim, claim_metadata, claims_go_with, transport_annotation};
@@ -36,7 +36,7 @@ pub(super) use meta::{owner, waiting_owner};
 pub use pod::{assignment, literal, pod, pod_fingerprint, program, told_client_listen, without_user};
 pub use pull::ImagePull;
 pub use reserved::{ignored, ignored_of_service};
-pub use restore::{data_request, first_data, succeeds};
+pub use restore::{data_request, first_data, lineage, succeeds};
 pub use secret::{
     Held, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,
     user_secret,

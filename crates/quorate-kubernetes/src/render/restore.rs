@@ -9,8 +9,9 @@ use quorate_backup::{
     self as backup,
     layout::Until,
     pod,
-    timeline::{Selection, TimelineId},
+    timeline::{Lineage, Selection, TimelineId},
 };
+use quorate_plan::status::ConditionType;
 use serde_json::{Value, json};
 
 use super::{
@@ -34,6 +35,17 @@ pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
 pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
     let requested = cluster.annotations().get(labels::REPLACE_DATA);
     requested.is_some() && member.annotations().get(labels::REPLACE_DATA) == requested
+}
+
+/// Returns the lineage of the etcd cluster that the status describes.
+pub fn lineage(cluster: &EtcdCluster) -> Lineage {
+    let Some(status) = &cluster.status else { return Lineage::default() };
+    // An older operator leaves the annotation unchanged when it restores the cluster again.
+    let stored = cluster.annotations().get(labels::LINEAGE).and_then(|text| text.split_once('/'));
+    let stored = stored.filter(|(id, _)| Some(*id) == status.cluster_id.as_deref());
+    let in_message =
+        || Some(backup::compat::lineage_in_message(&status.get(ConditionType::Restored)?.message));
+    stored.and_then(|(_, json)| serde_json::from_str(json).ok()).or_else(in_message).unwrap_or_default()
 }
 
 /// Returns the volumes and mounts through which a Pod accesses a backup store.

@@ -47,6 +47,11 @@ impl Markers {
         self.volume.join("restored.txt")
     }
 
+    /// Returns the file that holds the lineage of the restored data, as JSON.
+    pub fn lineage(&self) -> PathBuf {
+        self.volume.join("lineage.json")
+    }
+
     fn volume_mark(&self) -> PathBuf {
         self.volume.join("quorate.json")
     }

@@ -76,8 +76,10 @@ impl Guard {
         let show = |what, done, total| {
             state.set_phase(Phase::Waiting, Some(format!("{}: {origin}", progress_text(what, done, total))));
         };
-        let mut restored = origin.restore(&programs, &seed, source.seen, &show).await?;
+        let (mut restored, parent) = origin.restore_with_parent(&programs, &seed, source.seen, &show).await?;
         restored.notes.extend(Lineage::replacing(selection.replaces));
+        let lineage = Lineage { parent, replaces: selection.replaces.map(Into::into) };
+        files::write(&state.markers.lineage(), &serde_json::to_string(&lineage)?)?;
         files::write(&state.markers.restored(), &restored.message())?;
         self.mark(true)?;
         let data = state.markers.data();

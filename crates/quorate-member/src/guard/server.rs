@@ -1,4 +1,4 @@
-//! The guard's HTTP server: `GET /state`, `GET /ready`, `POST /start`, `POST /snapshot` and
+//! The guard's HTTP server: `GET /state`, `GET /lineage`, `GET /ready`, `POST /start`, `POST /snapshot` and
 //! `POST /sealed-snapshot`.
 
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use axum::{
 };
 use quorate_etcd::Credentials;
 use quorate_plan::version::Minor;
+use quorate_util::files;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
@@ -38,6 +39,7 @@ pub(super) async fn serve(
 ) -> std::io::Result<()> {
     let app = Router::new()
         .route("/state", get(state))
+        .route("/lineage", get(lineage))
         .route("/start", post(start))
         .route("/snapshot", post(snapshot))
         .route("/sealed-snapshot", post(sealed_snapshot))
@@ -54,6 +56,15 @@ fn status_code(ready: bool) -> StatusCode {
 async fn state(State(shared): State<Arc<SharedState>>) -> Response {
     match serde_json::to_string(&shared.state()) {
         Ok(text) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}
+
+/// Responds like a guard without this route if the member was not restored, or was restored by such a guard.
+async fn lineage(State(shared): State<Arc<SharedState>>) -> Response {
+    match files::read(&shared.markers.lineage()) {
+        Ok(Some(text)) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
+        Ok(None) => StatusCode::NOT_FOUND.into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }

@@ -54,14 +54,51 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+/// An [`Error`] with its kind, for a caller that can give better advice for some kinds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ParseError {
+    /// The position and the message.
+    pub error: Error,
+    /// What is wrong.
+    pub kind: ErrorKind,
+}
+
+/// The kind of a [`ParseError`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// A key occurs twice in one object.
+    DuplicateKey,
+    /// A number or a boolean is in the place of a string.
+    NeedsQuotes,
+    /// A value does not have the described type, such as "an integer".
+    WrongType(String),
+    /// Any other error.
+    Other,
+}
+
+impl From<Error> for ParseError {
+    fn from(error: Error) -> Self {
+        Self { error, kind: ErrorKind::Other }
+    }
+}
+
 /// Parses a single YAML or JSON document.
 ///
 /// # Errors
 /// Returns an error if the text is not YAML, has a duplicate key or several documents, or does not match `T`.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
+    parse(text).map_err(|error| error.error)
+}
+
+/// Like [`from_str`], with the kind of the error.
+///
+/// # Errors
+/// See [`from_str`].
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ParseError> {
     serde_saphyr::from_str_with_options(text, options()).map_err(|error| {
-        let error = Error::from_parse_error(&error);
-        lookalikes::cause(text).or_else(|| lookalikes::unquoted(text, error.at?)).unwrap_or(error)
+        let error = ParseError::of(&error);
+        let cause = lookalikes::cause(text).or_else(|| lookalikes::unquoted(text, error.error.at?));
+        cause.map_or(error, ParseError::from)
     })
 }
 
@@ -70,8 +107,16 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
 /// # Errors
 /// Fails like [`from_str`], and also if a value is in typographic quotes.
 pub fn from_str_with_ignored<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
+    parse_with_ignored(text).map_err(|error| error.error)
+}
+
+/// Like [`from_str_with_ignored`], with the kind of the error.
+///
+/// # Errors
+/// See [`from_str_with_ignored`].
+pub fn parse_with_ignored<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), ParseError> {
     lookalikes::refuse_quotes(text)?;
-    let WithIgnored { value, ignored } = from_str(text)?;
+    let WithIgnored { value, ignored } = parse(text)?;
     Ok((value, ignored))
 }
 
@@ -95,33 +140,39 @@ fn options() -> serde_saphyr::Options {
     }
 }
 
-impl Error {
-    fn from_parse_error(error: &serde_saphyr::Error) -> Self {
+impl ParseError {
+    fn of(error: &serde_saphyr::Error) -> Self {
         use serde_saphyr::Error as E;
         let mut cause = error.without_snippet();
         while let E::AliasError { error, .. } = cause {
             cause = error;
         }
-        let message = match cause {
-            // The manifest reader replaces the prefix "this is" with the offending value.
-            E::InvalidScalar { ty, .. } => format!("this is not {}", described(ty)),
-            E::SerdeInvalidType { expected, .. } => format!("this is not {}", described(expected)),
+        let wrong_type = |expected: &str| {
+            let expected = described(expected);
+            (ErrorKind::WrongType(expected.to_owned()), format!("this is not {expected}"))
+        };
+        let (kind, message) = match cause {
+            E::InvalidScalar { ty, .. } => wrong_type(ty),
+            E::SerdeInvalidType { expected, .. } => wrong_type(expected),
             E::QuotingRequired { value, .. } => {
-                format!("expected a string: write it in quotes, \"{value}\"")
+                (ErrorKind::NeedsQuotes, format!("expected a string: write it in quotes, \"{value}\""))
             }
             E::DuplicateMappingKey { key: Some(key), .. } => {
-                format!("duplicate key {key}; remove one of them")
+                (ErrorKind::DuplicateKey, format!("duplicate key {key}; remove one of them"))
             }
-            E::NullIntoString { .. } => "expected a string, but the value is empty".into(),
-            E::Unexpected { expected, .. } => format!("expected {}", described(expected)),
-            other => UserMessageFormatter.format_message(other).into_owned(),
+            E::NullIntoString { .. } => {
+                (ErrorKind::Other, "expected a string, but the value is empty".into())
+            }
+            E::Unexpected { expected, .. } => (ErrorKind::Other, format!("expected {}", described(expected))),
+            other => (ErrorKind::Other, UserMessageFormatter.format_message(other).into_owned()),
         };
         let missing = match cause {
             E::SerdeMissingField { field, .. } => Some(*field),
             _ => None,
         };
         let at = cause.location().filter(|at| *at != Location::UNKNOWN);
-        Self { at: at.map(|at| Position { line: at.line(), column: at.column() }), message, missing }
+        let at = at.map(|at| Position { line: at.line(), column: at.column() });
+        Self { error: Error { at, message, missing }, kind }
     }
 }
 

@@ -121,7 +121,7 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
             continue;
         }
         let document = document.in_place();
-        let (read, ignored) = yaml::from_str_with_ignored::<Document>(&document)
+        let (read, ignored) = yaml::parse_with_ignored::<Document>(&document)
             .map_err(|why| error::from_yaml(why, &document))?;
         if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
             let known = "the fields are hosts, port, tls, login, requireClientCertificates and \

@@ -8,7 +8,10 @@
 use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
-use quorate_backup::{ClusterCredentials, OnProgress, Restored, timeline::Lineage};
+use quorate_backup::{
+    ClusterCredentials, OnProgress, Restored,
+    timeline::{Branch, Lineage},
+};
 use quorate_plan::{
     Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport, World, quorum,
     restore::{self, Losses, Refusal},
@@ -152,16 +155,18 @@ impl Admin {
     }
 
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
-    /// [`Self::found`]. Revisions continue above `seen`. `notes` describe the source of the data.
+    /// [`Self::found`]. Revisions continue above `seen`. `notes` describe the source of the data, and `parent`
+    /// is its position in a backup store.
     ///
     /// # Errors
     /// Returns an error if manually started members remain, or if etcd cannot restore the snapshot.
-    pub async fn seed(
+    pub async fn seed_with_parent(
         &self,
         mut replica: Replica,
         host: &HostEntry,
         seen: Option<i64>,
         notes: Vec<(String, String)>,
+        parent: Option<Branch>,
     ) -> Result<(Replica, Restored)> {
         if replica.register.has_manual_members() {
             let why = "cannot restore because manually started members would keep running next to the new \
@@ -200,6 +205,8 @@ impl Admin {
         let mut restored: Restored = self.agents.ask(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);
         restored.notes.extend(Lineage::replacing(register.cluster.record.cluster_id));
+        register.extras.lineage =
+            Some(Lineage { parent, replaces: register.cluster.record.cluster_id.map(Into::into) });
         let member = register.member_mut(&order.name)?;
         member.started = true;
         member.admission = Some(Admission {

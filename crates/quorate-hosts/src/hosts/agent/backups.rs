@@ -18,7 +18,10 @@ use crate::{
         error::{HostsError, Result},
         platform::HostsPlatform,
     },
-    process::{backups::BackupsFile, state::RecordFile},
+    process::{
+        backups::BackupsFile,
+        state::{RecordFile, StoredRecord},
+    },
 };
 
 /// How long to retry saving the result of a backup. Writes fail while etcd elects a leader.
@@ -62,6 +65,10 @@ impl BackupAccess for Leading {
 impl ClusterAccess for Leading {
     async fn read_record(&self) -> Result<RecordFile> {
         Ok(self.platform.replica().register.cluster.clone())
+    }
+
+    async fn read_stored_record(&self) -> Result<StoredRecord> {
+        Ok(self.platform.replica().register.stored_record())
     }
 
     async fn observed(&self) -> Result<Observed> {

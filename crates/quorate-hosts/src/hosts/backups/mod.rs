@@ -11,7 +11,6 @@ use quorate_backup::{
     Job, OnProgress, Outcome, Programs, check_store,
     layout::Owner,
     store::{Store, environment},
-    timeline::Lineage,
 };
 use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
@@ -40,7 +39,7 @@ pub async fn back_up(
         let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let (member, client) = source(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
-        let restored = cluster.read_record().await?.restored;
+        let lineage = cluster.read_stored_record().await?.lineage();
         // Look for the binaries first, so that a backup that cannot be verified fails before anything is
         // written.
         let programs = (!spec.skip_verification).then(|| programs(cluster, &member)).transpose()?;
@@ -51,7 +50,6 @@ pub async fn back_up(
             scratch: work.folder(),
             keep: spec.keep.as_deref(),
         };
-        let lineage = restored.map(|restored| Lineage::of(&restored.message)).unwrap_or_default();
         job.run_with(lineage, &client, on_progress).await?.proven().map_err(HostsError::Failed)
     }
     .await;

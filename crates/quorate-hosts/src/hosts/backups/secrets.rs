@@ -16,7 +16,8 @@ pub trait BackupAccess: ClusterAccess {
 
 impl BackupAccess for Folder {
     async fn protection(&self) -> Result<Protection, HostsError> {
-        let record = manifest::for_backups(self, self.read_record().await?).map_err(HostsError::Refused)?;
+        let record =
+            manifest::for_backups(self, self.read_stored_record().await?).map_err(HostsError::Refused)?;
         protection(&record, record.uid.clone(), || {
             let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
             let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };

@@ -10,7 +10,9 @@ use tracing::info;
 
 use super::{
     caches::{Caches, is_managed, is_owned_by, published_id},
-    status::{Stage, annotated_result, end, of_pod, result_annotation, start_timed_out, status, with_health},
+    status::{
+        Reason, Stage, annotated_result, end, of_pod, result_annotation, start_timed_out, status, with_health,
+    },
 };
 use crate::{
     cache::{cached::BackupView, store::Key},
@@ -62,10 +64,13 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 /// Returns the Event for a change of the status: the backup has to wait, has started or has finished.
 fn event(before: &EtcdBackupStatus, now: &EtcdBackupStatus) -> Option<EventDraft> {
     let shown = end(now).or(now.conditions.first())?;
-    if shown.reason == "Starting" || before.conditions.first().is_some_and(|old| old.reason == shown.reason) {
+    let reason = Reason::of(shown);
+    if reason == Some(Reason::Starting)
+        || before.conditions.first().is_some_and(|old| Reason::of(old) == reason)
+    {
         return None;
     }
-    let kind = if now.is("Failed") || shown.reason == "Waiting" { Kind::Warning } else { Kind::Normal };
+    let kind = if now.is("Failed") || reason == Some(Reason::Waiting) { Kind::Warning } else { Kind::Normal };
     let note = now.place.iter().chain([&shown.message]).map(String::as_str).collect::<Vec<_>>().join(": ");
     Some(EventDraft { kind, reason: shown.reason.clone(), note, action: "Backup".to_owned() })
 }
@@ -116,9 +121,10 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         let status = cluster.status.as_ref().filter(|status| status.holds(ConditionType::Available))?;
         let members = caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        render::backup_pod_with_status(
+        render::backup_pod_with_lineage(
             backup,
             Some(status),
+            render::lineage(cluster),
             policy,
             &members,
             &shared.surroundings(&namespace),

@@ -1,5 +1,7 @@
 //! Reads the progress of a Pod that works with backups.
 
+use quorate_backup::compat::without_log_prefix;
+
 use crate::{
     cache::partial_types::{ContainerStatus, Pod, Terminated},
     labels,
@@ -66,6 +68,6 @@ pub(super) fn container(pod: &Pod) -> Option<&ContainerStatus> {
 pub(super) fn exit_message(end: &Terminated) -> String {
     match end.message.trim() {
         "" => format!("the container exited with code {} ({}) and no message", end.exit_code, end.reason),
-        text => text.trim_start_matches("error: ").trim_start_matches("quorate: ").to_owned(),
+        text => without_log_prefix(text).to_owned(),
     }
 }

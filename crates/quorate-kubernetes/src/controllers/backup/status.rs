@@ -33,6 +33,40 @@ pub enum Stage {
     Ended(Result<Box<Outcome>, String>),
 }
 
+/// The reason in the conditions of an EtcdBackup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    Waiting,
+    Starting,
+    Running,
+    Failed,
+    VerificationFailed,
+    Verified,
+    NotVerified,
+}
+
+impl Reason {
+    /// Returns the reason of a condition, unless this release does not know it.
+    pub fn of(condition: &Condition) -> Option<Self> {
+        use Reason::{Failed, NotVerified, Running, Starting, VerificationFailed, Verified, Waiting};
+        [Waiting, Starting, Running, Failed, VerificationFailed, Verified, NotVerified]
+            .into_iter()
+            .find(|reason| reason.name() == condition.reason)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Waiting => "Waiting",
+            Self::Starting => "Starting",
+            Self::Running => "Running",
+            Self::Failed => "Failed",
+            Self::VerificationFailed => "VerificationFailed",
+            Self::Verified => "Verified",
+            Self::NotVerified => "NotVerified",
+        }
+    }
+}
+
 /// Returns the stage that a backup or recorder Pod has reached.
 pub fn of_pod(pod: &Pod) -> Stage {
     match progress(pod) {
@@ -57,7 +91,10 @@ pub fn end(status: &EtcdBackupStatus) -> Option<&Condition> {
 
 /// Returns the first condition of a backup whose Pod is not running yet.
 pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
-    status.conditions.first().filter(|first| ["Waiting", "Starting"].contains(&first.reason.as_str()))
+    status
+        .conditions
+        .first()
+        .filter(|first| matches!(Reason::of(first), Some(Reason::Waiting | Reason::Starting)))
 }
 
 /// Returns the backup that finished last, and the condition that ended it.
@@ -157,23 +194,26 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
     };
     let manifest = outcome.map(|outcome| &outcome.manifest);
     let (complete, failed, reason, message) = match stage {
-        Stage::Waits(why) => (false, false, "Waiting", why.clone()),
-        Stage::Starts(why) => (false, false, "Starting", why.clone()),
-        Stage::Runs => {
-            (false, false, "Running", "the backup is running; see the Pod's log for progress".to_owned())
-        }
-        Stage::Ended(Err(why)) => (false, true, "Failed", why.clone()),
+        Stage::Waits(why) => (false, false, Reason::Waiting, why.clone()),
+        Stage::Starts(why) => (false, false, Reason::Starting, why.clone()),
+        Stage::Runs => (
+            false,
+            false,
+            Reason::Running,
+            "the backup is running; see the Pod's log for progress".to_owned(),
+        ),
+        Stage::Ended(Err(why)) => (false, true, Reason::Failed, why.clone()),
         Stage::Ended(Ok(outcome)) => match (&outcome.unproven, outcome.manifest.verified) {
-            (Some(why), _) => (false, true, "VerificationFailed", why.clone()),
+            (Some(why), _) => (false, true, Reason::VerificationFailed, why.clone()),
             (None, Some(_)) => {
                 let proof = "a test restore of the backup matched the cluster's data".to_owned();
                 let older = outcome.older.iter().map(|older| format!("; other backups: {older}"));
-                (true, false, "Verified", [proof].into_iter().chain(older).collect())
+                (true, false, Reason::Verified, [proof].into_iter().chain(older).collect())
             }
             (None, None) => (
                 true,
                 false,
-                "NotVerified",
+                Reason::NotVerified,
                 "the backup is complete; verification was not requested".to_owned(),
             ),
         },
@@ -184,7 +224,7 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
         Condition {
             kind: kind.to_owned(),
             status: status.to_owned(),
-            reason: reason.to_owned(),
+            reason: reason.name().to_owned(),
             message: message.clone(),
             last_transition_time: same
                 .map_or_else(|| format!("{now:.0}"), |old| old.last_transition_time.clone()),

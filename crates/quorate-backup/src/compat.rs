@@ -1,0 +1,79 @@
+//! Reads what releases up to 08effe3 stored only as text, and keeps their method signatures.
+
+use crate::{OnProgress, Origin, Programs, RestoreError, Restored, Seed, timeline::Lineage};
+
+/// Returns the lineage of a restore that has none stored as data, from the message of the `Restored` condition.
+///
+/// Releases up to 08effe3 store only the message. They also drop the data when they rewrite a record.
+pub fn lineage_in_message(message: &str) -> Lineage {
+    // The notes come after the location of the backup, which is the only text that a user controls.
+    let note = |label: &str| {
+        let (_, rest) = message.rsplit_once(&format!(". {label}: timeline "))?;
+        rest.split('.').next()
+    };
+    Lineage {
+        parent: note("parent").and_then(|text| text.replace(" at revision ", "@").parse().ok()),
+        replaces: note("replaces").and_then(|text| text.parse().ok()),
+    }
+}
+
+/// Removes the prefix from an error that a backup Pod only logged. Up to 08effe3, some errors were not written to the
+/// termination message, and the kubelet then reports the end of the log.
+pub fn without_log_prefix(message: &str) -> &str {
+    message.trim_start_matches("error: ").trim_start_matches("quorate: ")
+}
+
+impl Lineage {
+    /// Reads the lineage from the message of the `Restored` condition.
+    pub fn of(message: &str) -> Self {
+        lineage_in_message(message)
+    }
+}
+
+impl Origin {
+    /// Like [`Self::restore_with_parent`], without the parent.
+    ///
+    /// # Errors
+    /// Returns an error if the data cannot be fetched, or etcd rejects it.
+    pub async fn restore(
+        &self,
+        programs: &Programs,
+        seed: &Seed<'_>,
+        seen: Option<i64>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Restored, RestoreError> {
+        Ok(self.restore_with_parent(programs, seed, seen, on_progress).await?.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_plan::{ClusterId, MemberId};
+
+    use super::*;
+
+    #[test]
+    fn a_message_of_08effe3_has_a_lineage() {
+        let message = "restored: /tmp/tmp.qt0zU3R5b5/b/_/demo/bbb1d91bb9fed625/2026-12-28T08-37-40.182Z (cluster demo, \
+                       revision 1). parent: timeline bbb1d91bb9fed625 at revision 1. revision: 1000000001; watchers \
+                       get a compaction error and must list again. replaces: timeline bbb1d91bb9fed625";
+        let expected =
+            Lineage { parent: "bbb1d91bb9fed625@1".parse().ok(), replaces: "bbb1d91bb9fed625".parse().ok() };
+        assert_eq!(lineage_in_message(message), expected);
+        assert_eq!(expected.flags().len(), 2);
+    }
+
+    #[test]
+    fn older_releases_can_read_the_message_of_a_new_restore() {
+        let (parent, replaces) = (Some("cdf8-2@17".parse().unwrap()), Some("ab".parse().unwrap()));
+        for (parent, replaces) in [(None, None), (parent, None), (None, replaces), (parent, replaces)] {
+            let lineage = Lineage { parent, replaces };
+            for after in [vec![], vec![("revision".to_owned(), "1000000017".to_owned())]] {
+                let notes = [vec![("restored".into(), "s3://a/b".into())], lineage.notes(), after].concat();
+                let restored =
+                    Restored { cluster_id: ClusterId(1), member_id: MemberId(1), revision: 1, notes };
+                assert_eq!(lineage_in_message(&restored.message()), lineage);
+            }
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Methods that exist only because the library has released their signatures.
+
+mod restore;
