@@ -113,7 +113,7 @@ pub(super) fn warn(manifest: &Manifest, file: &Path) {
     for warning in member::unfit(&desired.options, desired.version) {
         note(&warning, file);
     }
-    if let Some(why) = server_only::refusal(desired.version).filter(|_| desired.options.is_server_only()) {
+    if let Some(why) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
         note(
             &format!("{why}; it is not turned on, and a cluster that already has it is open to anyone"),
             file,

@@ -41,5 +41,6 @@ pub mod member {
 
 /// Validates an EtcdCluster without an API server.
 pub mod validate {
-    pub use quorate_api::validate::{Problem, check, check_source, check_update};
+    pub use crate::compat::api::check;
+    pub use quorate_api::validate::{Problem, check_source, check_update};
 }

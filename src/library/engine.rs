@@ -1,6 +1,5 @@
 //! The reconciler.
 
-pub use quorate_engine::{
-    Clients, ConnectionLimit, Driver, Engine, Observed, Outcome, Pass, PassError, Platform, StepError, Turn,
-    look,
-};
+pub use crate::compat::engine::{Driver, Engine, Platform, look};
+pub use quorate_engine::compat::Observed;
+pub use quorate_engine::{Clients, ConnectionLimit, Outcome, Pass, PassError, StepError, Turn};

@@ -4,12 +4,13 @@ pub use quorate_hosts::hosts::{HostsError, Wish};
 
 /// Direct access to a cluster in local mode or on hosts, for work that is the same on both, such as a backup.
 pub mod access {
-    pub use quorate_hosts::hosts::access::ClusterAccess;
+    pub use crate::compat::hosts::ClusterAccess;
 }
 
 /// The operations behind the commands for a multi-host cluster.
 pub mod admin {
-    pub use quorate_hosts::hosts::admin::{Admin, Installation, Survey, losses, take_in, take_in_with};
+    pub use crate::compat::hosts::losses;
+    pub use quorate_hosts::hosts::admin::{Admin, Installation, Survey, take_in, take_in_with};
 }
 
 /// The host agent, `quorate host run`.
@@ -19,7 +20,8 @@ pub mod agent {
 
 /// Backups in local mode and on hosts, on request and as `spec.backup` defines them.
 pub mod backups {
-    pub use quorate_hosts::hosts::backups::{BackupAccess, back_up, check, store_url};
+    pub use crate::compat::hosts::{BackupAccess, back_up, check};
+    pub use quorate_hosts::hosts::backups::store_url;
 }
 
 /// Compares a manifest with the cluster that it is applied to.

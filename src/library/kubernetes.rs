@@ -23,9 +23,10 @@ pub mod api_server {
     }
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::controllers::queue::WorkQueue`.
+#[doc(hidden)]
 pub mod bell {
-    pub use quorate_kubernetes::bell::Bell;
+    pub use quorate_kubernetes::controllers::queue::WorkQueue as Bell;
 }
 
 /// In-memory caches of the watched objects, so that a reconcile pass never has to list them.
@@ -60,9 +61,10 @@ pub mod certificates {
     pub use quorate_kubernetes::certificates::{SecretView, Secrets};
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::api_server::client`.
+#[doc(hidden)]
 pub mod client {
-    pub use quorate_kubernetes::client::{Call, ConnectError, Silent, client, connect};
+    pub use quorate_kubernetes::api_server::client::{Call, ConnectError, Silent, client, connect};
 }
 
 /// The cluster, member, backup and user controllers, and the work queue that wakes them.
@@ -127,25 +129,36 @@ pub mod events {
         pub use quorate_kubernetes::events::draft::{EventDraft, Kind, Told};
     }
 
-    /// .
+    /// A path of 38b947e. Use `kubernetes::events::draft`.
+    #[doc(hidden)]
     pub mod news {
-        pub use quorate_kubernetes::events::news::{Kind, News, Told};
+        pub use quorate_kubernetes::events::draft::{EventDraft as News, Kind, Told};
     }
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::platform::guards`.
+#[doc(hidden)]
 pub mod guards {
-    pub use quorate_kubernetes::guards::{GuardError, Guards, url};
+    pub use quorate_kubernetes::{
+        error::GuardError,
+        platform::guards::{Guards, url},
+    };
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::api_server::writes`.
+#[doc(hidden)]
 pub mod hands {
-    pub use quorate_kubernetes::hands::{CallError, Hands, MANAGER, OfMember, Remembered};
+    pub use quorate_kubernetes::{
+        api_server::writes::{ApiWriter as Hands, OfMember, Remembered},
+        error::CallError,
+        labels::MANAGER,
+    };
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::platform::incarnation`.
+#[doc(hidden)]
 pub mod incarnation {
-    pub use quorate_kubernetes::incarnation::{Facts, incarnation, started};
+    pub use super::platform::incarnation::{Facts, incarnation, started};
 }
 
 /// The labels, annotations and names that identify the objects of a cluster.
@@ -165,9 +178,10 @@ pub mod leader_election {
     pub use quorate_kubernetes::leader_election::{DEADLINE, Elector, Lost, Record, TERM, Verdict, evaluate};
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::leader_election`.
+#[doc(hidden)]
 pub mod lease {
-    pub use quorate_kubernetes::lease::{DEADLINE, Elector, Lost, Record, TERM, Verdict, evaluate};
+    pub use quorate_kubernetes::leader_election::{DEADLINE, Elector, Lost, Record, TERM, Verdict, evaluate};
 }
 
 /// The Kubernetes implementation of the reconciler's `Platform`.
@@ -185,7 +199,8 @@ pub mod platform {
 
     /// Builds the planner's view of a member from its Kubernetes objects and its guard's state.
     pub mod incarnation {
-        pub use quorate_kubernetes::platform::incarnation::{Facts, incarnation, started};
+        pub use crate::compat::kubernetes::{Facts, incarnation};
+        pub use quorate_kubernetes::platform::incarnation::started;
     }
 }
 
@@ -203,31 +218,41 @@ pub mod render {
     };
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::cache::store`.
+#[doc(hidden)]
 pub mod store {
-    pub use quorate_kubernetes::store::{Identity, Key, Store, View};
+    pub use quorate_kubernetes::cache::store::{Identity, Key, Store, View};
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::certificates`.
+#[doc(hidden)]
 pub mod tls {
-    pub use quorate_kubernetes::tls::{
-        Certificate, CertificateSpec, LeafError, SecretView, Secrets, TalkError,
+    pub use quorate_etcd::IdentityError as TalkError;
+    pub use quorate_kubernetes::{
+        certificates::{SecretView, Secrets},
+        error::LeafError,
+        render::{Certificate, CertificateSpec},
     };
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::controllers::member::plan`.
+#[doc(hidden)]
 pub mod upkeep {
-    pub use quorate_kubernetes::upkeep::{Upkeep, decide, in_doubt, time_to_bind};
+    pub use quorate_kubernetes::controllers::member::plan::{
+        MemberPlan as Upkeep, decide, in_doubt, time_to_bind,
+    };
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::cache::cached`.
+#[doc(hidden)]
 pub mod views {
-    pub use quorate_kubernetes::views::{
+    pub use quorate_kubernetes::cache::cached::{
         ClaimView, ClusterView, ContainerView, Ended, MemberEntry, MemberView, ObjectView, PodView, Readiness,
     };
 }
 
-/// .
+/// A path of 38b947e. Use `kubernetes::cache::watch`.
+#[doc(hidden)]
 pub mod watch {
-    pub use quorate_kubernetes::watch::{Listed, Stores, start};
+    pub use quorate_kubernetes::cache::watch::{Listed, Stores, start};
 }

@@ -21,9 +21,10 @@ pub mod guard {
         };
     }
 
-    /// .
+    /// A path of 38b947e. Use `member::guard::protocol`.
+    #[doc(hidden)]
     pub mod words {
-        pub use quorate_member::guard::words::{
+        pub use quorate_member::guard::protocol::{
             ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, GUARD_PORT, GuardState,
             METRICS_PORT, PEER_PORT, PEER_TLS_PORT, POD_FOLDER, Phase, SnapshotCredentials, Start,
             TakeSealedSnapshot, TakeSnapshot, VOLUME, authorities_file, certificate_file, key_file,

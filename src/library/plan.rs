@@ -1,13 +1,14 @@
 //! The planner: `decide` takes a `World`, which is one observation of a cluster, and returns the next
 //! `Decision`.
 
+pub use crate::compat::plan::{apply_rules, auth_changes, decide};
+pub use quorate_plan::compat::{Desired, Incarnation, Successor, World};
 pub use quorate_plan::{
     Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Data, Decision,
-    Desired, Draining, EtcdOptions, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership,
-    MissingRole, OPERATOR, OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence,
-    Process, RULES, Recipe, Record, Report, Rule, Ruling, Scheme, Side, Sides, Silence, SizeError, Snapshot,
-    SnapshotState, Step, Successor, Transport, World, apply_rules, auth_changes, decide, elapsed, joining,
-    quorum,
+    Draining, EtcdOptions, EtcdVersion, Listed, MemberId, MemberName, Membership, MissingRole, OPERATOR,
+    OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence, Process, RULES, Recipe,
+    Record, Report, Rule, Ruling, Scheme, Side, Sides, Silence, SizeError, Snapshot, SnapshotState, Step,
+    Transport, elapsed, joining, quorum,
 };
 
 /// etcd users and roles: their current state, their desired state, and the changes between the two.
@@ -32,12 +33,12 @@ pub mod certificates {
 
 /// Decides when to compare the voters' data, and at which revision.
 pub mod comparison {
-    pub use quorate_plan::comparison::{agreed, due};
+    pub use crate::compat::plan::{agreed, due};
 }
 
 /// Decides whether a member's database is worth defragmenting.
 pub mod defragmentation {
-    pub use quorate_plan::defragmentation::is_due;
+    pub use crate::compat::plan::is_due;
 }
 
 /// Detects data divergence by comparing the HashKV results of all voters at the same revision.
@@ -71,11 +72,11 @@ pub mod maintenance {
 
 /// The table of etcd options, with one row for each option.
 pub mod options {
+    pub use crate::compat::plan::difference;
     pub use quorate_plan::options::{
         DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, ELECTION_TIMEOUT_LIMIT, EtcdOption,
         EtcdOptions, FEATURE_GATES, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, REFUSED_FLAGS,
-        Refused, Takes, Value, difference, refused_flag, refused_value, refused_variable, typed_features,
-        typed_flags,
+        Refused, Takes, Value, refused_flag, refused_value, refused_variable, typed_features, typed_flags,
     };
 
     /// Deserializes scalars as strictly as the Kubernetes API server does: a quoted number is a string, and
@@ -88,19 +89,22 @@ pub mod options {
 /// The conditions under which password logins are safe, so that a client that has not logged in gains
 /// nothing.
 pub mod passwords {
-    pub use quorate_plan::passwords::{admin_is_ready, has_server_only_member};
+    pub use crate::compat::plan::has_server_only_member;
+    pub use quorate_plan::passwords::admin_is_ready;
 }
 
 /// The policy for replacing a cluster's data, which is the same on every platform.
 pub mod restore {
-    pub use quorate_plan::restore::{Losses, Next, Refusal, losses, next, refusal};
+    pub use crate::compat::plan::{losses, next, refusal};
+    pub use quorate_plan::restore::{Losses, Next, Refusal};
 }
 
 /// The cluster status, computed from the observed state and the decision.
 pub mod status {
+    pub use crate::compat::plan::{describe, in_service};
     pub use quorate_plan::status::{
         ASLEEP, AT_RISK, AUTH_READY, CertificatesStatus, ClusterStatus, Condition, ConditionType, JOINED,
-        MemberStatus, OperationStatus, Reason, Role, SideStatus, amount, blind, describe, in_service,
+        MemberStatus, OperationStatus, Reason, Role, SideStatus, amount, blind,
     };
 
     /// The backup conditions.
@@ -121,9 +125,10 @@ pub mod transport {
     };
 }
 
-/// .
+/// A path of 38b947e. Use `plan::version`.
+#[doc(hidden)]
 pub mod upgrade {
-    pub use quorate_plan::upgrade::{asks_cluster_version, asks_raft_snapshots};
+    pub use quorate_plan::version::{asks_cluster_version, asks_raft_snapshots};
 }
 
 /// The supported etcd versions, and the upgrades and downgrades between them.

@@ -17,9 +17,10 @@ pub mod binaries {
     pub use quorate_hosts::process::binaries::{Binaries, BinaryError};
 }
 
-/// .
+/// A path of 38b947e. Use `files`.
+#[doc(hidden)]
 pub mod files {
-    pub use quorate_hosts::process::files::{FileError, read, read_yaml, remove, write, write_yaml};
+    pub use quorate_util::files::{FileError, read, read_yaml, remove, write, write_yaml};
 }
 
 /// The layout of a local cluster's directory, which holds all of the cluster's state.

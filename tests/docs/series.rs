@@ -115,6 +115,8 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         options: EtcdOptions::default(),
         tls: Default::default(),
         client_plaintext: false,
+        server_only: false,
+        rotation_window: None,
         rotate: None,
         token: None,
         adopt: false,
@@ -132,7 +134,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         unfit: Vec::new(),
     };
     metrics.step("Start", "done");
-    metrics.pass(Duration::ZERO, &desired, &status("a"));
+    metrics.record_pass(Duration::ZERO, &desired, &status("a"));
     metrics.failed_pass();
     let observe = Arc::clone(metrics).call_observer();
     observe(Call::Status, Duration::ZERO, Some(&Class::Refused));

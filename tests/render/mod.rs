@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use quorate_api::{EtcdCluster, EtcdMember, manifest, validate};
 use quorate_kubernetes::render::{self, Surroundings};
 use quorate_member::guard::protocol::Assignment;
-use quorate_plan::{MemberName, PeerDomain, Recipe, Scheme, Transport};
+use quorate_plan::{MemberName, PeerDomain, Scheme, Transport};
 use quorate_util::yaml;
 use serde_json::Value;
 
@@ -32,8 +32,7 @@ fn member(spec: &str) -> EtcdMember {
     let read = manifest::read(&text).unwrap();
     let desired = validate::check(&read.name, &read.spec).unwrap();
     let name = MemberName("demo-x4k2p".into());
-    let recipe =
-        Recipe { version: desired.version, options: desired.options, transport: Transport::default() };
+    let recipe = desired.recipe(Transport::default());
     let mut member = render::member_spec(&cluster, &name, 3, &recipe, None);
     member.metadata.uid = Some("6d1c0f2e-0000-4000-8000-000000000002".into());
     member

@@ -7,7 +7,7 @@
 //! ```
 //! use quorate_api::{EtcdClusterSpec, validate};
 //! use quorate_engine::{Clients, Observed, look};
-//! use quorate_plan::{Policy, decide};
+//! use quorate_plan::{PlatformKind, Policy, decide};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -15,12 +15,13 @@
 //! let observed = Observed {
 //!     cluster: "demo".into(),
 //!     desired: validate::check("demo", &EtcdClusterSpec::new(3)).map_err(|_| "invalid spec")?,
+//!     platform: PlatformKind::Local,
 //!     incarnations: Vec::new(),
 //!     // ...
 //! #   uid: "1".into(), generation: None, record: Default::default(), certificates: Default::default(),
 //! #   snapshots: Vec::new(), orphaned_volumes: Vec::new(), successor: None, backups: None, restored: None,
 //! #   domain: None, hosts: Vec::new(), credentials: Default::default(), endpoints: Default::default(),
-//! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(),
+//! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(), user_cas: Default::default(),
 //! };
 //! let world = look(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
 //! assert!(!decide(&world, jiff::Timestamp::now()).steps().is_empty());
@@ -31,6 +32,7 @@
 mod act;
 mod auth;
 mod compare;
+pub mod compat;
 mod connection_limit;
 mod maintenance;
 mod observe;
@@ -55,7 +57,7 @@ pub use self::{
     connection_limit::ConnectionLimit,
     observe::{Clients, look},
     platform::{Observed, Platform},
-    run::{Driver, PassError, Turn},
+    run::{Driver, PassError, Retries, Turn},
 };
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Step, World, auth::MAX_PASSWORD_BYTES,
@@ -233,7 +235,7 @@ impl<P: Platform> Engine<P> {
         if let Some(store) = &world.auth {
             self.platform.hand_out(store, &world);
         }
-        self.metrics.pass(started.elapsed(), &world.desired, &status);
+        self.metrics.record_pass(started.elapsed(), &world.desired, &status);
         self.publish(status.clone()).await?;
         let rest = self.until_publishable(&status).map_or(rest, |delay| delay.min(rest));
         Ok(Pass { status, decision, outcomes, rest })
@@ -295,9 +297,7 @@ impl<P: Platform> Engine<P> {
         }
         self.collect_comparison().await;
         self.maintenance.collect().await;
-        let spread = self.platform.rotation_window().unwrap_or(self.policy.spread);
-        let policy = Policy { spread, ..self.policy };
-        let mut world = look(observed, &mut self.clients, policy, self.divergence.clone()).await;
+        let mut world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
         if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
         {
             let why =

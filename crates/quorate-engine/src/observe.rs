@@ -196,10 +196,12 @@ pub async fn look(
     // A login to a member that is not serving fails with any password, so it proves nothing about the role.
     let refuses = |report: &Report| report.term == 0 && (report.ready || clients.password().is_none());
     let missing_role = forbidden || reports().any(refuses);
-    let logs_in = incarnations.iter().any(|member| member.options.is_server_only());
+    let logs_in = incarnations.iter().any(|member| member.server_only);
     World {
         cluster: observed.cluster,
         uid: observed.uid,
+        platform: observed.platform,
+        user_cas: observed.user_cas,
         desired: observed.desired,
         record: observed.record,
         incarnations,

@@ -5,14 +5,13 @@ use std::{
     error::Error,
     future::Future,
     sync::Arc,
-    time::Duration,
 };
 
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, Recipe, Record, Side, Sides,
-    Snapshot, Step, Successor, Transport, World,
+    Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, PlatformKind, Recipe, Record, Side,
+    Sides, Snapshot, Step, Successor, Transport, World,
     auth::AuthStore,
     backups::Backups,
     certificates::Certificates,
@@ -31,6 +30,8 @@ pub struct Observed {
     pub cluster: String,
     /// Distinguishes the cluster from others with the same name.
     pub uid: String,
+    /// Where the members run.
+    pub platform: PlatformKind,
     /// The generation of the spec, which increases with each edit.
     pub generation: Option<i64>,
     /// The validated spec.
@@ -41,6 +42,8 @@ pub struct Observed {
     pub incarnations: Vec<Incarnation>,
     /// The state of the peer and client certificates.
     pub certificates: Sides<Certificates>,
+    /// See [`World::user_cas`].
+    pub user_cas: BTreeSet<AuthorityId>,
     /// The snapshots taken before changes of the minor version.
     pub snapshots: Vec<Snapshot>,
     /// See [`World::orphaned_volumes`].
@@ -78,10 +81,6 @@ pub trait Platform {
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
-    /// Returns `spec.tls.rotationWindow`, which overrides the `spread` of the reconciler's policy.
-    fn rotation_window(&self) -> Option<Duration> {
-        None
-    }
     /// Returns the password of a user that has `spec.password`.
     fn user_password(&self, _user: &str) -> Option<Password> {
         None

@@ -61,24 +61,44 @@ pub enum PassError<E> {
     Skipped(String),
 }
 
+/// The consecutive failed passes of a reconcile loop.
+#[derive(Default)]
+pub struct Retries {
+    failures: u32,
+    complaint: Complaint,
+}
+
 impl<P: Platform> Engine<P> {
     /// Runs reconcile passes until `driver` ends the loop. A failed pass is logged, published in the status
     /// and retried.
     ///
     /// Dropping the future is as safe as a crash between two steps: the next pass continues the work.
     pub async fn run<D: Driver<P>>(&mut self, driver: &mut D) {
-        let (mut failures, mut complaint) = (0, Complaint::default());
+        let mut retries = Retries::default();
         loop {
             let began = Instant::now();
             let turn = driver.begin(self).await;
-            // Boxed, so that the future of an idle cluster does not hold the memory of a pass.
-            let rest = Box::pin(self.take_turn(driver, turn, &mut failures, &mut complaint)).await;
-            let ControlFlow::Continue(rest) = rest else { return };
-            if began.elapsed() < D::MIN_INTERVAL {
-                sleep_until(began + D::MIN_INTERVAL).await;
+            if self.iterate(driver, turn, began, &mut retries).await.is_break() {
+                return;
             }
-            self.rest(rest).await;
         }
+    }
+
+    /// Runs one iteration of [`Self::run`], which started at `began`: the pass, and the wait after it.
+    pub async fn iterate<D: Driver<P>>(
+        &mut self,
+        driver: &mut D,
+        turn: Turn<D::Guard>,
+        began: Instant,
+        retries: &mut Retries,
+    ) -> ControlFlow<()> {
+        // Boxed, so that the future of an idle cluster does not hold the memory of a pass.
+        let rest = Box::pin(self.take_turn(driver, turn, retries)).await?;
+        if began.elapsed() < D::MIN_INTERVAL {
+            sleep_until(began + D::MIN_INTERVAL).await;
+        }
+        self.rest(rest).await;
+        ControlFlow::Continue(())
     }
 
     /// Runs one pass and reports its result. Returns how long to wait before the next pass.
@@ -86,8 +106,7 @@ impl<P: Platform> Engine<P> {
         &mut self,
         driver: &mut D,
         turn: Turn<D::Guard>,
-        failures: &mut u32,
-        complaint: &mut Complaint,
+        Retries { failures, complaint }: &mut Retries,
     ) -> ControlFlow<(), Duration> {
         let result = match turn {
             Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass()).await {

@@ -19,14 +19,13 @@ impl ServerOnlyGate {
     /// Removes `serverOnly` from the desired state unless the etcd version is safe, authentication is enabled and the
     /// admin password works. Otherwise the first updated member would admit everyone, or lock out the operator.
     pub async fn apply(&mut self, world: &mut World, clients: &Clients, platform: &impl Platform) {
-        if !world.desired.options.is_server_only() {
+        if !world.desired.server_only {
             self.exposed = None;
             return;
         }
         let is_exposed = server_only::is_cluster_exposed(world);
         // A restore replaces the data, and must not lock out the clients that the cluster had.
-        let is_on =
-            is_exposed.is_some() && world.incarnations.iter().all(|member| member.options.is_server_only());
+        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
         let is_restored = !is_on
             && (self.exposed.is_some_and(|id| Some(id) != world.record.cluster_id)
                 || world.restored.is_some() && platform.replaced_exposed_members());
@@ -36,7 +35,7 @@ impl ServerOnlyGate {
             self.exposed.take_if(|_| is_exposed.is_some());
             server_only::restrict(world);
         }
-        if !world.desired.options.is_server_only() || passwords::has_server_only_member(world) {
+        if !world.desired.server_only || passwords::has_server_only_member(world) {
             return;
         }
         let is_ready = world.auth.as_deref().is_some_and(passwords::admin_is_ready);
@@ -48,6 +47,6 @@ impl ServerOnlyGate {
                 format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
             world.desired.not_applied.push(why);
         }
-        world.desired.options.set_server_only(false);
+        world.desired.server_only = false;
     }
 }

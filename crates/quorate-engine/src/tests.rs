@@ -7,8 +7,8 @@ use std::{
 use quorate_api::{EtcdClusterSpec, validate};
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, Recipe, Record, Side, Sides, Transport, certificates::Certificates,
-    transport::AuthorityId, version::Minor,
+    Admission, ClusterId, MemberName, PlatformKind, Recipe, Record, Side, Sides, Transport,
+    certificates::Certificates, transport::AuthorityId, version::Minor,
 };
 
 use super::*;
@@ -37,6 +37,8 @@ impl Platform for EmptyPlatform {
     async fn observe(&self) -> Result<Observed, Infallible> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Ok(Observed {
+            platform: PlatformKind::Local,
+            user_cas: Default::default(),
             cluster: "demo".into(),
             uid: "uid".into(),
             generation: None,

@@ -14,7 +14,7 @@
 //! assert_eq!(cluster.manifest(), Path::new("/srv/demo/cluster.yaml"));
 //! ```
 
-mod compat;
+pub mod compat;
 pub mod daemon;
 pub mod hosts;
 pub mod process;

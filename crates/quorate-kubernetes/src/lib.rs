@@ -13,8 +13,8 @@
 pub mod api_server;
 pub mod cache;
 pub mod certificates;
+pub mod compat;
 pub mod controllers;
-mod deprecated;
 pub mod error;
 pub mod events;
 pub mod labels;
@@ -26,5 +26,3 @@ mod resources;
 mod tests;
 
 pub use controllers::run::{Context, RunError, run};
-#[doc(hidden)]
-pub use deprecated::*;

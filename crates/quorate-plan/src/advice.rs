@@ -5,33 +5,68 @@ use std::time::Duration;
 use crate::{
     changes::start,
     decision::Decision,
+    rules::rollout,
     view::View,
-    world::{Incarnation, Process, World, elapsed},
+    world::{Blocker, Incarnation, PlatformKind, Process, World, elapsed},
 };
 
 /// How long a member may take to start before replacing it is suggested.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Adds the way out to the reason of a wait that names no command. Whatever a rule is waiting for, a silent
-/// machine or a member that stays out of service holds it up.
+/// What an administrator can do about a wait.
+enum Remedy<'a> {
+    /// Bring a silent machine back or give it up, as the platform's message describes.
+    Machine(&'a str),
+    /// Replace a member that stays out of service.
+    Replace(&'a Incarnation),
+    /// Fix a member whose requested replacement waits for the quorum, which that member may be needed for.
+    Fix(&'a Incarnation),
+}
+
+/// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, a silent machine or a member that stays
+/// out of service holds it up.
 pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     let Decision::Wait { reason, .. } = decision else { return };
-    // Without a quorum, no single member can be given up, and the reason describes the outage as a whole.
-    let outage = world.record.cluster_id.is_some() && view.is_none();
-    if outage || world.desired.paused || world.is_abandoned() || reason.contains('`') {
-        return;
-    }
-    let silent = world.incarnations.iter().find_map(|member| world.silence(member));
-    if let Some(advice) = silent.map(str::to_owned).or_else(|| replacement(view?, reason)) {
+    let advice = match remedy(world, view) {
+        Some(Remedy::Machine(message)) => Some(message.to_owned()),
+        Some(Remedy::Replace(Incarnation { name, .. })) => {
+            Some(format!("if {name} does not recover, fix the cause or run `quorate replace {name}`"))
+        }
+        Some(Remedy::Fix(member)) => start::obstacle(member)
+            .map(|obstacle| format!("{obstacle}; fix that, or revert a change of the spec that caused it")),
+        None => None,
+    };
+    // A rule that waits for a silent machine has quoted the same message.
+    if let Some(advice) = advice.filter(|advice| !reason.contains(advice)) {
         *reason = format!("{reason}; {advice}");
     }
 }
 
-fn replacement(view: &View<'_>, reason: &str) -> Option<String> {
-    // A replacement would fail in the same way with a bad spec, and is pointless during a restore.
-    if reason.contains("revert the spec") || view.world.successor.is_some() {
+fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
+    // Without a quorum, no single member can be given up, and the reason describes the outage as a whole.
+    let outage = world.record.cluster_id.is_some() && view.is_none_or(View::majority_data_lost);
+    if outage || world.desired.paused || world.is_abandoned() {
         return None;
     }
+    if let Some(message) = world.incarnations.iter().find_map(|member| world.silence(member)) {
+        return Some(Remedy::Machine(message));
+    }
+    let member = overdue(view.filter(|view| replacement_helps(view))?)?;
+    Some(if member.replace_requested { Remedy::Fix(member) } else { Remedy::Replace(member) })
+}
+
+/// A replacement would fail in the same way with a bad spec, cannot run without the `root` role, and is pointless
+/// during a restore. If the members' data differs, an administrator has to choose the member.
+fn replacement_helps(view: &View<'_>) -> bool {
+    let world = view.world;
+    rollout::stopped(view).is_none()
+        && world.missing_role.is_none()
+        && world.successor.is_none()
+        && !view.data_differs()
+}
+
+/// Returns a member that has been out of service for too long.
+fn overdue<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     let out = |member: &Incarnation| view.world.findings.defragmenting.as_ref() != Some(&member.name);
     let voters = view.voters.iter().filter_map(|seat| {
         seat.incarnation
@@ -39,24 +74,16 @@ fn replacement(view: &View<'_>, reason: &str) -> Option<String> {
     });
     let reserved = view.unlisted().filter(|member| member.admission.is_none());
     let overdue = voters.chain(reserved).filter(|member| is_overdue(view, member));
-    let member = overdue.min_by_key(|member| member.replace_requested)?;
-    // A requested replacement waits for the quorum, which this member may be needed for.
-    if member.replace_requested {
-        return Some(format!(
-            "{}; fix that, or revert a change of the spec that caused it",
-            start::obstacle(member)?
-        ));
-    }
-    let name = &member.name;
-    Some(format!("if {name} does not recover, fix the cause or run `quorate replace {name}`"))
+    overdue.min_by_key(|member| member.replace_requested)
 }
 
 fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
     // Outside Kubernetes, a failed start is retried and gets a new time at each attempt.
-    let (now, retried) = (view.now, view.world.domain.is_none() && member.admission.is_some());
+    let retried = view.world.platform != PlatformKind::Kubernetes && member.admission.is_some();
     match member.process {
-        Process::Running { since: at } => elapsed(at, now) >= PATIENCE,
-        Process::Blocked { at, .. } => retried || elapsed(at, now) >= PATIENCE,
+        Process::Running { since: at } => elapsed(at, view.now) >= PATIENCE,
+        Process::Blocked { .. } if member.blocker == Some(Blocker::Manual) => false,
+        Process::Blocked { at, .. } => retried || elapsed(at, view.now) >= PATIENCE,
         Process::Exited { .. } => member.keeps_ending().is_some(),
         Process::NotStarted => false,
     }

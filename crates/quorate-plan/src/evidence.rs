@@ -40,17 +40,21 @@ pub fn of_a_full_disk(log: &str) -> bool {
     log.contains("no space left on device")
 }
 
-/// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
-/// last line. If etcd 3.6 rejected v2 data, returns the cause and the remedy instead.
-pub fn telling_line(log: &str) -> Option<&str> {
-    let is_v2 = match alarming_line(log) {
+/// Returns whether etcd 3.6 exited because of v2 data.
+pub(crate) fn of_v2_data(log: &str) -> bool {
+    match alarming_line(log) {
         Some(line) => {
             line.contains("disallowed v2 WAL") || line.contains("disallowed custom content in v2store")
         }
         // Kubernetes keeps only the last 2 KiB of the log, which is the end of the stack trace.
         None => log.contains("etcdserver.v2ToV3Request("),
-    };
-    if is_v2 { Some(V2_DATA) } else { last_relevant_line(log) }
+    }
+}
+
+/// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
+/// last line. If etcd 3.6 rejected v2 data, returns the cause and the remedy instead.
+pub fn telling_line(log: &str) -> Option<&str> {
+    if of_v2_data(log) { Some(V2_DATA) } else { last_relevant_line(log) }
 }
 
 fn alarming_line(log: &str) -> Option<&str> {

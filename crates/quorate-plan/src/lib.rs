@@ -26,6 +26,7 @@ pub mod backups;
 pub mod certificates;
 mod changes;
 pub mod comparison;
+pub mod compat;
 mod decision;
 pub mod defragmentation;
 pub mod divergence;
@@ -70,16 +71,10 @@ pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Incarnation, Listed, Membership,
-    OldMember, Peer, Process, Recipe, Record, Report, Snapshot, SnapshotState, Successor, World, elapsed,
+    Admission, Blocker, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Drift, DriftCause, Incarnation,
+    Listed, Membership, OldMember, Peer, PlatformKind, Process, Recipe, Record, Report, Snapshot,
+    SnapshotState, Successor, World, elapsed,
 };
-
-// A module path of release 38b947e.
-#[doc(hidden)]
-#[deprecated(note = "use `plan::version`")]
-pub mod upgrade {
-    pub use crate::version::{asks_cluster_version, asks_raft_snapshots};
-}
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if
 /// the remaining healthy voters form a quorum.

@@ -203,32 +203,12 @@ etcd_options! {
     }
 }
 
-/// The flag whose presence in `extra_args` stands for `spec.tls.client.serverOnly`. A spec cannot set this flag.
-const CLIENT_CERT_AUTH: &str = "client-cert-auth";
-
-impl EtcdOptions {
-    /// Returns whether the member accepts TLS clients without a certificate.
-    pub fn is_server_only(&self) -> bool {
-        self.extra_args.contains_key(CLIENT_CERT_AUTH)
-    }
-
-    /// Sets whether the member accepts TLS clients without a certificate.
-    pub fn set_server_only(&mut self, server_only: bool) {
-        match server_only {
-            true => self.extra_args.insert(CLIENT_CERT_AUTH.into(), "false".into()),
-            false => self.extra_args.remove(CLIENT_CERT_AUTH),
-        };
-    }
-}
-
 /// Describes the first difference between a member's options and the desired options, or returns `None` if
 /// they are equal.
 pub fn difference(running: &EtcdOptions, wanted: &EtcdOptions) -> Option<String> {
     let changed = OPTIONS.iter().find(|option| (option.value)(running) != (option.value)(wanted));
-    let (from, to) = (running.is_server_only(), wanted.is_server_only());
     changed
         .map(|option| format!("{}: {} → {}", option.field, option.said(running), option.said(wanted)))
-        .or_else(|| (from != to).then(|| format!("serverOnly: {from} → {to}")))
         .or_else(|| changed_key("extraArgs", &running.extra_args, &wanted.extra_args))
         .or_else(|| changed_key("extraEnv", &running.extra_env, &wanted.extra_env))
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     hosts::Host,
-    world::{Incarnation, World},
+    world::{Incarnation, PlatformKind, World},
 };
 
 /// Whether a member's process is running, as far as this pass could tell.
@@ -17,10 +17,10 @@ pub enum Presence {
 }
 
 impl World {
-    /// Returns what is known about a member's process. A supervisor that responds also reports its clock.
+    /// Returns what is known about a member's process.
     pub fn presence(&self, member: &Incarnation) -> Presence {
         let doubtful = self.silence(member).is_some() || (member.supervised && member.running());
-        if doubtful && member.report.is_none() && member.ahead.is_none() {
+        if doubtful && member.report.is_none() && !member.supervisor_responded {
             Presence::Unobserved
         } else if member.running() {
             Presence::Running
@@ -36,14 +36,14 @@ impl World {
 
     /// Returns whether the planner chooses the host of a new member. On Kubernetes, the scheduler does.
     pub(crate) fn assigns_hosts(&self) -> bool {
-        self.domain.is_none() && !self.hosts.is_empty()
+        self.platform == PlatformKind::Hosts
     }
 
     /// Returns the platform's message if it has lost contact with a member's machine, so that it can neither
     /// stop nor start the member. The message names the command that gives up the machine.
     pub(crate) fn silence(&self, member: &Incarnation) -> Option<&str> {
         // An agent that responds may report other trouble.
-        let responds = self.assigns_hosts() && member.ahead.is_some();
+        let responds = self.assigns_hosts() && member.supervisor_responded;
         self.host_of(member)?.trouble.as_deref().filter(|_| !responds)
     }
 

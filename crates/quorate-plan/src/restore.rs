@@ -11,7 +11,7 @@ use crate::{
     name::MemberName,
     quorum::quorum,
     voters::{Voters, voters},
-    world::{Incarnation, Membership, World},
+    world::{Incarnation, Membership, PlatformKind, World},
 };
 
 /// The next stage of a restore or recovery.
@@ -102,7 +102,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
         }
     }
     // In local mode, a member whose whole directory was deleted leaves no trace unless a running member lists it.
-    let local = world.domain.is_none() && world.hosts.is_empty();
+    let local = world.platform == PlatformKind::Local;
     let created = usize::try_from(world.record.serial).unwrap_or(usize::MAX);
     let voters =
         if local && hearsay.is_empty() { count.max(world.desired.size.get().min(created)) } else { count };
@@ -110,9 +110,11 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
         return Err(Refusal::NoData(cluster));
     }
     if survivors.len() >= quorum(voters) {
-        let advice = match world.domain {
-            Some(_) => "fix what keeps them from running, which loses no writes",
-            None => "start them with `quorate up`, which loses no writes",
+        let advice = match world.platform {
+            PlatformKind::Kubernetes => "fix what keeps them from running, which loses no writes",
+            PlatformKind::Local | PlatformKind::Hosts => {
+                "start them with `quorate up`, which loses no writes"
+            }
         };
         return Err(Refusal::QuorumHasData { cluster, intact: survivors.len(), voters, advice });
     }

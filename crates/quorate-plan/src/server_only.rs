@@ -5,7 +5,6 @@
 
 use crate::{
     advisories::{anonymous_access, release},
-    options::EtcdOptions,
     version::EtcdVersion,
     world::{Incarnation, World},
 };
@@ -19,24 +18,27 @@ pub fn refusal(version: EtcdVersion) -> Option<String> {
     ))
 }
 
-/// Returns whether a member with this version and these options is open to clients without any credentials.
-pub fn is_exposed(version: EtcdVersion, options: &EtcdOptions) -> bool {
-    options.is_server_only() && anonymous_access(version).is_some()
+/// Returns whether a member with this version and this setting is open to clients without any credentials.
+pub fn is_exposed(version: EtcdVersion, server_only: bool) -> bool {
+    server_only && anonymous_access(version).is_some()
 }
 
 /// Returns whether [`is_exposed`] holds for all members, or `None` if no member has data.
 pub fn is_cluster_exposed(world: &World) -> Option<bool> {
     members(world).next()?;
-    Some(members(world).all(|member| is_exposed(reported(member).unwrap_or(member.version), &member.options)))
+    Some(
+        members(world)
+            .all(|member| is_exposed(reported(member).unwrap_or(member.version), member.server_only)),
+    )
 }
 
 /// Defers or refuses the parts of the desired state that would expose a member.
 pub fn restrict(world: &mut World) {
     match verdict(world) {
         Verdict::Allow => {}
-        Verdict::Defer => world.desired.options.set_server_only(false),
+        Verdict::Defer => world.desired.server_only = false,
         Verdict::Refuse(why) => {
-            world.desired.options.set_server_only(false);
+            world.desired.server_only = false;
             world.desired.not_applied.push(format!("{why}, so members require client certificates"));
         }
         Verdict::KeepVersion(why) => {
@@ -59,21 +61,21 @@ enum Verdict {
 
 fn verdict(world: &World) -> Verdict {
     let desired = &world.desired;
-    if !desired.options.is_server_only() {
+    if !desired.server_only {
         return Verdict::Allow;
     }
     let members = || members(world);
-    let is_updated = |member: &Incarnation| member.version == desired.version && member.behind.is_none();
+    let is_updated = |member: &Incarnation| member.version == desired.version && member.drift.is_none();
     let is_affected = |version: EtcdVersion| anonymous_access(version).is_some();
     // What an updated member reports is what the spec's image contains.
     let found = members().filter(|member| is_updated(member)).filter_map(reported).find_map(refusal);
-    let open = members().filter(|member| member.options.is_server_only()).count();
+    let open = members().filter(|member| member.server_only).count();
     if open > 0 && open == members().count() {
         let is_safe = |member: &Incarnation| reported(member).is_some_and(|version| !is_affected(version));
         let is_downgrade = members().all(|member| !is_affected(reported(member).unwrap_or(member.version)))
             && members().any(|member| member.version != desired.version);
         // A new image reveals its version only when the first member has started from it.
-        let is_new_image = members().any(|member| member.behind.is_some() && is_safe(member));
+        let is_new_image = members().any(|member| member.drift.is_some() && is_safe(member));
         return match (found, refusal(desired.version)) {
             (Some(why), _) if is_new_image => Verdict::Refuse(why),
             (_, Some(why)) if is_downgrade => Verdict::KeepVersion(why),
@@ -85,7 +87,7 @@ fn verdict(world: &World) -> Verdict {
     }
     // Once the rolling update has begun, one member after the other is down.
     let is_safe = |member: &Incarnation| {
-        member.behind.is_none() && reported(member).map_or(open > 0, |version| !is_affected(version))
+        member.drift.is_none() && reported(member).map_or(open > 0, |version| !is_affected(version))
     };
     if members().all(is_safe) { Verdict::Allow } else { Verdict::Defer }
 }

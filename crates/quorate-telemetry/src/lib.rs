@@ -10,6 +10,7 @@
 //! ```
 
 mod clusters;
+mod compat;
 pub mod complaint;
 pub mod health;
 pub mod http;

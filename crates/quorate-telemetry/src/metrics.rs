@@ -164,7 +164,7 @@ impl Metrics {
     }
 
     /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
-    pub fn pass(&self, took: Duration, desired: &Desired, status: &ClusterStatus) {
+    pub fn record_pass(&self, took: Duration, desired: &Desired, status: &ClusterStatus) {
         self.counted.passes.observe(took.as_secs_f64());
         let mut seen = self.seen.lock();
         for role in [Role::Leader, Role::Voter, Role::Learner, Role::Unstarted] {
@@ -291,10 +291,10 @@ mod tests {
                 assert!(text.contains(&line), "{line} is not in\n{text}");
             }
         };
-        one.pass(Duration::ZERO, &desired(), &status(true));
-        other.pass(Duration::ZERO, &desired(), &status(true));
+        one.record_pass(Duration::ZERO, &desired(), &status(true));
+        other.record_pass(Duration::ZERO, &desired(), &status(true));
         counted(2, 2);
-        one.pass(Duration::ZERO, &desired(), &status(false));
+        one.record_pass(Duration::ZERO, &desired(), &status(false));
         counted(2, 1);
         drop(other);
         counted(1, 0);
@@ -325,7 +325,7 @@ mod tests {
             }),
             ..ClusterStatus::default()
         };
-        one.pass(Duration::ZERO, &desired(), &status);
+        one.record_pass(Duration::ZERO, &desired(), &status);
         let text = metrics.render().unwrap();
         for line in [
             "quorate_cluster_size_wanted{etcd_namespace=\"a\",etcd_cluster=\"demo\"} 3\n",
@@ -342,7 +342,7 @@ mod tests {
         status.members = vec![member("demo-3", None)];
         // The cluster is recreated with the same name before the task of the old cluster has exited.
         let again = metrics.of_cluster("a", "demo");
-        one.pass(Duration::ZERO, &desired(), &status);
+        one.record_pass(Duration::ZERO, &desired(), &status);
         assert!(
             !metrics.render().unwrap().contains("etcd_cluster=\"demo\""),
             "nothing is known of the new one"

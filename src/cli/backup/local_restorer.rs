@@ -266,7 +266,7 @@ async fn load(
 }
 
 async fn observe(folder: &Folder) -> Result<World, CommandError> {
-    let observed = ProcessPlatform::new(folder.clone(), Binaries::default(), 0).glance()?;
+    let observed = ProcessPlatform::new(folder.clone(), Binaries::default(), 0).probe()?;
     Ok(look(observed, &mut Clients::new(Arc::new(Metrics::default())), Policy::default(), None).await)
 }
 

@@ -34,7 +34,7 @@ impl Direct for Folder {
 impl Direct for Admin {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         let survey = self.survey().await?;
-        Ok((self.glance(&survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
+        Ok((self.probe(&survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
     }
 
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {

@@ -57,7 +57,7 @@ impl Client for Admin {
         let (mut status, register) = (Admin::status(self, &survey).await?, &survey.replica.register);
         if let Request::RotateCertificates = request {
             // The status can lag behind the loss of a host.
-            let members = self.world(&survey.replica).await?.incarnations;
+            let members = self.observe(&survey.replica).await?.incarnations;
             let reports = members.iter().filter_map(|member| member.report.as_ref());
             status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
         }

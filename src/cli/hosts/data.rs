@@ -51,7 +51,7 @@ impl<'a> HostsRestorer<'a> {
 
     /// Returns the highest revision that a member reports.
     async fn revision(&self, replica: &Replica) -> Result<Option<i64>, CommandError> {
-        let members = self.admin.world(replica).await?.incarnations;
+        let members = self.admin.observe(replica).await?.incarnations;
         Ok(members.iter().filter_map(|member| Some(member.report.as_ref()?.revision)).max())
     }
 
@@ -100,9 +100,12 @@ impl Restorer for HostsRestorer<'_> {
     async fn describe(&mut self) -> Result<Subject, CommandError> {
         let RecordFile { name, spec, record, .. } = &self.replica.register.cluster;
         // Hosts that do not learn about the new data could still form a quorum with the old data.
-        let members = self.admin.world(&self.replica).await?.incarnations;
-        let silent: Vec<_> =
-            members.iter().filter(|member| member.ahead.is_none()).map(|member| &*member.node).collect();
+        let members = self.admin.observe(&self.replica).await?.incarnations;
+        let silent: Vec<_> = members
+            .iter()
+            .filter(|member| !member.supervisor_responded)
+            .map(|member| &*member.node)
+            .collect();
         let warning = (!silent.is_empty()).then(|| {
             format!(
                 "warning: make sure that these unreachable hosts are powered OFF, not just disconnected, or they may \
@@ -128,7 +131,7 @@ impl Restorer for HostsRestorer<'_> {
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
-        let world = self.admin.world(&self.replica).await?;
+        let world = self.admin.observe(&self.replica).await?;
         let losses = narrowed(losses(&world)?, named)?;
         let placed =
             self.replica.register.placed().filter(|(member, _)| losses.survivors.contains(&member.name));
@@ -153,7 +156,7 @@ impl Restorer for HostsRestorer<'_> {
         let recovered = async || match data {
             // The planner knows only lost members as a reason to recover, and not a change of addresses.
             Data::Survivor(..) => {
-                let world = admin.world(&self.replica).await?;
+                let world = admin.observe(&self.replica).await?;
                 losses(&world)?;
                 Ok(Some(world).filter(|world| plan::restore::losses(world).is_ok()))
             }

@@ -11,7 +11,7 @@ use crate::cli::{
 pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
     let register = &survey.replica.register;
-    let (observed, status) = tokio::try_join!(admin.glance(&survey.replica), admin.status(&survey))?;
+    let (observed, status) = tokio::try_join!(admin.probe(&survey.replica), admin.status(&survey))?;
     let rows = register.hosts.iter().zip(&observed.hosts).map(|(host, seen)| {
         let leads = survey.engine.as_ref().is_ok_and(|(engine, _)| engine.name == seen.name);
         let member = status.members.iter().find(|member| member.node == seen.name);

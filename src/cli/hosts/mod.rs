@@ -166,7 +166,7 @@ async fn remove_host(
         }
     };
     admin.wish(request).await?;
-    let hosts = admin.glance(&replica).await?.hosts;
+    let hosts = admin.probe(&replica).await?.hosts;
     let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
         Ok(_) => format!("; member {} will be replaced on a spare host", member.name),
         Err(why) => format!("; member {} cannot be replaced yet: {why}", member.name),

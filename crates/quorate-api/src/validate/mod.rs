@@ -68,7 +68,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     check_name(name, &mut problems);
     let size = problems.take("spec.size", ClusterSize::new(spec.size));
     let version = check_version(spec.version.as_deref().unwrap_or(DEFAULT_VERSION), &mut problems);
-    let mut options = spec.etcd.as_ref().map(|etcd| etcd::check(etcd, &mut problems)).unwrap_or_default();
+    let options = spec.etcd.as_ref().map(|etcd| etcd::check(etcd, &mut problems)).unwrap_or_default();
     if let (Some(etcd), Some(version)) = (&spec.etcd, version) {
         etcd::check_version(etcd, version, &mut problems);
     }
@@ -91,7 +91,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     check_join(spec, &mut problems);
     check_maintenance(spec, &mut problems);
     let auth = check_auth(spec, &mut problems);
-    options.set_server_only(check_server_only(spec, auth, &mut problems));
+    let server_only = check_server_only(spec, auth, &mut problems);
     match (size, version) {
         (Some(size), Some(version)) if problems.0.is_empty() => Ok(Desired {
             size,
@@ -99,6 +99,8 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             options,
             tls: Sides::each(|side| Source::of(Tls::asked(spec.tls.as_ref(), side), false, &[], &[])),
             client_plaintext: Tls::client_plaintext(spec.tls.as_ref()),
+            server_only,
+            rotation_window: Tls::rotation_window(spec.tls.as_ref()),
             rotate: None,
             token: spec.token().map(str::to_owned),
             paused: spec.paused,

@@ -58,7 +58,7 @@ impl ClusterAccess for Folder {
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
-        Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).glance()?)
+        Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).probe()?)
     }
 
     fn etcd(&self, Incarnation { name, version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
@@ -91,7 +91,7 @@ impl ClusterAccess for Admin {
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
-        self.glance(&self.survey().await?.replica).await
+        self.probe(&self.survey().await?.replica).await
     }
 
     fn etcd(&self, Incarnation { version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {

@@ -25,12 +25,30 @@ use super::{
 
 /// How long an idle connection is kept. Shorter than the agent's own idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The beginning of the error for an agent that does not respond.
-pub(super) const UNREACHABLE: &str = "cannot reach the agent";
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A host's report and how far its clock is ahead of the local clock, or the reason why the request failed.
-pub(super) type Heard = Result<(Report, SignedDuration)>;
+pub(super) type Heard = std::result::Result<(Report, SignedDuration), CallError>;
+
+/// The reason why a request to an agent failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum CallError {
+    /// The agent did not respond.
+    #[error("cannot reach the agent on {host} at {socket}: {why}")]
+    Unreachable { host: String, socket: String, why: String },
+    /// The agent responded with an error, or is not the expected agent.
+    #[error(transparent)]
+    Failed(#[from] HostsError),
+}
+
+impl From<CallError> for HostsError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Unreachable { .. } => Self::Failed(error.to_string()),
+            CallError::Failed(error) => error,
+        }
+    }
+}
 
 /// A client for the agents of one cluster.
 #[derive(Debug)]
@@ -49,9 +67,17 @@ impl Agents {
     }
 
     pub async fn ask<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
-        serde_json::from_slice(
-            &self.post(host, REQUESTS, serde_json::to_vec(request)?, request.deadline()).await?,
-        )?
+        Ok(self.call(host, request).await?)
+    }
+
+    async fn call<T: DeserializeOwned>(
+        &self,
+        host: &HostSpec,
+        request: &Request,
+    ) -> std::result::Result<T, CallError> {
+        let body = serde_json::to_vec(request).map_err(HostsError::from)?;
+        let response = self.post(host, REQUESTS, body, request.deadline()).await?;
+        Ok(serde_json::from_slice::<Result<T>>(&response).map_err(HostsError::from)??)
     }
 
     /// Uploads the part of a snapshot that starts at `offset`.
@@ -82,13 +108,13 @@ impl Agents {
 
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
     pub async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
-        let report: Report = self.ask(&host.spec, request).await?;
+        let report: Report = self.call(&host.spec, request).await?;
         if report.agent != host.agent {
             let (name, address) = (&host.spec.name, host.spec.host());
-            return Err(HostsError::Failed(format!(
+            return Err(CallError::Failed(HostsError::Failed(format!(
                 "the agent on {name} has an unexpected ID: if the host was wiped, run \
                  `quorate host add {name}={address}`"
-            )));
+            ))));
         }
         // A difference of less than a second may be response latency.
         let ahead = report.now.duration_since(Timestamp::now());
@@ -96,7 +122,13 @@ impl Agents {
         Ok((report, ahead))
     }
 
-    async fn post(&self, host: &HostSpec, path: &str, body: Vec<u8>, deadline: Duration) -> Result<Bytes> {
+    async fn post(
+        &self,
+        host: &HostSpec,
+        path: &str,
+        body: Vec<u8>,
+        deadline: Duration,
+    ) -> std::result::Result<Bytes, CallError> {
         let socket = host.socket(agent_port(host.port));
         let asked = async {
             let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body))?;
@@ -110,6 +142,6 @@ impl Agents {
             Ok(Err(error)) => chain(&*error),
             Err(_) => format!("timed out after {deadline:?}"),
         };
-        Err(HostsError::Failed(format!("{UNREACHABLE} on {} at {socket}: {why}", host.name)))
+        Err(CallError::Unreachable { host: host.name.clone(), socket, why })
     }
 }

@@ -6,17 +6,17 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
-    ClusterId, Data, Desired, Draining, EtcdVersion, Incarnation, Policy, Process, Record, Side, Sides,
-    Snapshot, SnapshotState,
+    Blocker, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Incarnation, PlatformKind, Policy,
+    Process, Side, Sides, Snapshot, SnapshotState,
     backups::Backups,
     certificates::{Leaf, Source},
     hosts::{Host, zone_warning},
-    join::{Join, JoinPhase},
     status::OptionalPart,
+    transport::AuthorityId,
 };
 
 use super::{
-    client::{Heard, UNREACHABLE},
+    client::{CallError, Heard},
     error::{HostsError, Result},
     extras::drain_notice,
     folder::AGENT,
@@ -29,9 +29,6 @@ use crate::process::{
     manifest::effective_spec,
     network::Network,
 };
-
-/// The beginning of [`Incarnation::behind`] for a member whose host has a new address.
-const MOVED: &str = "address: ";
 
 /// Returns the credentials for connecting to the members.
 pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
@@ -61,7 +58,9 @@ pub(super) fn observed(
         cluster: register.cluster.name.clone(),
         uid: register.cluster.uid.clone(),
         generation: Some(register.cluster.generation),
-        record: record(register, &desired),
+        platform: PlatformKind::Hosts,
+        record: register.cluster.record.clone(),
+        user_cas: user_cas(register, &desired),
         desired,
         incarnations: Vec::new(),
         certificates: Sides::each(|side| replica.authorities(side).observed()),
@@ -86,7 +85,8 @@ pub(super) fn observed(
         if let Some(peer_url) = &member.by_hand {
             // A manually started member cannot be reconfigured, so its options are treated as matching the
             // spec.
-            instance.options = seen.desired.options.clone();
+            (instance.options, instance.server_only) =
+                (seen.desired.options.clone(), seen.desired.server_only);
             instance.peer_url.clone_from(peer_url);
             instance.misplaced = Some("it was started manually".into());
             endpoint.metrics_url = None;
@@ -117,23 +117,11 @@ pub(super) fn optional_failures(register: &Register, heard: &[Heard]) -> Vec<(Op
         .collect()
 }
 
-/// Returns the cluster record for the planner. While a rotation replaces the user's own CAs, they appear as the CAs
-/// of an earlier migration, so that a certificate named `client` from such a CA does not get the `root` role.
-fn record(register: &Register, desired: &Desired) -> Record {
-    let mut record = register.cluster.record.clone();
-    if desired.tls.client != Source::Given && register.trusts_own_ca(Side::Client) {
-        record.join = Some(Box::new(Join {
-            cluster_id: ClusterId(0),
-            phase: JoinPhase::Finished,
-            since: Timestamp::UNIX_EPOCH,
-            endpoints: Vec::new(),
-            version: desired.version,
-            tls: register.secured,
-            authorities: register.extras.own_cas.clone(),
-            made_admin: register.extras.made_admin,
-        }));
-    }
-    record
+/// Returns the user's own CAs while a rotation replaces them. A certificate named `client` from such a CA must not get
+/// the `root` role.
+fn user_cas(register: &Register, desired: &Desired) -> BTreeSet<AuthorityId> {
+    let is_rotating = desired.tls.client != Source::Given && register.trusts_own_ca(Side::Client);
+    if is_rotating { register.extras.own_cas.clone() } else { BTreeSet::new() }
 }
 
 /// Returns the desired state for the accepted spec.
@@ -145,7 +133,7 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
         desired.tls =
             Sides::each(|side| if *register.secured.get(side) { Source::Given } else { Source::None });
         desired.client_plaintext = false;
-        desired.options.set_server_only(false);
+        desired.server_only = false;
     }
     for side in Side::ALL {
         // The user's own CA is replaced only on request.
@@ -201,15 +189,15 @@ fn host(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVers
 fn trouble(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVersion) -> Option<String> {
     let name = &entry.spec.name;
     let drained = register.is_drained(name).then(|| drain_notice(name));
-    let report = match heard.as_ref().map_err(ToString::to_string) {
+    let report = match heard {
         Ok((report, _)) => report,
-        Err(error) if error.starts_with(UNREACHABLE) => {
+        Err(error @ CallError::Unreachable { .. }) => {
             let silent = format!(
                 "host {name} is silent ({error}); if it is permanently lost, run `quorate host forget {name}`"
             );
             return Some([silent].into_iter().chain(drained).collect::<Vec<_>>().join("; "));
         }
-        Err(error) => return Some(error),
+        Err(error) => return Some(error.to_string()),
     };
     if let Some(why) = &report.trouble {
         return Some(format!("{name}: {why}"));
@@ -245,6 +233,7 @@ fn incarnation(
         .and_then(|(report, _)| report.member.as_ref())
         .filter(|reported| reported.name == member.name);
     let unusable = trouble.clone().filter(|_| member.admission.is_none());
+    let is_unusable = reported.is_none() && !member.started && trouble.is_some();
     let (process, data) = match reported {
         Some(reported) => {
             (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), reported.data)
@@ -260,16 +249,18 @@ fn incarnation(
     };
     let made = reported.and_then(|reported| reported.made.clone());
     let network = heard.as_ref().ok().and_then(|(report, _)| report.network.as_ref());
-    let behind = made.as_ref().and_then(|(_, address)| {
+    let drift = made.as_ref().and_then(|(_, address)| {
         // An agent that is too old to report its settings could not change them either.
         let own = network.unwrap_or(&site.network);
         let advertised = own.dns_name.clone().unwrap_or_else(|| address.to_string());
         if advertised != site.host() {
-            Some(format!("{MOVED}{advertised} → {}", site.host()))
+            let message = format!("address: {advertised} → {}", site.host());
+            Some(Drift::new(DriftCause::Address(advertised), message))
         } else if own.listen != site.network.listen {
-            Some("listen addresses".into())
+            Some(Drift::new(DriftCause::Listeners, "listen addresses"))
         } else {
-            (*own != site.network).then(|| "requireClientCertificates".into())
+            (*own != site.network)
+                .then(|| Drift::new(DriftCause::ClientCertificates, "requireClientCertificates"))
         }
     });
     let recipe = made.map_or_else(|| member.recipe.clone(), |(recipe, _)| recipe);
@@ -280,8 +271,10 @@ fn incarnation(
         client_url: site.endpoint(&recipe.transport).client_url,
         admission: member.admission.clone(),
         supervised: true,
-        behind,
-        ahead,
+        supervisor_responded: heard.is_ok(),
+        blocker: is_unusable.then_some(Blocker::Manual),
+        drift,
+        clock_offset: ahead,
         misplaced: host.leaving.then(|| format!("its host {name} is being removed")).or(unusable),
         draining: member.draining.map(Draining::seen),
         returned: member.returned,
@@ -292,11 +285,6 @@ fn incarnation(
         node: name.clone(),
         ..Incarnation::new(member.name.clone(), recipe, member.created, process, data)
     }
-}
-
-/// Returns whether a member still has the previous address of its host.
-pub(super) fn has_moved(member: &Incarnation) -> bool {
-    member.behind.as_ref().is_some_and(|why| why.starts_with(MOVED))
 }
 
 /// Converts a timestamp from a clock that is `ahead` of the local clock to local time.

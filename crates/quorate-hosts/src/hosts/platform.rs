@@ -5,7 +5,6 @@ use std::{
     cell::{Cell, RefCell},
     rc::Rc,
     sync::Arc,
-    time::Duration,
 };
 
 use jiff::Timestamp;
@@ -29,7 +28,7 @@ use quorate_plan::{
 use tokio::sync::Notify;
 
 use super::{
-    client::Agents,
+    client::{Agents, CallError},
     election::{Election, Lease},
     error::{HostsError, Result},
     extras::Amendment,
@@ -229,7 +228,7 @@ impl HostsPlatform {
         let counting =
             answers.filter(|(host, _)| self.elected.is_none() || register.member_on(host).is_some());
         let (kept, mut failed): (Vec<_>, Vec<_>) =
-            counting.map(|(_, answer)| answer.map(drop)).partition(Result::is_ok);
+            counting.map(|(_, answer)| answer.map(drop).map_err(HostsError::from)).partition(Result::is_ok);
         if kept.len() >= quorum(kept.len() + failed.len()) { Ok(()) } else { failed.pop().unwrap_or(Ok(())) }
     }
 
@@ -250,7 +249,7 @@ impl HostsPlatform {
         let replica = self.replica();
         let placed = replica.register.placed().find(|(member, _)| member.name == *name);
         let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
-        self.agents.order(host, &replica, order).await.map(drop)
+        Ok(self.agents.order(host, &replica, order).await.map(drop)?)
     }
 }
 
@@ -289,7 +288,7 @@ impl Platform for &HostsPlatform {
     async fn observe(&self) -> Result<Observed> {
         let replica = self.replica();
         let heard = self.agents.order_all(&replica, Order::Follow).await;
-        if heard.iter().any(|answer| matches!(answer, Err(HostsError::NotLeading))) {
+        if heard.iter().any(|answer| matches!(answer, Err(CallError::Failed(HostsError::NotLeading)))) {
             self.fenced.set(true);
             return Err(HostsError::NotLeading);
         }
@@ -312,10 +311,6 @@ impl Platform for &HostsPlatform {
 
     fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
         self.failures.borrow().clone()
-    }
-
-    fn rotation_window(&self) -> Option<Duration> {
-        Tls::rotation_window(self.replica().register.cluster.spec.tls.as_ref())
     }
 
     fn replaced_exposed_members(&self) -> bool {

@@ -164,7 +164,13 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         leaves: Default::default(),
         snapshots: Vec::new(),
     };
-    let silent = || Err(HostsError::Failed("silent".into()));
+    let silent = || {
+        Err(super::client::CallError::Unreachable {
+            host: "b".into(),
+            socket: String::new(),
+            why: "timed out".into(),
+        })
+    };
     let seen = observed(
         &register().into(),
         &[

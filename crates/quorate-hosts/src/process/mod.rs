@@ -54,11 +54,10 @@ use self::{
     tls::TlsError,
 };
 pub use self::{error::ProcessError, failures::Failures, members::Members};
-use quorate_api::Tls;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, Policy, Recipe, Record, Side, Step, Transport, World,
+    Admission, ClusterId, MemberName, PlatformKind, Policy, Recipe, Record, Side, Step, Transport, World,
     auth::AuthStore,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
@@ -67,13 +66,6 @@ use quorate_plan::{
     version::Minor,
 };
 use quorate_util::files::{FileError, read_yaml, write_yaml};
-
-// A module path of release 38b947e.
-#[doc(hidden)]
-#[deprecated(note = "use `files`")]
-pub mod files {
-    pub use quorate_util::files::{FileError, read, read_yaml, remove, write, write_yaml};
-}
 
 /// How often the directory is checked for edits. Short enough to react within a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -145,7 +137,7 @@ impl ProcessPlatform {
     ///
     /// # Errors
     /// Returns an error if a file is unreadable or corrupt.
-    pub fn glance(&self) -> Result<Observed, ProcessError> {
+    pub fn probe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let mut accepted = manifest::accept(&self.folder, &record, &self.parsed);
         self.observe_with(accepted.renewed.take().unwrap_or(record).file, accepted)
@@ -164,6 +156,8 @@ impl ProcessPlatform {
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
+            platform: PlatformKind::Local,
+            user_cas: BTreeSet::new(),
             generation: Some(record.generation),
             desired,
             record: record.record,
@@ -222,10 +216,6 @@ impl Platform for ProcessPlatform {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.folder, &record, &self.parsed);
         self.observe_with(record.file, accepted)
-    }
-
-    fn rotation_window(&self) -> Option<Duration> {
-        Tls::rotation_window(self.record_file().ok()?.spec.tls.as_ref())
     }
 
     fn optional_failures(&self) -> Vec<(OptionalPart, String)> {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, time::SystemTime};
 
 use jiff::Timestamp;
 use quorate_etcd::Endpoint;
-use quorate_plan::{Data, Desired, Draining, Incarnation, MemberName, Process, Recipe, Side, Transport};
+use quorate_plan::{Blocker, Data, Desired, Draining, Incarnation, MemberName, Process, Side, Transport};
 use quorate_util::files::{self, FileError};
 
 use super::{
@@ -153,12 +153,9 @@ fn unknown(
     let process = Process::Blocked { why, at: now };
     let data = Data { started: false, present: folder.data_present() };
     // The template is unknown. Assume that it matches the spec, so that no difference is reported.
-    let recipe = Recipe {
-        version: desired.version,
-        options: desired.options.clone(),
-        transport: Transport::default(),
-    };
+    let recipe = desired.recipe(Transport::default());
     Incarnation {
+        blocker: Some(Blocker::Manual),
         replace_requested: folder.replace_request().exists(),
         ..Incarnation::new(name, recipe, Timestamp::UNIX_EPOCH, process, data)
     }

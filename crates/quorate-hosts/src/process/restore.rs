@@ -143,7 +143,8 @@ pub(super) fn replaced_exposed_members(folder: &Folder) -> Option<bool> {
     let former = Folder::new(folder.replaced().join(files::names(&folder.replaced()).ok()?.pop()?));
     let spec = |folder: &Folder| Some(files::read_yaml::<RecordFile>(&folder.record()).ok()??.spec);
     let members = readable_members(&former).ok().filter(|members| !members.is_empty())?;
-    let is_exposed = members.iter().all(|(_, file)| server_only::is_exposed(file.version, &file.options));
+    let is_exposed =
+        members.iter().all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
     Some(is_exposed && spec(&former)? == spec(folder)?)
 }
 

@@ -18,13 +18,6 @@ pub use self::{
 use quorate_engine::Outcome;
 use quorate_plan::{Decision, status::ClusterStatus};
 
-// A module path of release 38b947e.
-#[doc(hidden)]
-#[deprecated(note = "use `kubernetes::events::draft`")]
-pub mod news {
-    pub use crate::events::draft::{EventDraft as News, Kind, Told};
-}
-
 /// Records the Events of one EtcdCluster.
 #[derive(Debug)]
 pub struct EventRecorder {

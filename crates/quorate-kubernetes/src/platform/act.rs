@@ -1,10 +1,10 @@
 //! Carries out the reconciler's steps on the Kubernetes objects of one cluster.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Tls};
+use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
 use quorate_engine::{Observed, Platform};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::{Authorities, Entries, Password};
@@ -41,10 +41,6 @@ impl Platform for KubernetesPlatform {
 
     async fn observe(&self) -> Result<Observed, KubernetesError> {
         self.observe_cluster().await
-    }
-
-    fn rotation_window(&self) -> Option<Duration> {
-        Tls::rotation_window(self.objects.cluster().ok()?.spec.tls.as_ref())
     }
 
     async fn record_starts(&self, members: &[MemberName]) -> Result<(), KubernetesError> {

@@ -69,7 +69,7 @@ impl Shared {
 /// The Kubernetes platform for one cluster.
 pub struct KubernetesPlatform {
     pub(super) shared: Arc<Shared>,
-    pub(super) objects: ClusterObjects,
+    pub(crate) objects: ClusterObjects,
     /// Notified when any of the cluster's objects changes.
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,

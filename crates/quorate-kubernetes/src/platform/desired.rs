@@ -51,9 +51,7 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     }
     desired.unfit = member::unfit(&desired.options, desired.version);
     if let Some(options) = &effective.held_options {
-        let server_only = desired.options.is_server_only();
         desired.options.clone_from(options);
-        desired.options.set_server_only(server_only);
         desired.unfit.push("the members keep their settings until the spec is corrected".into());
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());

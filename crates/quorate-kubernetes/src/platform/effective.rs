@@ -70,7 +70,11 @@ impl Effective {
             spec.pod_template.clone_from(&applied.pod_template);
             spec.etcd = None;
         }
-        Self { cluster, not_applied, held_options: holds.then(|| model.spec.options.clone()) }
+        Self {
+            cluster,
+            not_applied,
+            held_options: holds.then(|| model.spec.options.clone().split_server_only().0),
+        }
     }
 }
 

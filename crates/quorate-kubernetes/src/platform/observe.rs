@@ -8,9 +8,8 @@ use std::{
 use futures::future::join_all;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_backup::pod::REFUSED;
 use quorate_engine::Observed;
-use quorate_plan::{Incarnation, MemberName, PeerDomain, Process, Record, Scheme, Successor};
+use quorate_plan::{Blocker, Incarnation, MemberName, PeerDomain, PlatformKind, Record, Scheme, Successor};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -122,6 +121,8 @@ impl KubernetesPlatform {
         Ok(Observed {
             cluster: self.objects.name.clone(),
             uid: self.objects.uid.clone(),
+            platform: PlatformKind::Kubernetes,
+            user_cas: BTreeSet::new(),
             generation: cluster.metadata.generation,
             desired,
             record: Record { serial: serial(&cluster, &members, &own), ..record },
@@ -171,8 +172,8 @@ fn successor(
 /// Returns the successor's member and its message if its restore cannot succeed as requested.
 fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
     let member = successor.member.as_ref()?;
-    let Process::Blocked { why, .. } = &member.process else { return None };
-    Some((member.name.clone(), why.get(why.find(REFUSED)?..)?.to_owned()))
+    let Some(Blocker::RestoreRefused(why)) = &member.blocker else { return None };
+    Some((member.name.clone(), why.clone()))
 }
 
 /// Returns the description of the restore that the current etcd cluster came from.

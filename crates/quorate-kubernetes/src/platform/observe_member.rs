@@ -9,8 +9,8 @@ use quorate_member::guard::protocol::{
     CLIENT_PORT, CLIENT_TLS_PORT, GuardState, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
 };
 use quorate_plan::{
-    Admission, ClusterState, Data, Desired, Incarnation, MemberName, PeerDomain, Process, Recipe, Scheme,
-    Snapshot, elapsed, hosts::Host, transport::Listen,
+    Admission, ClusterState, Data, Desired, Drift, DriftCause, Incarnation, MemberName, PeerDomain, Process,
+    Recipe, Scheme, Snapshot, elapsed, hosts::Host, transport::Listen,
 };
 
 use super::{
@@ -57,11 +57,12 @@ fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
 
 /// Detects a Pod that is older than its EtcdMember's spec. This happens if the operator exits between
 /// updating the EtcdMember and deleting the Pod.
-fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<String> {
+fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<Drift> {
     // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
     let made_from = pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
+    let message = "its Pod was created before the last change to its EtcdMember";
     (*made_from != render::pod_fingerprint(&member.object))
-        .then(|| "its Pod was created before the last change to its EtcdMember".to_owned())
+        .then(|| Drift::new(DriftCause::Pod(made_from.clone()), message))
 }
 
 /// Returns a Pod that is being deleted as a Pod that is running, but that no Service routes clients to.
@@ -119,7 +120,7 @@ impl KubernetesPlatform {
         let pod = pod.map(|pod| if lingers { Arc::new(still_running(&pod)) } else { pod });
         let now = Timestamp::now();
         let (guard, date) = answer.unzip();
-        let ahead = date.flatten().map(|date| date.duration_since(now));
+        let clock_offset = date.flatten().map(|date| date.duration_since(now));
         let setback = self.setback(member);
         let formed = formed_with(cluster, &member.object);
         let facts = Facts {
@@ -127,15 +128,13 @@ impl KubernetesPlatform {
             pod: pod.as_deref(),
             claim: claim.as_deref(),
             guard: guard.as_ref(),
-            ahead,
+            clock_offset,
             seen: pod.as_deref().and_then(|pod| self.seen(pod)),
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
             setback: setback.as_deref(),
-            behind: render::difference(&member.object, cluster)
-                .or_else(|| stale(member, pod.as_deref()))
-                .or_else(|| self.in_place.unchangeable(member, pod.as_deref()?, cluster)),
+            drift: self.drift(member, pod.as_deref(), cluster),
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced: match formed {
                 Some(_) => misplaced.get(name).cloned(),
@@ -161,6 +160,20 @@ impl KubernetesPlatform {
         let (snapshots, restored) =
             guard.map(|guard| (guard.snapshots, formed.and(guard.restored))).unwrap_or_default();
         ObservedMember { incarnation, host, endpoint, snapshots, restored, ready, first_start }
+    }
+
+    /// Returns how a member differs from the spec, if recreating its Pod would fix that.
+    fn drift(&self, member: &MemberView, pod: Option<&PodView>, cluster: &EtcdCluster) -> Option<Drift> {
+        let template = || DriftCause::Pod(render::pod_fingerprint(&member.object));
+        render::difference(&member.object, cluster)
+            .map(|message| Drift::new(template(), message))
+            .or_else(|| stale(member, pod))
+            .or_else(|| {
+                Some(Drift::new(
+                    DriftCause::InPlaceUpdate,
+                    self.in_place.unchangeable(member, pod?, cluster)?,
+                ))
+            })
     }
 
     /// Returns the response of a member's guard, and the state of its node. The guard of a Pod that is being
@@ -194,7 +207,7 @@ impl KubernetesPlatform {
         let name = MemberName(claim.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, claim.transport.peer.listen);
         let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
-        let (options, transport) = (desired.options.clone(), claim.transport.clone());
+        let recipe = Recipe { version, ..desired.recipe(claim.transport.clone()) };
         let created = claim.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
         let why = format!(
@@ -206,7 +219,7 @@ impl KubernetesPlatform {
             peer_url,
             second_peer_url,
             admission: Some(Admission::over_data()),
-            ..Incarnation::new(name, Recipe { version, options, transport }, created, process, data)
+            ..Incarnation::new(name, recipe, created, process, data)
         }
     }
 

@@ -1,7 +1,7 @@
 //! Asks a member's guard for the snapshot before a minor version change.
 
 use quorate_member::guard::protocol::{TakeSealedSnapshot, TakeSnapshot};
-use quorate_plan::{Desired, Incarnation, MemberName, Scheme, version::Minor};
+use quorate_plan::{Desired, Drift, DriftCause, Incarnation, MemberName, Scheme, version::Minor};
 
 use super::cluster::KubernetesPlatform;
 use crate::error::{GuardError, KubernetesError};
@@ -39,8 +39,8 @@ impl KubernetesPlatform {
         };
         match members.iter_mut().find(is_old) {
             Some(member) => {
-                member.behind =
-                    Some(format!("a newer guard must take the snapshot before etcd {}", desired.version));
+                let message = format!("a newer guard must take the snapshot before etcd {}", desired.version);
+                member.drift = Some(Drift::new(DriftCause::Guard, message));
                 desired.version = member.version;
             }
             None => *self.old_guard.lock() = None,

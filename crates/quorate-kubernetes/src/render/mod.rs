@@ -36,6 +36,7 @@ pub(super) use meta::{owner, waiting_owner};
 pub use pod::{assignment, literal, pod, pod_fingerprint, program, told_client_listen, without_user};
 pub use pull::ImagePull;
 pub use reserved::{ignored, ignored_of_service};
+pub(crate) use restore::selection;
 pub use restore::{data_request, first_data, lineage, succeeds};
 pub use secret::{
     Held, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,

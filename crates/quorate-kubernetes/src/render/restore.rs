@@ -128,7 +128,7 @@ fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<Until>, S
 ///
 /// # Errors
 /// Fails with a message that starts with [`pod::REFUSED`] if the request is invalid.
-pub(super) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String> {
+pub(crate) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String> {
     let Some(source) = &member.spec.restores else { return Ok(None) };
     let refused = |field: &str, why: String| format!("{}invalid {field}: {why}", pod::REFUSED);
     let parse = |field: &str, text: Option<&String>| {

@@ -80,9 +80,8 @@ async fn create_on_claim(
     let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
     let serial = claim.serial.unwrap_or_default();
     let members = objects.members();
-    let mut options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
-    // Authentication may be disabled in the adopted data.
-    options.set_server_only(false);
+    let options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
+    // `serverOnly` stays off, because authentication may be disabled in the adopted data.
     let recipe = Recipe { version, options, transport: transport.clone() };
     let mut member = render::member_spec(cluster, &name, serial, &recipe, Some(Admission::over_data()));
     if alone {

@@ -27,10 +27,3 @@ pub use command::{addresses, everywhere, flags};
 pub use install::{InstallError, install};
 pub use judge::{Facts, Owner, Peers, Verdict, VolumeMark, judge};
 pub use run::{GuardError, Setup, run};
-
-// Keeps a public module path of release 38b947e working.
-#[doc(hidden)]
-#[deprecated(note = "use `member::guard::protocol`")]
-pub mod words {
-    pub use super::protocol::*;
-}

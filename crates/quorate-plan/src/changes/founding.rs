@@ -48,14 +48,13 @@ pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Opti
 /// election timeout must be compatible with those of members that already exist.
 fn recipe(world: &World) -> Box<Recipe> {
     let others = world.incarnations.iter().map(|member| &member.options);
-    let mut options = timing::joining(others, &world.desired.options);
-    // Authentication may be disabled in restored data.
-    options.set_server_only(false);
+    let options = timing::joining(others, &world.desired.options);
     // If the certificates disappeared after the first member was reserved, copy that member's transport.
     let transport = tls_migration::founding(world)
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
-    Box::new(Recipe { version: world.desired.version, options, transport })
+    // `serverOnly` stays off, because authentication may be disabled in restored data.
+    Box::new(Recipe::new(world.desired.version, options, transport, false))
 }
 
 /// Returns a cluster token that is unique to this bootstrap attempt. etcd derives IDs from the token, so a

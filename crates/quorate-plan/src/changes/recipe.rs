@@ -29,10 +29,13 @@ pub fn difference(world: &World, member: &Incarnation) -> Option<String> {
     if member.version != version {
         return Some(format!("version: {} → {version}", member.version));
     }
+    let (from, to) = (member.server_only, world.desired.server_only);
     member
-        .behind
-        .clone()
+        .drift
+        .as_ref()
+        .map(|drift| drift.message.clone())
         .or_else(|| options::difference(&member.options, &world.desired.options))
+        .or_else(|| (from != to).then(|| format!("serverOnly: {from} → {to}")))
         .or_else(|| tls_migration::difference(&member.transport, &tls_migration::next(world, member)))
 }
 
@@ -50,17 +53,14 @@ pub fn next(world: &World, member: &Incarnation) -> Option<Recipe> {
     // with.
     let others = world.incarnations.iter().filter(|other| other.name != member.name);
     let options = timing::next(&member.options, others.map(|other| &other.options), &world.desired.options);
-    let recipe =
-        Recipe { version: version_of(world, member), options, transport: tls_migration::next(world, member) };
+    let transport = tls_migration::next(world, member);
+    let recipe = Recipe::new(version_of(world, member), options, transport, world.desired.server_only);
     changes(&recipe, member).then_some(recipe)
 }
 
 /// Returns whether recreating the member from `recipe` would change it.
 pub fn changes(recipe: &Recipe, member: &Incarnation) -> bool {
-    recipe.version != member.version
-        || recipe.options != member.options
-        || recipe.transport != member.transport
-        || member.behind.is_some()
+    *recipe != member.recipe() || member.drift.is_some()
 }
 
 /// Returns the kind of operation that the status shows for the update of a member.

@@ -30,10 +30,8 @@ pub fn operation(view: &View<'_>, seat: &Seat<'_>) -> Operation {
 
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
 pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
-    let same = |other: &Incarnation| {
-        (other.version, &other.options, &other.transport, &other.behind)
-            == (member.version, &member.options, &member.transport, &member.behind)
-    };
+    let template = |member: &Incarnation| (member.recipe(), member.drift.clone().map(|drift| drift.cause));
+    let same = |other: &Incarnation| template(other) == template(member);
     !view.healthy().any(|seat| seat.incarnation.is_some_and(same))
 }
 

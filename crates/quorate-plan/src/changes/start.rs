@@ -6,11 +6,11 @@ use jiff::Timestamp;
 
 use crate::{
     decision::{Decision, Operation, OperationKind},
-    evidence::{V2_DATA, shorten, telling_line},
+    evidence::{V2_DATA, of_v2_data, shorten, telling_line},
     presence::Presence,
     quorum::quorum,
     step::Step,
-    world::{Incarnation, Process, World, waited},
+    world::{Blocker, Incarnation, Process, World, waited},
 };
 
 /// How long to wait before retrying a member that could not be started. This is longer than the delay after a
@@ -83,7 +83,7 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 /// never started.
 pub fn obstacle(member: &Incarnation) -> Option<String> {
     match &member.process {
-        Process::Blocked { why, .. } if is_progress(why) => Some(format!("{} is {why}", member.name)),
+        Process::Blocked { why, .. } if is_restoring(member) => Some(format!("{} is {why}", member.name)),
         Process::Blocked { why, .. } => Some(format!("{} cannot start: {why}", member.name)),
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
@@ -95,16 +95,13 @@ pub fn cause(member: &Incarnation) -> Option<String> {
         Process::Running { .. } | Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
         Process::Exited { failures, last_words, .. } => Some(exited(*failures, last_words)),
-        Process::Blocked { why, .. } if is_progress(why) => Some(format!("it is {why}")),
+        Process::Blocked { why, .. } if is_restoring(member) => Some(format!("it is {why}")),
         Process::Blocked { why, .. } => Some(format!("it cannot start: {why}")),
     }
 }
 
-/// Returns whether the guard reports the progress of a restore, such as `fetching (40 %): s3://…`.
-fn is_progress(why: &str) -> bool {
-    let rest = why.trim_start_matches(|c: char| c.is_ascii_lowercase());
-    why.strip_suffix(rest).is_some_and(|word| word.ends_with("ing"))
-        && (rest.starts_with(": ") || rest.starts_with(" ("))
+fn is_restoring(member: &Incarnation) -> bool {
+    member.blocker == Some(Blocker::Restoring)
 }
 
 fn exited(failures: u32, log: &str) -> String {
@@ -118,7 +115,7 @@ fn names(members: &[&&Incarnation]) -> String {
 
 fn last_log_line(log: &str) -> String {
     match telling_line(log) {
-        Some(V2_DATA) => format!("; {V2_DATA}"),
+        _ if of_v2_data(log) => format!("; {V2_DATA}"),
         Some(line) => format!("; last log line: {}", shorten(line)),
         None => String::new(),
     }

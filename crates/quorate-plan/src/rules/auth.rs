@@ -147,8 +147,7 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let operator = if store.operator == ADMIN { OPERATOR } else { &store.operator };
     let mut names = vec![ROOT, operator];
     // An external or imported CA may issue the name `client` to anyone.
-    let imported_ca =
-        world.certificates.client.authorities.iter().any(|ca| world.record.is_imported_ca(&ca.id));
+    let imported_ca = world.certificates.client.authorities.iter().any(|ca| world.is_imported_ca(&ca.id));
     let marked = store.roles.contains_key(&role_of(CLIENT));
     // An unmanaged user of that name may have a password, or intentionally have no permissions.
     let own = marked || !store.users.contains_key(CLIENT);

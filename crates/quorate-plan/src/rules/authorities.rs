@@ -57,7 +57,7 @@ fn decide(view: &View<'_>) -> impl Iterator<Item = Decision> {
 }
 
 fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
-    let World { certificates, desired, policy, .. } = view.world;
+    let World { certificates, desired, .. } = view.world;
     let certificates = certificates.get(side);
     if makes_first(view.world, side) {
         let reason = format!("creating the {side} CA");
@@ -67,7 +67,7 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
         return None;
     }
     let newest = certificates.authorities.last()?;
-    if view.world.record.is_imported_ca(&newest.id) {
+    if view.world.is_imported_ca(&newest.id) {
         // Clients hold certificates from an imported CA that Quorate does not know about, so the client CA is
         // rotated only on request.
         let due = view.world.record.open_join().is_none() && (side == Side::Peer || desired.rotate.is_some());
@@ -84,10 +84,13 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
             return Some(waiting(message, RECHECK_INTERVAL));
         }
         let message = format!("waiting for clients to load the new {side} CA {}", newest.id);
-        return Some(after(newest.since, policy.spread, view.now, message).unwrap_or_else(|| {
-            let reason = format!("switching to the new {side} CA {}, which every member trusts", newest.id);
-            step(Step::UseAuthority { side, id: newest.id.clone() }, reason)
-        }));
+        return Some(after(newest.since, view.world.rotation_window(), view.now, message).unwrap_or_else(
+            || {
+                let reason =
+                    format!("switching to the new {side} CA {}, which every member trusts", newest.id);
+                step(Step::UseAuthority { side, id: newest.id.clone() }, reason)
+            },
+        ));
     }
     if let Some(old) = certificates.authorities.iter().find(|ca| ca.id != newest.id) {
         if let Some(holder) = left(view, certificates, side) {
@@ -96,7 +99,7 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
         }
         let last = certificates.leaves.iter().map(|leaf| leaf.since).max().unwrap_or(newest.since);
         let message = format!("waiting for members and clients to load their new {side} certificates");
-        return Some(after(last, policy.spread, view.now, message).unwrap_or_else(|| {
+        return Some(after(last, view.world.rotation_window(), view.now, message).unwrap_or_else(|| {
             let reason =
                 format!("removing the old {side} CA {}, whose certificates are no longer in use", old.id);
             step(Step::DropAuthority { side, id: old.id.clone() }, reason)
@@ -153,7 +156,7 @@ fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Inc
 
 /// Returns whether the member was started with the CA `id` among its trusted CAs.
 fn trusts(member: &Incarnation, side: Side, id: &AuthorityId) -> bool {
-    member.behind.is_none() && member.transport.get(side).trust.contains(id)
+    member.drift.is_none() && member.transport.get(side).trust.contains(id)
 }
 
 /// The progress of a CA rotation.
@@ -170,8 +173,7 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     if *view.world.desired.tls.get(side) != Source::Managed {
         return None;
     }
-    let issuer =
-        certificates.authorities.last().filter(|newest| !view.world.record.is_imported_ca(&newest.id))?;
+    let issuer = certificates.authorities.last().filter(|newest| !view.world.is_imported_ca(&newest.id))?;
     let newest = &issuer.id;
     let members = listening(view, side).count();
     let only = |member: &&Incarnation| member.transport.get(side).trust.len() <= 1;

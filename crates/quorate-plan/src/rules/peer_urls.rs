@@ -30,7 +30,7 @@ pub fn follow_address(view: &View<'_>) -> Option<Decision> {
 /// back before the next.
 pub fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
-    let listens = |member: &Incarnation| member.transport.peer.listen.has(scheme) && member.behind.is_none();
+    let listens = |member: &Incarnation| member.transport.peer.listen.has(scheme) && member.drift.is_none();
     let all = view.seats().all(|seat| seat.incarnation.is_some_and(listens));
     if !all || view.healthy().count() < view.voters.len() {
         return None;

@@ -144,7 +144,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
 /// Returns the reserved member to add next, if it is still usable.
 fn place<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
-    let up_to_date = |member: &Incarnation| member.behind.is_none() && member.misplaced.is_none();
+    let up_to_date = |member: &Incarnation| member.drift.is_none() && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
     let wanted = |member: &Incarnation| !member.replace_requested && view.world.silence(member).is_none();
     let member =
@@ -176,9 +176,12 @@ fn recipe(world: &World) -> Recipe {
     let oldest = world.incarnations.iter().min_by_key(|member| (member.version, member.created));
     let version = oldest.map_or(world.desired.version, |member| member.version);
     let fit = version == world.desired.version && world.desired.unfit.is_empty();
-    let options = oldest.filter(|_| !fit).map_or(&world.desired.options, |member| &member.options);
+    let (options, server_only) = match oldest.filter(|_| !fit) {
+        Some(member) => (&member.options, member.server_only),
+        None => (&world.desired.options, world.desired.server_only),
+    };
     let others = world.incarnations.iter().map(|member| &member.options);
-    Recipe { version, options: timing::joining(others, options), transport: tls_migration::joining(world) }
+    Recipe::new(version, timing::joining(others, options), tls_migration::joining(world), server_only)
 }
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
@@ -196,8 +199,11 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
             format!("deleting {}: etcd confirmed that it is no longer a member", first.name)
         }
         None => {
-            let why = first.misplaced.as_deref().or_else(|| view.world.silence(first));
-            let why = why.map_or("it is no longer needed", |why| why.split("; ").next().unwrap_or(why));
+            let why = match (view.world.silence(first), &first.misplaced) {
+                (Some(_), _) => &format!("{} does not respond", first.node),
+                (None, Some(why)) => why,
+                (None, None) => "it is no longer needed",
+            };
             format!("deleting {}, which was never added to the cluster: {why}", first.name)
         }
     };

@@ -427,7 +427,7 @@ fn certificates(view: &View<'_>) -> Fact {
 
 /// Returns how far a member's clock is ahead (negative if behind), if the skew exceeds [`CLOCKS_DIFFER`].
 fn wrong_clock(member: &Incarnation) -> Option<SignedDuration> {
-    member.ahead.filter(|ahead| ahead.abs() > CLOCKS_DIFFER)
+    member.clock_offset.filter(|ahead| ahead.abs() > CLOCKS_DIFFER)
 }
 
 fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {

@@ -29,8 +29,7 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
         risks.push((Reason::FillingUp, message));
     }
     // Only an imported client CA needs a warning. Quorate rotates its other CAs automatically.
-    let imported_ca =
-        world.certificates.client.authorities.last().filter(|ca| world.record.is_imported_ca(&ca.id));
+    let imported_ca = world.certificates.client.authorities.last().filter(|ca| world.is_imported_ca(&ca.id));
     if let Some(until) = imported_ca.map(|ca| ca.until).filter(|until| elapsed(now, *until) < NOTICE) {
         let message = format!(
             "the client CA imported from the source cluster expires at {until:.0}: create EtcdUsers for its \
@@ -51,7 +50,7 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
                 format!("the disk of {name} is slow: more than 1% of its fsync calls take over 500 ms"),
             ));
         }
-        if member.ahead.is_some_and(|ahead| ahead.abs() > DRIFT) {
+        if member.clock_offset.is_some_and(|ahead| ahead.abs() > DRIFT) {
             risks.push((
                 Reason::ClocksDiffer,
                 format!("the clock of {name} differs from the operator's clock by more than {DRIFT:#}"),

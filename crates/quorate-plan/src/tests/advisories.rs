@@ -8,14 +8,16 @@ use crate::{World, advisories::warning, auth::AuthStore, server_only::restrict};
 fn wanting(version: &str, members: [&str; 3]) -> World {
     cluster(3, 3).with(|world| {
         world.desired.version = version.parse().unwrap();
-        world.desired.options.set_server_only(true);
+        world.desired.server_only = true;
         for (member, text) in world.incarnations.iter_mut().zip(members) {
             let words: Vec<_> = text.split(' ').collect();
             member.version = words[0].parse().unwrap();
             member.report.as_mut().unwrap().version = words[1].into();
             member.report.take_if(|_| words[1] == "-");
-            member.options.set_server_only(words.contains(&"open"));
-            member.behind = words.contains(&"behind").then(|| "image".into());
+            member.server_only = words.contains(&"open");
+            if words.contains(&"behind") {
+                outdated(member);
+            }
         }
     })
 }
@@ -42,7 +44,7 @@ fn each_version_is_told_its_advisories_and_the_release_without_any() {
 fn a_cluster_is_at_risk_while_authentication_runs_on_an_affected_version() {
     let risk = |members, enabled| {
         let mut world = wanting("3.6.16", members);
-        world.desired.options.set_server_only(false);
+        world.desired.server_only = false;
         world.auth = Some(AuthStore { enabled, ..AuthStore::default() }.into());
         world.status().condition("AtRisk").map(|one| format!("{}: {}", one.reason, one.message))
     };
@@ -79,7 +81,7 @@ fn no_member_is_newly_exposed() {
         ("its upgrade is reverted", "3.6.4", [open, "3.6.4 3.6.4 open", "3.6.4 3.6.4 open"], "on"),
     ] {
         let desired = wanting(version, members).with(restrict).desired;
-        let found = match (desired.options.is_server_only(), desired.not_applied.len(), desired.unfit.len()) {
+        let found = match (desired.server_only, desired.not_applied.len(), desired.unfit.len()) {
             (true, 0, 0) => "on",
             (true, 1, 1) => "on, held",
             (false, 0, 0) => "off",

@@ -159,7 +159,7 @@ fn no_password_user_is_ready_while_the_name_of_a_member_has_a_role() {
 
 #[test]
 fn authentication_stays_enabled_while_a_member_asks_for_no_certificate() {
-    let mut world = enabled().change(1, |member| member.options.set_server_only(true));
+    let mut world = enabled().change(1, |member| member.server_only = true);
     world.desired.auth = Some(false);
     assert_eq!((&*settle(&mut world), &*world.condition("AuthReady").reason), ("", "Changing"));
 }

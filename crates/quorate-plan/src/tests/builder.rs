@@ -2,7 +2,8 @@
 
 pub use super::worlds::*;
 use crate::{
-    Decision, Draining, Incarnation, Listed, MemberId, Membership, Process, Step, World, decide,
+    Decision, Draining, Drift, DriftCause, Incarnation, Listed, MemberId, Membership, PeerDomain,
+    PlatformKind, Process, Step, World, decide,
     divergence::Outcome,
     status::{ClusterStatus, Condition, describe},
 };
@@ -11,6 +12,11 @@ use crate::{
 pub fn closed(one: &mut Incarnation) {
     one.closed = Some("its Pod is not ready: sidecar".into());
     one.returned = Some(ago(0));
+}
+
+/// Gives a member a Pod from an outdated template.
+pub fn outdated(one: &mut Incarnation) {
+    one.drift = Some(Drift::new(DriftCause::Pod("a".into()), "image: a → b"));
 }
 
 /// Makes a running member unready.
@@ -28,6 +34,10 @@ impl World {
     pub fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
         change(&mut self);
         self
+    }
+
+    pub fn on_kubernetes(&mut self, domain: &str) {
+        (self.platform, self.domain) = (PlatformKind::Kubernetes, Some(PeerDomain(domain.into())));
     }
 
     pub fn change(self, serial: u64, change: impl FnOnce(&mut Incarnation)) -> Self {

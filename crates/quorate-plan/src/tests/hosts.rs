@@ -2,14 +2,14 @@
 
 use super::builder::*;
 use crate::{
-    World,
+    PlatformKind, World,
     hosts::{Host, choose, zone_warning},
 };
 
 /// Adds one host for each letter of `zones`, in that zone. The members run on the first hosts.
 pub fn on_hosts(world: World, zones: &str) -> World {
     world.with(|world| {
-        world.desired.replaces_misplaced = true;
+        (world.platform, world.desired.replaces_misplaced) = (PlatformKind::Hosts, true);
         for (index, zone) in zones.chars().enumerate() {
             let name = format!("host{}", index + 1);
             let occupied = world.incarnations.get_mut(index).map(|one| one.node.clone_from(&name)).is_some();

@@ -204,7 +204,8 @@ fn upcoming_problems_are_reported() {
     assert_eq!(sampled(96, |n| 500 - n), "", "it shrinks");
     assert_eq!(sampled(8, |n| 100 * n), "", "too early to say");
     assert!(
-        told(sized(1, 1).change(2, |one| one.ahead = Some(SignedDuration::from_secs(-30)))).contains("clock")
+        told(sized(1, 1).change(2, |one| one.clock_offset = Some(SignedDuration::from_secs(-30))))
+            .contains("clock")
     );
     assert!(told(sized(1, 1).with(|world| world.findings.slow_disks = vec![name(2)])).contains("disk"));
     let slow = |(all, slow)| Syncs { all, slow }.slow_since(Syncs { all: 1000, slow: 50 });

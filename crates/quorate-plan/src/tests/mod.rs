@@ -3,7 +3,7 @@
 mod advisories;
 mod auth;
 mod bootstrap;
-mod builder;
+pub(crate) mod builder;
 mod comparing;
 mod hosts;
 mod joining;

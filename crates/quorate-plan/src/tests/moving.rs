@@ -27,11 +27,7 @@ fn plain_text_to_tls_in_three_rounds() {
         ("all listen in both ways", both(), "UpdatePeerUrl 1"),
         ("the list was read back", both().https([1]), "UpdatePeerUrl 2"),
         ("one is not healthy", both().https([1]).change(3, |one| one.report = None), "wait"),
-        (
-            "its platform has not made it anew",
-            both().change(3, |one| one.behind = Some("Pod".into())),
-            "Drain 3",
-        ),
+        ("its platform has not made it anew", both().change(3, outdated), "Drain 3"),
         ("all URLs are https", both().https(1..=3), "Drain 2"),
         ("the next", both().https(1..=3).one(2, Tls), "Drain 3"),
         ("done", cluster(3, 3).secured(), "settled"),

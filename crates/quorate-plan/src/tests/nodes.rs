@@ -1,21 +1,19 @@
 //! Silent nodes and hosts, an operator that is cut off, and the spread over nodes and zones.
 
-use jiff::SignedDuration;
-
 use super::{builder::*, hosts::on_hosts};
-use crate::{Membership, PeerDomain, Presence, Process, Report, World};
+use crate::{Membership, Presence, Process, Report, World};
 
 /// Puts the members on machines whose supervisors respond, one for each letter of `zones`.
 fn supervised(world: World, zones: &str) -> World {
     on_hosts(world, zones).with(|world| {
         for one in &mut world.incarnations {
-            (one.supervised, one.ahead) = (true, Some(SignedDuration::ZERO));
+            (one.supervised, one.supervisor_responded) = (true, true);
         }
     })
 }
 
 fn on_nodes(world: World, zones: &str) -> World {
-    supervised(world, zones).with(|world| world.domain = Some(PeerDomain("demo-peers".into())))
+    supervised(world, zones).with(|world| world.on_kubernetes("demo-peers"))
 }
 
 /// Makes the platform report the machine of a member as silent. The member itself still responds.
@@ -26,7 +24,7 @@ fn silent(world: World, serial: u64) -> World {
 }
 
 fn unheard(world: World, serial: u64) -> World {
-    world.change(serial, |one| (one.report, one.ahead) = (None, None))
+    world.change(serial, |one| (one.report, one.supervisor_responded) = (None, false))
 }
 
 fn off(world: World, serial: u64) -> World {

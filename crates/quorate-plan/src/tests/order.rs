@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{builder::*, replacing, trust::*};
 use crate::{
-    ClusterSize, Decision, Incarnation, Listed, MemberId, MissingRole, OldMember, RULES, Report, Rule, Sides,
-    World, apply_rules,
+    ClusterSize, Decision, Listed, MemberId, MissingRole, OldMember, PlatformKind, RULES, Report, Rule,
+    Sides, World, apply_rules,
     auth::{AuthStore, May, Permission, REVOKED, role_of},
     auth_changes,
     divergence::Outcome,
@@ -45,7 +45,8 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("delete-removed", |w, _| w.with(|w| w.incarnations.push(member(8, 1)))),
     ("follow-address", |w, n| {
         let host = Host { name: format!("node{n}"), occupied: true, ..Host::default() };
-        w.change(n, |one| one.peer_url = "http://moved:2380".into()).with(|w| w.hosts.push(host))
+        w.change(n, |one| one.peer_url = "http://moved:2380".into())
+            .with(|w| (w.platform, w.hosts) = (PlatformKind::Hosts, vec![host]))
     }),
     ("promote-learner", |w, _| w.learner(6, true)),
     ("abandon-join", |w, _| migrating(w, JoinPhase::Joining, JoinRequest::Abandon)),
@@ -119,10 +120,6 @@ fn without_authority(world: World) -> World {
 
 fn resized(world: World, size: i64) -> World {
     world.with(|world| world.desired.size = ClusterSize::new(size).unwrap())
-}
-
-fn outdated(one: &mut Incarnation) {
-    one.behind = Some("Pod".into());
 }
 
 fn silent(world: World, serial: u64) -> World {

@@ -2,12 +2,11 @@
 
 use super::builder::*;
 use crate::{
-    Admission, ClusterState, Data, Decision, Incarnation, PeerDomain, Policy, Process, Record, Silence, Step,
-    World,
+    Admission, ClusterState, Data, Decision, Incarnation, Policy, Process, Record, Silence, Step, World,
 };
 
 fn supervised(mut world: World) -> World {
-    world.domain = Some(PeerDomain("demo-peers.ns.svc".into()));
+    world.on_kubernetes("demo-peers.ns.svc");
     world.incarnations.iter_mut().for_each(|one| one.supervised = true);
     world
 }
@@ -111,11 +110,7 @@ fn the_first_start_waits_for_the_places() {
             founders(&[]).change(2, |one| one.misplaced = Some("spec.storage".into())),
             "Discard 1, Discard 2, Discard 3",
         ),
-        (
-            "made anew once the image was corrected",
-            founders(&[]).change(2, |one| one.behind = Some("image: a → b".into())),
-            "Renew 2",
-        ),
+        ("made anew once the image was corrected", founders(&[]).change(2, outdated), "Renew 2"),
     ]);
 }
 
@@ -129,11 +124,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
     };
     check([
         ("it crashes", supervised(cluster(3, 3)).with(|w| *w = crashing(w.clone())), "wait"),
-        (
-            "and the spec changed",
-            crashing(supervised(cluster(3, 3))).change(2, |one| one.behind = Some("podTemplate".into())),
-            "Renew 2",
-        ),
+        ("and the spec changed", crashing(supervised(cluster(3, 3))).change(2, outdated), "Renew 2"),
         ("its Pod is made again", supervised(cluster(3, 3)).change(2, blocked), "wait"),
         ("its volume is gone", supervised(cluster(3, 3)).change(2, blocked).emptied(2), "Remove 2"),
         (
@@ -195,7 +186,7 @@ fn a_blocked_reservation_is_discarded_once_the_spec_is_fixed() {
     };
     check([
         ("the spec is the same", stuck(|_| {}), "wait"),
-        ("another image or podTemplate", stuck(|one| one.behind = Some("image: a → b".into())), "Discard 3"),
+        ("another image or podTemplate", stuck(outdated), "Discard 3"),
         ("another class, and others stay", stuck(|one| one.misplaced = Some("class".into())), "Discard 3"),
     ]);
 }
@@ -285,7 +276,7 @@ fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
         world.with(change)
     };
     let corrected = |world: &mut World| {
-        world.incarnations.iter_mut().for_each(|one| one.behind = Some("image".into()));
+        world.incarnations.iter_mut().for_each(outdated);
     };
     check([
         ("nothing was corrected", stuck(|_| {}), "wait"),

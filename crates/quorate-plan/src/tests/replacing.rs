@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    Admission, ClusterId, ClusterState, Data, Incarnation, MemberName, PeerDomain, Process, Report, Step,
+    Admission, Blocker, ClusterId, ClusterState, Data, Incarnation, MemberName, Process, Report, Step,
     Successor, World, restore,
 };
 
@@ -20,7 +20,7 @@ fn next(serves: bool) -> Option<Incarnation> {
 
 pub fn asked(world: World, member: Option<Incarnation>) -> World {
     world.with(|world| {
-        world.domain = Some(PeerDomain("demo-peers.ns.svc".into()));
+        world.on_kubernetes("demo-peers.ns.svc");
         world.desired.restores = true;
         world.successor = Some(Successor { member, waits_for_volume: false });
     })
@@ -124,14 +124,22 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
 #[test]
 fn the_message_of_a_restoring_guard_is_reported_in_full() {
     let failure = format!("cannot restore the backup: {}; retrying", "a long explanation ".repeat(40));
-    for (why, expected) in [
-        ("restoring: s3://a/b", "data: it is restoring: s3://a/b".to_owned()),
-        ("fetching (40 %): s3://a/b", "data: it is fetching (40 %): s3://a/b".to_owned()),
-        (&failure, format!("data: it cannot start: {failure}")),
+    for (why, blocker, expected) in [
+        (
+            "fetching (40 %): s3://a/b",
+            Some(Blocker::Restoring),
+            "data: it is fetching (40 %): s3://a/b".to_owned(),
+        ),
+        ("missing: s3://a/b", None, "data: it cannot start: missing: s3://a/b".to_owned()),
+        (&failure, None, format!("data: it cannot start: {failure}")),
     ] {
         let process = Process::Blocked { why: why.into(), at: ago(5) };
         for world in [cluster(3, 3), cluster(3, 3).no_quorum(), cluster(3, 3).change(2, unready)] {
-            let member = next(false).map(|member| Incarnation { process: process.clone(), ..member });
+            let member = next(false).map(|member| Incarnation {
+                process: process.clone(),
+                blocker: blocker.clone(),
+                ..member
+            });
             let reason = asked(world, member).status().operation.unwrap().reason;
             assert!(reason.ends_with(&expected), "{reason}");
         }
@@ -143,6 +151,7 @@ fn a_deleted_claim_is_not_called_an_empty_directory() {
     let deleted = |member: &mut Incarnation| {
         wiped(member);
         member.process = Process::Blocked { why: "its PVC no longer exists".into(), at: ago(5) };
+        member.blocker = Some(Blocker::Volume);
     };
     let lost =
         cluster(3, 3).no_quorum().change(1, deleted).change(2, deleted).condition("QuorumLost").message;

@@ -2,7 +2,7 @@
 
 use super::{builder::*, trust::*};
 use crate::{
-    Admission, ClusterState, Decision, Incarnation, PeerDomain, Side, Step, World,
+    Admission, ClusterState, Decision, Incarnation, Side, Step, World,
     certificates::{Certificates, Source},
     transport::Listen::{Both, Plain, Tls},
 };
@@ -90,7 +90,7 @@ fn step_by_step() {
         ("it signs", all_trust(second_made(5)), "UseAuthority"),
         (
             "one has not been made anew by its platform",
-            all_trust(second_made(5)).change(3, |one| one.behind = Some("Pod".into())),
+            all_trust(second_made(5)).change(3, outdated),
             "Drain 3",
         ),
         (
@@ -172,7 +172,7 @@ fn the_status_says_which_step_it_is_and_how_far() {
     let early = |since| ready(peers().with(|w| w.certificates.peer.leaves[2].since = since)).reason;
     assert_eq!(early(second(NOW) + hour), "AsExpected");
     assert_eq!(early(second(NOW) + hour * 4), "NotYetValid");
-    let clock = |ahead| peers().change(2, |one| one.ahead = Some(ahead));
+    let clock = |ahead| peers().change(2, |one| one.clock_offset = Some(ahead));
     for (ahead, words) in [(hour, "60 min ahead of"), (-hour, "60 min behind")] {
         let told = ready(clock(ahead));
         assert_eq!((&*told.status, &*told.reason), ("False", "ClocksDiffer"));
@@ -235,7 +235,7 @@ fn initial_members_are_created_with_tls() {
     let decision = placed(Tls).decide();
     let Step::Admit { admission, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
     assert!(admission.initial_cluster.iter().all(|peer| peer.url.starts_with("https://")), "{admission:?}");
-    let placeless = ready().with(|world| world.domain = Some(PeerDomain("p.ns.svc".into()))).decide();
+    let placeless = ready().with(|world| world.on_kubernetes("p.ns.svc")).decide();
     let Step::Reserve { admission: Some(told), recipe, .. } = &placeless.steps()[0] else {
         panic!("{placeless:?}")
     };

@@ -5,8 +5,8 @@ use jiff::Timestamp;
 
 use crate::{
     Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Incarnation,
-    Listed, MemberId, MemberName, Membership, Peer, Policy, Process, Recipe, Record, Report, Sides,
-    Transport, World,
+    Listed, MemberId, MemberName, Membership, Peer, PlatformKind, Policy, Process, Recipe, Record, Report,
+    Sides, Transport, World,
     divergence::{Divergence, Outcome},
     version::Minor,
 };
@@ -109,12 +109,16 @@ pub fn none(size: i64) -> World {
     World {
         cluster: "demo".into(),
         uid: "uid".into(),
+        platform: PlatformKind::Local,
+        user_cas: Default::default(),
         desired: Desired {
             size: ClusterSize::new(size).unwrap(),
             version: version(),
             options: EtcdOptions::default(),
             tls: Sides::default(),
             client_plaintext: false,
+            server_only: false,
+            rotation_window: None,
             rotate: None,
             token: None,
             paused: false,

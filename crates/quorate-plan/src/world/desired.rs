@@ -1,7 +1,10 @@
 //! The desired state of a cluster.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
+use super::Recipe;
 use crate::{
     auth::{Users, password_marks},
     certificates::Source,
@@ -9,7 +12,7 @@ use crate::{
     maintenance::Maintenance,
     options::EtcdOptions,
     quorum::ClusterSize,
-    transport::Sides,
+    transport::{Sides, Transport},
     version::EtcdVersion,
 };
 
@@ -26,6 +29,10 @@ pub struct Desired {
     pub tls: Sides<Source>,
     /// Whether to keep a plaintext client listener in addition to the TLS listener.
     pub client_plaintext: bool,
+    /// Whether members accept TLS clients without a certificate.
+    pub server_only: bool,
+    /// `spec.tls.rotationWindow`, which overrides the policy's default.
+    pub rotation_window: Option<Duration>,
     /// When a CA rotation was last requested.
     pub rotate: Option<Timestamp>,
     /// The prefix of `--initial-cluster-token`, before the UID. Defaults to the cluster name.
@@ -62,13 +69,18 @@ pub struct Desired {
 }
 
 impl Desired {
+    /// Returns the template of a member that matches the spec and has this transport.
+    pub fn recipe(&self, transport: Transport) -> Recipe {
+        Recipe::new(self.version, self.options.clone(), transport, self.server_only)
+    }
+
     /// Defers the changes that the source members of a migration could not follow, or that would remain after
     /// it is abandoned.
     pub fn hold_for(&mut self, join: &Join) {
         self.tls = Sides::each(|side| if *join.tls.get(side) { Source::Managed } else { Source::None });
         (self.client_plaintext, self.asleep, self.maintenance.make_space) = (false, false, false);
         (self.auth, self.users) = (None, None);
-        self.options.set_server_only(false);
+        self.server_only = false;
         if self.version.minor() != join.version.minor() {
             self.version = join.version;
         }
@@ -81,7 +93,7 @@ impl Desired {
 
     /// Returns whether every client must present a certificate.
     pub fn knows_clients(&self) -> bool {
-        self.tls.client.under_tls() && !self.client_plaintext && !self.options.is_server_only()
+        self.tls.client.under_tls() && !self.client_plaintext && !self.server_only
     }
 
     /// Returns whether the cluster needs an admin password: certificates cannot identify all its clients, or a user

@@ -3,7 +3,10 @@
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::report::Report;
+use super::{
+    facts::{Blocker, Drift},
+    report::Report,
+};
 use crate::{
     evidence,
     name::{MemberId, MemberName},
@@ -30,21 +33,26 @@ pub struct Incarnation {
     pub version: EtcdVersion,
     /// The etcd options in the member's template. Every start uses them until a rolling update changes them.
     pub options: EtcdOptions,
+    /// Whether the member's template accepts TLS clients without a certificate.
+    pub server_only: bool,
     /// The listeners and trusted CAs in the member's template. Every start uses them until a rolling update
-    /// changes them. If the running process was started with different settings, `behind` reports that.
+    /// changes them. If the running process was started with different settings, `drift` reports that.
     pub transport: Transport,
     /// The initial cluster configuration. `None` while the member is only reserved and must not start.
     pub admission: Option<Admission>,
     /// The state of the etcd process.
     pub process: Process,
+    /// Why the process is blocked, if the cause is treated specially.
+    pub blocker: Option<Blocker>,
     /// The state of the data directory.
     pub data: Data,
     /// Whether the platform restarts the member on its own when it exits. If so, the planner requests only
     /// the first start, and recreates the member when the spec changes.
     pub supervised: bool,
-    /// A platform-specific difference from the current spec, as a message. The version and options are
-    /// compared separately.
-    pub behind: Option<String>,
+    /// Whether the member's guard or agent responded in this pass. Always `false` in local mode.
+    pub supervisor_responded: bool,
+    /// A platform-specific difference from the current spec. The version and options are compared separately.
+    pub drift: Option<Drift>,
     /// Whether the data is stored in the Pod, so that recreating the member loses it.
     pub ephemeral: bool,
     /// Why clients are not routed to the member although etcd may be healthy, for example because a sidecar
@@ -52,7 +60,7 @@ pub struct Incarnation {
     pub closed: Option<String>,
     /// How far the clock of the member's machine is ahead of the reconciler's clock. `None` on the same
     /// machine, or if the time was not reported.
-    pub ahead: Option<SignedDuration>,
+    pub clock_offset: Option<SignedDuration>,
     /// A difference in placement or storage that only replacing the member can fix, as a message.
     pub misplaced: Option<String>,
     /// When the loss of the member's data was first observed, if known.
@@ -147,6 +155,15 @@ pub enum Process {
     },
 }
 
+impl Process {
+    pub(crate) fn crash_loop_log(&self) -> Option<&str> {
+        match self {
+            Self::Exited { failures, last_words, .. } if *failures >= 2 => Some(last_words),
+            _ => None,
+        }
+    }
+}
+
 /// The state of a member's data directory, and whether it is expected to hold data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Data {
@@ -190,10 +207,12 @@ impl Incarnation {
     /// Creates a member with all remaining fields empty.
     pub fn new(name: MemberName, recipe: Recipe, created: Timestamp, process: Process, data: Data) -> Self {
         let Recipe { version, options, transport } = recipe;
+        let (options, server_only) = options.split_server_only();
         Self {
             name,
             version,
             options,
+            server_only,
             transport,
             created,
             process,
@@ -203,10 +222,12 @@ impl Incarnation {
             client_url: String::new(),
             admission: None,
             supervised: false,
-            behind: None,
+            supervisor_responded: false,
+            blocker: None,
+            drift: None,
             ephemeral: false,
             closed: None,
-            ahead: None,
+            clock_offset: None,
             misplaced: None,
             lost_since: None,
             draining: None,
@@ -220,7 +241,7 @@ impl Incarnation {
 
     /// Returns the member's template.
     pub fn recipe(&self) -> Recipe {
-        Recipe { version: self.version, options: self.options.clone(), transport: self.transport.clone() }
+        Recipe::new(self.version, self.options.clone(), self.transport.clone(), self.server_only)
     }
 
     /// Returns when the member was drained, if it is drained.
@@ -231,10 +252,7 @@ impl Incarnation {
     /// Returns the last log lines if the member is crash looping, which means at least two consecutive exits.
     /// A single exit is often harmless.
     pub fn keeps_ending(&self) -> Option<&str> {
-        match &self.process {
-            Process::Exited { failures, last_words, .. } if *failures >= 2 => Some(last_words),
-            _ => None,
-        }
+        self.process.crash_loop_log()
     }
 
     /// Returns the evidence that the member's data is lost or corrupt, if there is any.
@@ -248,9 +266,7 @@ impl Incarnation {
         if started && !present && settled {
             return Some(match &self.process {
                 // Without a volume, there is no directory that could be empty.
-                Process::Blocked { why, .. } if why.contains("its PVC") || why.starts_with("its volume") => {
-                    why.clone()
-                }
+                Process::Blocked { why, .. } if self.blocker == Some(Blocker::Volume) => why.clone(),
                 Process::Running { .. } => "its data directory or its volume was deleted".into(),
                 _ => "its data directory is empty although it was started before".into(),
             });

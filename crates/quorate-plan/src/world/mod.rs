@@ -4,12 +4,17 @@
 //! persisted, because it holds facts that cannot be observed again.
 
 mod desired;
+mod facts;
 mod incarnation;
 mod record;
 mod report;
 mod time;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -17,6 +22,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::time::waited;
 pub use self::{
     desired::Desired,
+    facts::{Blocker, Drift, DriftCause, PlatformKind},
     incarnation::{Admission, ClusterState, Data, Draining, Incarnation, Peer, Process, Recipe},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
@@ -33,7 +39,7 @@ use super::{
     maintenance::{Findings, NOSPACE},
     name::MemberName,
     policy::Policy,
-    transport::{PeerDomain, Sides},
+    transport::{AuthorityId, PeerDomain, Sides},
     version::Minor,
 };
 
@@ -44,6 +50,8 @@ pub struct World {
     pub cluster: String,
     /// Distinguishes this cluster from others with the same name. It is part of the cluster token.
     pub uid: String,
+    /// Where the members run.
+    pub platform: PlatformKind,
     /// The desired state.
     pub desired: Desired,
     /// The persisted facts that cannot be observed again.
@@ -71,6 +79,8 @@ pub struct World {
     pub snapshots: Vec<Snapshot>,
     /// The peer and client certificates.
     pub certificates: Sides<Certificates>,
+    /// The CAs that the user supplied on hosts, while a rotation replaces them.
+    pub user_cas: BTreeSet<AuthorityId>,
     /// The last comparison of the members' data, if any.
     pub divergence: Option<Divergence>,
     /// The DNS domain that makes member addresses known in advance. `None` if an address is assigned when a
@@ -98,6 +108,17 @@ impl World {
     pub(super) fn may_outvote(&self) -> bool {
         let versions = || self.incarnations.iter().map(|member| member.version);
         self.desired.maintenance.replace_corrupt && versions().min() == versions().max()
+    }
+
+    /// Returns whether a CA comes from the user or from the source cluster of a migration. Such a CA may issue any name.
+    pub(crate) fn is_imported_ca(&self, ca: &AuthorityId) -> bool {
+        self.user_cas.contains(ca)
+            || self.record.join.as_ref().is_some_and(|join| join.authorities.contains(ca))
+    }
+
+    /// Returns how long clients get to load a new CA or certificate during a rotation.
+    pub(crate) fn rotation_window(&self) -> Duration {
+        self.desired.rotation_window.unwrap_or(self.policy.spread)
     }
 
     /// Returns whether the NOSPACE alarm is raised.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{join::Join, name::ClusterId, transport::AuthorityId};
+use crate::{join::Join, name::ClusterId};
 
 /// The facts that cannot be observed again. Each is persisted before anything relies on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,10 +36,5 @@ impl Record {
     /// Returns the migration, if it is still in progress.
     pub fn open_join(&self) -> Option<&Join> {
         self.join().filter(|join| join.is_open())
-    }
-
-    /// Returns whether a CA was imported from the source cluster of a migration.
-    pub(crate) fn is_imported_ca(&self, authority: &AuthorityId) -> bool {
-        self.join.as_ref().is_some_and(|join| join.authorities.contains(authority))
     }
 }

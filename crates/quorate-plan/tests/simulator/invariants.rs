@@ -266,7 +266,7 @@ pub fn converged(model: &Model) -> Result<(), String> {
         if place.options != model.desired.options || place.version != model.desired.version {
             return Err(format!("{} has other options or another version than the spec", place.name));
         }
-        if model.behind(place).is_some() {
+        if model.drift(place).is_some() {
             return Err(format!("{} has another podTemplate than the spec says", place.name));
         }
         if place.storage != model.storage && model.desired.replaces_misplaced {

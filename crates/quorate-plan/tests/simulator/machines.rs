@@ -4,9 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use jiff::SignedDuration;
 use quorate_plan::{
-    Data, Incarnation, Process,
+    Blocker, Data, Incarnation, Process,
     hosts::{self, Host},
 };
 
@@ -112,14 +111,15 @@ impl Model {
         let silence = machine.and_then(|machine| machine.silence);
         // On Kubernetes, the guard responds as long as the network reaches it.
         let responds = silence.is_none_or(|silence| self.machines.nodes && !silence.off);
-        member.ahead = (self.supervised && responds && !self.is_cut_off()).then_some(SignedDuration::ZERO);
+        member.supervisor_responded = self.supervised && responds && !self.is_cut_off();
         let Some(machine) = machine.filter(|_| !responds) else { return member };
         let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(place.created) };
         let nothing = (blocked("it is being created"), Data { started: false, present: false });
         (member.process, member.data) = self.machines.stale.get(&place.uid).cloned().unwrap_or(nothing);
         if machine.given_up && self.machines.nodes {
             let why = "its volume is on a node that no longer exists";
-            (member.process, member.data.present) = (blocked(why), false);
+            (member.process, member.blocker, member.data.present) =
+                (blocked(why), Some(Blocker::Volume), false);
             member.misplaced = (!member.data.started).then(|| why.into());
         } else if machine.given_up {
             (member.replace_requested, member.misplaced) = (true, Some("its host is being removed".into()));

@@ -38,6 +38,7 @@ mod invariants;
 mod log;
 mod machines;
 mod meanings;
+mod messages;
 mod minors;
 mod model;
 mod mutations;

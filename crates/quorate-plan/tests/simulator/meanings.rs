@@ -16,6 +16,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     ("a pause between two", "two disruptions are at least the policy's `settle` time apart"),
     ("one disruptive step", "a decision takes down at most one member"),
     ("one membership change", "a decision makes at most one membership change, and changes never overlap"),
+    ("messages decide nothing", "the decision and the status are the same if every message is random text"),
     ("one learner", "etcd allows only one learner"),
     (
         "wiped only after the removal was read back",

@@ -133,6 +133,8 @@ pub struct Model {
     /// Whether faults may destroy the data of a majority.
     pub may_lose_majority: bool,
     pub comparisons: Comparisons,
+    /// Whether each decision is repeated with random messages. Doing so for every seed would double the run time.
+    pub checks_messages: bool,
     pub next_uid: u32,
     pub cover: Coverage,
     pub trace: Option<String>,
@@ -151,6 +153,7 @@ impl Model {
         let (supervised, slow_nodes, full) = (rng.per_mille(400), rng.per_mille(100), rng.per_mille(300));
         Self {
             now: 1_000_000,
+            checks_messages: seed.is_multiple_of(8),
             rng,
             places: Vec::new(),
             machines: Machines::default(),
@@ -163,6 +166,8 @@ impl Model {
                 options: EtcdOptions::default(),
                 tls,
                 client_plaintext: false,
+                server_only: false,
+                rotation_window: None,
                 rotate: None,
                 token: None,
                 paused: false,
@@ -268,10 +273,13 @@ impl Model {
                 false => Data { started: place.started, present: place.has_data },
             },
             supervised: self.supervised,
-            behind: self.behind(place),
+            supervisor_responded: false,
+            server_only: false,
+            blocker: None,
+            drift: self.drift(place),
             ephemeral: false,
             closed: place.pod.closed().then(|| "a container beside it is not ready".into()),
-            ahead: None,
+            clock_offset: None,
             misplaced: (place.storage != self.storage).then(|| "its volume is another one".into()),
             lost_since: None,
             draining: place.draining.map(at).map(Draining::seen),

@@ -254,7 +254,7 @@ impl Mutation {
                 world.silent.values_mut().for_each(|silence| *silence = Silence::NoLeader);
             }
             Mutation::LastReportBelieved => {
-                world.incarnations.iter_mut().for_each(|one| one.ahead = Some(jiff::SignedDuration::ZERO));
+                world.incarnations.iter_mut().for_each(|one| one.supervisor_responded = true);
             }
             Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.trouble = None),
             Mutation::SilenceUnnamed => {

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    self as plan, Decision, Incarnation, Listed, Membership, PeerDomain, Report, Ruling, Silence, Step,
+    self as plan, Decision, Incarnation, Listed, Membership, PlatformKind, Report, Ruling, Silence, Step,
     World, status, version,
 };
 
 use crate::{
     claims,
     invariants::{self, Violation},
+    messages,
     model::{Model, at, id_of},
     mutations::Mutation,
 };
@@ -21,6 +22,9 @@ impl Model {
         self.renew_leaves();
         let (world, from) = self.observe()?;
         self.compare_data(&world);
+        if self.checks_messages && mutation.is_none() {
+            messages::check(&world, at(self.now))?;
+        }
         let distorted = mutation.map(|mutation| {
             let mut shown = world.clone();
             mutation.before(&mut shown, at(self.now));
@@ -161,11 +165,21 @@ impl Model {
             membership,
             certificates: self.shown_certificates(),
             divergence: self.comparisons.known.clone(),
-            // The models bootstrap a cluster without a domain, and afterward the domain only identifies Kubernetes.
-            domain: self.formed.filter(|_| self.machines.nodes).map(|_| PeerDomain(String::new())),
+            user_cas: Default::default(),
+            platform: self.platform(),
+            domain: None,
             policy: self.policy,
         };
         Ok((world, from))
+    }
+
+    fn platform(&self) -> PlatformKind {
+        match self.formed {
+            _ if self.machines.all.is_empty() => PlatformKind::Local,
+            // The models bootstrap every cluster as on hosts.
+            Some(_) if self.machines.nodes => PlatformKind::Kubernetes,
+            _ => PlatformKind::Hosts,
+        }
     }
 
     /// Removes the report fields that are queried only before a minor version change, unless they are due.

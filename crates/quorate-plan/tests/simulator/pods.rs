@@ -1,7 +1,7 @@
 //! Models a platform such as Kubernetes that restarts members on its own. A Pod takes time to start, or never
 //! starts with a bad template, and clients are routed to a member only while its whole Pod is ready.
 
-use quorate_plan::{World, status};
+use quorate_plan::{Drift, DriftCause, World, status};
 
 use crate::{
     etcd::Etcd,
@@ -74,8 +74,9 @@ impl Model {
     }
 
     /// Returns how a member's Pod differs from the current spec.
-    pub fn behind(&self, place: &Place) -> Option<String> {
-        (self.supervised && place.pod.template != self.template).then(|| "podTemplate".to_owned())
+    pub fn drift(&self, place: &Place) -> Option<Drift> {
+        let cause = || DriftCause::Pod(format!("{:?}", place.pod.template));
+        (self.supervised && place.pod.template != self.template).then(|| Drift::new(cause(), "podTemplate"))
     }
 
     /// Returns whether the operator is waiting for a reserved member, a Pod or the record.

@@ -5,13 +5,14 @@
 
 use quorate_plan::{
     self as plan, Admission, ClusterId, Data, Incarnation, MemberId, MemberName, Membership, PeerDomain,
-    Process, Recipe, Report, Step, Successor, World,
+    PlatformKind, Process, Recipe, Report, Step, Successor, World,
     restore::{self, Next},
 };
 
 use crate::{
     coverage::Coverage,
     invariants::{Violation, hold, majority_lost},
+    messages,
     model::{Model, at},
     number,
 };
@@ -189,7 +190,8 @@ impl Run {
         world.successor = Some(Successor { member: self.new_member(), waits_for_volume });
         // The model assigns addresses when it creates a member, so only the new member gets them in advance.
         if self.request.new.is_none() {
-            world.domain = Some(PeerDomain("demo-peers.test".into()));
+            (world.platform, world.domain) =
+                (PlatformKind::Kubernetes, Some(PeerDomain("demo-peers.test".into())));
             world.desired.restores = true;
         }
         Ok(world)
@@ -210,6 +212,9 @@ impl Run {
 
     /// Runs one pass, which may crash before any step. Returns whether the new member has taken over.
     fn reconcile(&mut self, world: &World) -> Result<bool, Violation> {
+        if self.model.checks_messages {
+            messages::check(world, at(self.model.now))?;
+        }
         let (ruling, serving) = (plan::apply_rules(world, at(self.model.now)), self.is_serving());
         let own = ruling.rule.is_some_and(|rule| rule.name == "replace-data");
         let loaded = self.request.new.as_ref().is_some_and(|new| new.loaded);

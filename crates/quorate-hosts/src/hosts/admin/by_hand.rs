@@ -74,8 +74,7 @@ pub async fn take_in_with(manifest: &Manifest, hosts: &[HostSpec], access: &Acce
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
-    let recipe =
-        Recipe { version: desired.version, options: desired.options, transport: Transport::default() };
+    let recipe = desired.recipe(Transport::default());
     let mut server_names = BTreeSet::new();
     for Running { host, client, report } in &running {
         let secured = Scheme::of(&client.endpoint().client_url) == Scheme::Https;

@@ -217,18 +217,18 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the cluster state is invalid.
-    pub async fn glance(&self, replica: &Replica) -> Result<Observed> {
+    pub async fn probe(&self, replica: &Replica) -> Result<Observed> {
         let heard = self.agents.reports(&replica.register).await;
         let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
         observe::observed(replica, &heard, credentials, Timestamp::now())
     }
 
-    /// Like [`Self::glance`], but also queries the etcd members.
+    /// Like [`Self::probe`], but also queries the etcd members.
     ///
     /// # Errors
     /// Returns an error if the cluster state is invalid.
-    pub async fn world(&self, replica: &Replica) -> Result<World> {
-        Ok(look(self.glance(replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None).await)
+    pub async fn observe(&self, replica: &Replica) -> Result<World> {
+        Ok(look(self.probe(replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None).await)
     }
 
     /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
@@ -241,7 +241,7 @@ impl Admin {
             Ok((_, status)) => Ok(status.clone()),
             Err(why) => {
                 let decision = Decision::Wait { operation: None, reason: why.clone(), again: POLL_INTERVAL };
-                let world = self.world(&survey.replica).await?;
+                let world = self.observe(&survey.replica).await?;
                 Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), why))
             }
         }

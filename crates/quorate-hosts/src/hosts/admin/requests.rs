@@ -180,7 +180,7 @@ impl Admin {
         edit(&mut replica.register)?;
         replica.register.stamp.number += 1;
         let answers = self.agents.order_all(&replica, Order::Keep).await;
-        answers.into_iter().reduce(Result::or).transpose()?;
+        answers.into_iter().reduce(std::result::Result::or).transpose()?;
         self.remember(&replica)?;
         Ok(replica.register)
     }

@@ -13,7 +13,8 @@ use quorate_backup::{
     timeline::{Branch, Lineage},
 };
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Recipe, Side, Transport, World, quorum,
+    Admission, ClusterState, Desired, DriftCause, Incarnation, MemberName, Peer, Recipe, Side, Transport,
+    World, quorum,
     restore::{self, Losses, Refusal},
     server_only,
     transport::{Channel, Listen},
@@ -25,7 +26,7 @@ use super::Admin;
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        observe::{desired, has_moved},
+        observe::desired,
         protocol::{BODY_LIMIT, Request, SeedOrder},
         register::{HostEntry, MemberEntry, Replica, Stamp},
     },
@@ -45,12 +46,15 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns the reason why the cluster must not or cannot be recovered.
 pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
     let members = &world.incarnations;
+    let has_moved = |member: &Incarnation| {
+        member.drift.as_ref().is_some_and(|drift| matches!(drift.cause, DriftCause::Address(_)))
+    };
     match restore::losses(world) {
         Err(Refusal::QuorumHasData { .. })
             if members.iter().filter(|member| !has_moved(member)).count() < quorum(members.len()) =>
         {
             let (intact, lost): (Vec<_>, Vec<_>) =
-                members.iter().partition(|member| member.ahead.is_some() && member.data.present);
+                members.iter().partition(|member| member.supervisor_responded && member.data.present);
             Ok(Losses {
                 survivors: intact.into_iter().map(|member| member.name.clone()).collect(),
                 lost: lost.into_iter().map(|member| member.name.to_string()).collect(),
@@ -133,7 +137,7 @@ impl Admin {
 
     /// Picks a healthy host if possible, and otherwise any host that responds, because all disks may be new.
     async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
-        let mut hosts = self.glance(replica).await?.hosts;
+        let mut hosts = self.probe(replica).await?.hosts;
         hosts.sort_by_key(|host| host.trouble.is_some());
         for seen in hosts.iter().filter(|host| !host.leaving) {
             let host = replica.register.host(&seen.name)?;
@@ -178,7 +182,7 @@ impl Admin {
         let serial = register.cluster.record.serial + NAMES_AHEAD;
         let name = MemberName::nth(&register.cluster.name, &register.cluster.uid, serial);
         let is_exposed = |MemberEntry { recipe, .. }: &MemberEntry| {
-            server_only::is_exposed(recipe.version, &recipe.options)
+            server_only::is_exposed(recipe.version, recipe.options.is_server_only())
         };
         register.extras.replaced_exposed_members =
             !register.members.is_empty() && register.members.iter().all(is_exposed);
@@ -236,8 +240,6 @@ fn first_recipe(replica: &mut Replica) -> Result<Recipe> {
             if side == Side::Client && desired.client_plaintext { Listen::Both } else { Listen::Tls };
         *transport.get_mut(side) = Channel { listen, trust: replica.authorities(side).observed().trusted() };
     }
-    let mut options = desired.options;
     // Authentication may be disabled in the restored data.
-    options.set_server_only(false);
-    Ok(Recipe { version: desired.version, options, transport })
+    Ok(Desired { server_only: false, ..desired }.recipe(transport))
 }

@@ -72,7 +72,7 @@ impl ClusterAccess for Leading {
     }
 
     async fn observed(&self) -> Result<Observed> {
-        self.admin.glance(&self.platform.replica()).await
+        self.admin.probe(&self.platform.replica()).await
     }
 
     fn etcd(&self, member: &Incarnation) -> Result<PathBuf> {

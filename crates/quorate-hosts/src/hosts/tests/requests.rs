@@ -8,7 +8,12 @@ use quorate_plan::{
 use serde_json::json;
 
 use super::*;
-use crate::hosts::{admin::unmanaged, changes, client::Heard, extras::Amendment};
+use crate::hosts::{
+    admin::unmanaged,
+    changes,
+    client::{CallError, Heard},
+    extras::Amendment,
+};
 
 fn heard(agent: &str, versions: &[&str]) -> Heard {
     let host = HostReport {
@@ -106,12 +111,12 @@ fn a_new_member_goes_to_a_spare_that_can_run_it() {
     register.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
     Amendment::Drain("e".into()).apply(&mut register, None).unwrap();
     let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| heard(agent, &[DEFAULT_VERSION]));
-    all[1] = Err(HostsError::Failed("cannot reach the agent on b".into()));
+    all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
     all[3] = heard("d", &["3.5.35"]);
     let seen = observed(&register.into(), &all, Default::default(), Timestamp::now()).unwrap();
     assert_eq!(choose(&seen.hosts).unwrap().name, "f");
     assert!(seen.hosts[1].trouble.as_ref().unwrap().ends_with("run `quorate host forget b`"));
-    assert!(seen.incarnations.iter().all(|member| member.behind.is_none()));
+    assert!(seen.incarnations.iter().all(|member| member.drift.is_none()));
 }
 
 #[test]

@@ -62,7 +62,7 @@ pub fn closed(facts: &Facts<'_>) -> Option<String> {
 /// Converts a timestamp from the node's clock to the operator's clock.
 pub fn to_operator_clock(facts: &Facts<'_>, node_time: Timestamp) -> Timestamp {
     // The guard reports whole seconds, so a small offset is only noise.
-    let ahead = facts.ahead.filter(|ahead| ahead.abs() > SignedDuration::from_secs(2));
+    let ahead = facts.clock_offset.filter(|ahead| ahead.abs() > SignedDuration::from_secs(2));
     ahead.and_then(|ahead| node_time.checked_sub(ahead).ok()).unwrap_or(node_time)
 }
 

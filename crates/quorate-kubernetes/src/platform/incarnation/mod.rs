@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::data::started;
 use quorate_member::guard::protocol::GuardState;
-use quorate_plan::{Incarnation, MemberName, PeerDomain, Scheme};
+use quorate_plan::{Drift, Incarnation, MemberName, PeerDomain, Recipe, Scheme};
 
 use self::{
     clients::{closed, draining, returned},
@@ -34,7 +34,7 @@ pub struct Facts<'a> {
     /// The guard's state, if the guard responded in this pass.
     pub guard: Option<&'a GuardState>,
     /// How far the node's clock is ahead of the operator's, according to the guard's response.
-    pub ahead: Option<SignedDuration>,
+    pub clock_offset: Option<SignedDuration>,
     /// When the operator first observed the Pod in its current readiness state.
     pub seen: Option<Timestamp>,
     /// Whether the member's cluster has formed.
@@ -48,7 +48,7 @@ pub struct Facts<'a> {
     /// When a restart of all members was last requested.
     pub restart_all: Option<Timestamp>,
     /// How the member differs from the spec, if recreating its Pod would fix that.
-    pub behind: Option<String>,
+    pub drift: Option<Drift>,
     /// How the member's volume differs from the spec, if only a new volume would fix that.
     pub misplaced: Option<String>,
     /// The scheme that clients should use, provided that the member listens on it.
@@ -70,30 +70,27 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let annotations = member.object.metadata.annotations.as_ref();
     let annotation = |name: &str| annotations.and_then(|all| all.get(name));
     let (peer_url, second_peer_url) = facts.domain.peer_urls(&name, spec.transport.peer.listen);
-    let data = data(facts);
+    let (data, (process, blocker)) = (data(facts), process(facts));
+    let recipe =
+        Recipe { version: spec.version, options: spec.options.clone(), transport: spec.transport.clone() };
     Incarnation {
         client_url: client_url(facts, &name),
         peer_url,
         second_peer_url,
-        created: admitted.or(created).unwrap_or(facts.now),
-        version: spec.version,
-        options: spec.options.clone(),
-        transport: spec.transport.clone(),
         admission: spec.admission.clone(),
-        process: process(facts),
-        data,
+        blocker,
         supervised: true,
-        behind: facts.behind.clone(),
+        supervisor_responded: facts.guard.is_some(),
+        drift: facts.drift.clone(),
         ephemeral: ephemeral(facts),
         closed: closed(facts),
-        ahead: facts.ahead,
+        clock_offset: facts.clock_offset,
         // A member that never started has no data to lose, but it needs a new volume all the same.
         misplaced: facts
             .volume_gone
             .filter(|_| !data.started)
             .map(str::to_owned)
             .or_else(|| facts.misplaced.clone()),
-        lost_since: None,
         draining: draining(facts),
         returned: returned(facts),
         restart_requested: annotation(labels::RESTART)
@@ -101,8 +98,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
             .max(facts.restart_all),
         replace_requested: annotation(labels::REPLACE).is_some(),
         node: pod.and_then(|pod| pod.node.clone()).unwrap_or_default(),
-        report: None,
-        name,
+        ..Incarnation::new(name, recipe, admitted.or(created).unwrap_or(facts.now), process, data)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Admission, Process};
+use quorate_plan::{Admission, Blocker, Process, compat};
 
 use super::{
     Facts,
@@ -13,20 +13,25 @@ use super::{
 use crate::{
     cache::cached::{ContainerView, PodView},
     platform::velero,
+    render,
 };
 
 /// The reason of a container that exited and is waiting to be restarted.
 const BACK_OFF: &str = "CrashLoopBackOff";
 
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
-pub fn process(facts: &Facts<'_>) -> Process {
-    let blocked = |why: String| Process::Blocked { why, at: since(facts) };
+pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
+    let blocked_by = |why: String, blocker| (Process::Blocked { why, at: since(facts) }, blocker);
+    let blocked = |why: String| blocked_by(why, None);
     if let Some(why) = facts.volume_gone {
-        return blocked(why.to_owned());
+        return blocked_by(why.to_owned(), Some(Blocker::Volume));
     }
     let Some(pod) = facts.pod else {
-        let why = facts.setback.map(|why| format!("its Pod cannot be created: {why}"));
-        return blocked(why.unwrap_or_else(|| without_pod(facts)));
+        return match (facts.setback, volume_problem(facts)) {
+            (Some(why), _) => blocked_by(format!("its Pod cannot be created: {why}"), invalid_restore(facts)),
+            (None, Some(why)) => blocked_by(why, Some(Blocker::Volume)),
+            (None, None) => blocked("its Pod is being created".into()),
+        };
     };
     // The process is about to exit, so it must not count as running.
     if pod.identity.deleting {
@@ -43,8 +48,23 @@ pub fn process(facts: &Facts<'_>) -> Process {
         ));
     }
     match facts.guard {
-        Some(guard) if pod.container.running.is_some() => from_guard(facts, guard),
-        _ => from_pod_status(pod),
+        Some(guard) if pod.container.running.is_some() => {
+            let process = from_guard(facts, guard);
+            let why = guard.why.as_deref().filter(|_| matches!(process, Process::Blocked { .. }));
+            (process, why.and_then(compat::blocker))
+        }
+        _ if is_lost(&pod.container) => {
+            let name = &pod.identity.name;
+            let why = format!(
+                "its Pod has not started again since its node restarted; if `kubectl describe pod {name}` shows that \
+                 the volume cannot be mounted, run `quorate replace {name}`"
+            );
+            (
+                Process::Blocked { why, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) },
+                Some(Blocker::Manual),
+            )
+        }
+        _ => (from_pod_status(pod), None),
     }
 }
 
@@ -77,16 +97,6 @@ fn from_pod_status(pod: &PodView) -> Process {
     if let Some(since) = running {
         return Process::Running { since: *since };
     }
-    // The kubelet reports these reasons for a container that it lost track of, as after a reboot.
-    let lost =
-        ended.as_ref().is_some_and(|ended| ["Unknown", "ContainerStatusUnknown"].contains(&&*ended.reason));
-    if lost && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF) {
-        let name = &pod.identity.name;
-        return blocked(format!(
-            "its Pod has not started again since its node restarted; if `kubectl describe pod {name}` shows that \
-             the volume cannot be mounted, run `quorate replace {name}`"
-        ));
-    }
     // What the container is waiting for now matters more than an earlier exit.
     if let Some(ended) =
         ended.as_ref().filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
@@ -111,26 +121,40 @@ fn from_pod_status(pod: &PodView) -> Process {
     }
 }
 
+/// Returns whether the kubelet has lost track of a container, as after a reboot, and has not started it again.
+fn is_lost(ContainerView { running, waiting, ended, .. }: &ContainerView) -> bool {
+    running.is_none()
+        && ended.as_ref().is_some_and(|ended| ["Unknown", "ContainerStatusUnknown"].contains(&&*ended.reason))
+        && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
+}
+
 fn is_creating(reason: &str) -> bool {
     reason == "PodInitializing" || reason == "ContainerCreating"
 }
 
-fn without_pod(facts: &Facts<'_>) -> String {
+/// Returns the refusal of a restore request from which no Pod can be rendered.
+fn invalid_restore(facts: &Facts<'_>) -> Option<Blocker> {
+    let refusal = render::selection(&facts.member.object).err();
+    refusal.filter(|_| !started(facts.member, facts.formed, None)).map(Blocker::RestoreRefused)
+}
+
+/// Describes the state of the PVC, if it keeps a member from getting a Pod.
+fn volume_problem(facts: &Facts<'_>) -> Option<String> {
     let (name, spec) = (&facts.member.identity.name, &facts.member.object.spec);
-    match facts.claim {
-        _ if ephemeral(facts) => "its Pod is being created".into(),
+    Some(match facts.claim {
+        _ if ephemeral(facts) => return None,
         Some(claim) if claim.identity.deleting => format!("its PVC {name} is being deleted"),
         Some(claim) if claim.is_of_another(&spec.cluster_uid) => {
             format!("its PVC {name} belongs to another cluster")
         }
         Some(claim) if claim.phase == "Lost" => format!("the volume of its PVC {name} no longer exists"),
         Some(claim) if claim.pending() => format!("its PVC {name} is waiting for a volume"),
-        Some(_) => "its Pod is being created".into(),
+        Some(_) => return None,
         None if started(facts.member, facts.formed, facts.guard) => {
             format!("its PVC {name} no longer exists")
         }
         None => "its PVC is being created".into(),
-    }
+    })
 }
 
 fn on_node(pod: &PodView) -> String {

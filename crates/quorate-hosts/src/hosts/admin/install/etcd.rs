@@ -73,7 +73,7 @@ impl Installation {
     /// run the newer minor version, and the configured version then fails to start.
     async fn check_not_upgraded(&self, configured: EtcdVersion, installed: EtcdVersion) -> Result<()> {
         let Ok(survey) = self.admin.survey().await else { return Ok(()) };
-        let members = self.admin.world(&survey.replica).await?.incarnations;
+        let members = self.admin.observe(&survey.replica).await?.incarnations;
         let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
             return Ok(());

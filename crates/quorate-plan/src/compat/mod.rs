@@ -1,0 +1,51 @@
+//! What exists only for compatibility with released versions.
+//!
+//! The library exports these copies of the planner's input, in the shape that 08effe3 released, so the planner's own
+//! types are free to change. A conversion derives the facts that a copy lacks as 08effe3 did, partly from messages.
+
+mod desired;
+mod incarnation;
+mod server_only;
+#[cfg(test)]
+mod tests;
+mod world;
+
+pub use self::{
+    desired::Desired,
+    incarnation::{Incarnation, blocker, drift},
+    world::{Successor, World, platform, record_with_user_cas},
+};
+
+/// Defines the released copy of a struct, with conversions from and to a reference to the current struct.
+///
+/// The fields in `same` have the same name and type in both structs. The other two sections initialize the remaining
+/// fields of the copy and of the current struct.
+#[macro_export]
+macro_rules! released {
+    (
+        $(#[$attribute:meta])*
+        $name:ident for $Current:path;
+        same { $($field:ident: $Field:ty,)* }
+        to_released($current:ident) { $($old:ident: $Old:ty = $from_current:expr,)* }
+        to_current($released:ident) { $($new:ident: $from_released:expr,)* }
+    ) => {
+        $(#[$attribute])*
+        #[allow(missing_docs, reason = "the current type documents the fields")]
+        pub struct $name {
+            $(pub $field: $Field,)*
+            $(pub $old: $Old,)*
+        }
+
+        impl From<&$Current> for $name {
+            fn from($current: &$Current) -> Self {
+                Self { $($field: Clone::clone(&$current.$field),)* $($old: $from_current,)* }
+            }
+        }
+
+        impl From<&$name> for $Current {
+            fn from($released: &$name) -> Self {
+                Self { $($field: Clone::clone(&$released.$field),)* $($new: $from_released,)* }
+            }
+        }
+    };
+}

@@ -1,0 +1,48 @@
+//! The stored form of `spec.tls.client.serverOnly`.
+//!
+//! Released operators, guards and agents store and exchange the setting as an entry in a member template's
+//! `extraArgs`. They would ignore another field, and require client certificates again.
+
+use crate::{EtcdOptions, EtcdVersion, Recipe, Transport};
+
+/// A spec cannot set this flag.
+const CLIENT_CERT_AUTH: &str = "client-cert-auth";
+
+impl EtcdOptions {
+    /// Returns whether a member with these stored options accepts TLS clients without a certificate.
+    pub fn is_server_only(&self) -> bool {
+        self.extra_args.contains_key(CLIENT_CERT_AUTH)
+    }
+
+    /// Sets whether a member with these stored options accepts TLS clients without a certificate.
+    pub fn set_server_only(&mut self, server_only: bool) {
+        match server_only {
+            true => self.extra_args.insert(CLIENT_CERT_AUTH.into(), "false".into()),
+            false => self.extra_args.remove(CLIENT_CERT_AUTH),
+        };
+    }
+
+    /// Separates stored options into the user's options and `serverOnly`.
+    #[doc(hidden)]
+    pub fn split_server_only(mut self) -> (Self, bool) {
+        let server_only = self.extra_args.remove(CLIENT_CERT_AUTH).is_some();
+        (self, server_only)
+    }
+
+    /// Reverses [`Self::split_server_only`].
+    pub(super) fn with_server_only(mut self, server_only: bool) -> Self {
+        self.set_server_only(server_only);
+        self
+    }
+}
+
+impl Recipe {
+    pub(crate) fn new(
+        version: EtcdVersion,
+        options: EtcdOptions,
+        transport: Transport,
+        server_only: bool,
+    ) -> Self {
+        Self { version, options: options.with_server_only(server_only), transport }
+    }
+}

@@ -1,0 +1,58 @@
+//! The facts behind the messages that a platform reports. Rules match on these types, and only display the messages.
+
+/// Where the members run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PlatformKind {
+    /// As processes on one machine.
+    Local,
+    /// On several hosts, each with an agent. The planner chooses the host of a new member.
+    Hosts,
+    /// In Pods. The scheduler chooses the node of a new member.
+    Kubernetes,
+}
+
+/// A platform-specific difference between a member and the spec, which recreating the member removes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Drift {
+    /// What differs. Two members with the same cause have the same outdated settings.
+    pub cause: DriftCause,
+    /// Describes the difference.
+    pub message: String,
+}
+
+/// What differs between a member and the spec.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DriftCause {
+    /// The member advertises this previous address of its host.
+    Address(String),
+    /// The member listens on other addresses.
+    Listeners,
+    /// The member has another setting for requiring client certificates.
+    ClientCertificates,
+    /// The Pod was created from the outdated template with this fingerprint.
+    Pod(String),
+    /// A change that normally needs no restart could not be applied to the running Pod.
+    InPlaceUpdate,
+    /// The guard is too old for the next operation.
+    Guard,
+}
+
+impl Drift {
+    /// Creates a difference.
+    pub fn new(cause: DriftCause, message: impl Into<String>) -> Self {
+        Self { cause, message: message.into() }
+    }
+}
+
+/// Why a member is [blocked](super::Process::Blocked), for the causes that Quorate treats specially.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Blocker {
+    /// The member's volume is missing or unusable.
+    Volume,
+    /// A backup is being loaded, and the message shows the progress.
+    Restoring,
+    /// The restore cannot succeed until the request or the backup store is changed, for this reason.
+    RestoreRefused(String),
+    /// An administrator has to act, and the message names the commands.
+    Manual,
+}

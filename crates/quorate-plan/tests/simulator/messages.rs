@@ -1,0 +1,71 @@
+//! Checks that no decision depends on the text of a message. etcd's log lines are evidence, and stay as they are.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use jiff::Timestamp;
+use quorate_plan::{Membership, Process, Silence, SnapshotState, World, apply_rules, restore, status};
+
+use crate::invariants::Violation;
+
+/// Replaces every message with different random text. Once the original messages are put back into the results, the
+/// rule, the steps, the advice, the status and the choice of survivors must be the same as before.
+pub fn check(world: &World, now: Timestamp) -> Result<(), Violation> {
+    let mut scrambled = world.clone();
+    let mut originals = Vec::new();
+    for (index, message) in messages(&mut scrambled).into_iter().enumerate() {
+        let mut hasher = DefaultHasher::new();
+        (index, now).hash(&mut hasher);
+        let random = format!("{:016x}", hasher.finish());
+        originals.push((random.clone(), format!("{}", std::mem::replace(message, random).escape_debug())));
+    }
+    if originals.is_empty() {
+        return Ok(());
+    }
+    let expected = results(world, now);
+    let restore = |text: String, (random, original): &(String, String)| text.replace(random, original);
+    let found = originals.iter().fold(results(&scrambled, now), restore);
+    match found == expected {
+        true => Ok(()),
+        false => Err(Violation::new("messages decide nothing", format!("{expected}\nbecame\n{found}"))),
+    }
+}
+
+fn results(world: &World, now: Timestamp) -> String {
+    let ruling = apply_rules(world, now);
+    let status = status::describe(world, &ruling.decision, None, None, now);
+    let rule = ruling.rule.map(|rule| rule.name);
+    format!("{rule:?} {:?} {status:?} {:?}", ruling.decision, restore::losses(world)).replace('\'', "\\'")
+}
+
+fn messages(world: &mut World) -> Vec<&mut String> {
+    let mut all: Vec<&mut String> = Vec::new();
+    let desired = &mut world.desired;
+    all.extend([&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit].into_iter().flatten());
+    all.extend(&mut world.restored);
+    all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));
+    let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());
+    for member in world.incarnations.iter_mut().chain(successor) {
+        all.extend(member.closed.iter_mut().chain(&mut member.misplaced));
+        all.extend(member.drift.as_mut().map(|drift| &mut drift.message));
+        if let Process::Blocked { why, .. } = &mut member.process {
+            all.push(why);
+        }
+    }
+    for certificates in [&mut world.certificates.peer, &mut world.certificates.client] {
+        all.extend(certificates.problem.iter_mut().chain(&mut certificates.shortcoming));
+    }
+    for snapshot in &mut world.snapshots {
+        if let SnapshotState::Failed { why, .. } = &mut snapshot.state {
+            all.push(why);
+        }
+    }
+    for silence in world.silent.values_mut() {
+        if let Silence::Unheard(why) = silence {
+            all.push(why);
+        }
+    }
+    if let Membership::Unknown { why, .. } = &mut world.membership {
+        all.push(why);
+    }
+    all
+}

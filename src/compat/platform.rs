@@ -1,0 +1,175 @@
+//! The released `Platform` trait, and its conversions from and to the current trait.
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use quorate_engine::{self as engine, compat::Observed};
+use quorate_hosts::process::ProcessPlatform;
+use quorate_kubernetes::platform::cluster::KubernetesPlatform;
+use quorate_pki::Password;
+use quorate_plan::{
+    Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, auth::AuthStore, compat::World,
+    join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
+};
+
+/// Calls the macro `$define` with the operations that are required, and the same in both traits.
+macro_rules! with_operations {
+    ($define:ident) => {
+        $define! {
+            /// Creates or repairs the cluster-wide resources. Returns the parts of the spec that were not applied.
+            ensure() -> Vec<String>;
+            /// Records the first start of members.
+            record_starts(members: &[MemberName]) -> ();
+            /// Persists `serial`, then allocates the resources of a new member.
+            reserve(name: &MemberName, serial: u64, recipe: &Recipe, admission: Option<&Admission>) -> ();
+            /// Creates a member on a volume left by a former cluster with this name.
+            adopt(name: &MemberName, alone: bool, transport: &Transport) -> ();
+            /// Records the bootstrap settings with which a member joins the cluster.
+            admit(name: &MemberName, admission: &Admission) -> ();
+            /// Starts a member's process. Must fail if the member has lost its data.
+            start(name: &MemberName, check: bool) -> ();
+            /// Stops a member's process and keeps its data.
+            stop(name: &MemberName) -> ();
+            /// Recreates a member from another member template and keeps its data.
+            recreate(name: &MemberName, recipe: &Recipe) -> ();
+            /// Starts saving a snapshot from a member.
+            snapshot(name: &MemberName, to: Minor) -> ();
+            /// Creates a CA for the cluster.
+            add_authority(side: Side) -> ();
+            /// Makes a CA the signer of new certificates.
+            use_authority(side: Side, id: &AuthorityId) -> ();
+            /// Removes a CA that is not the signer.
+            drop_authority(side: Side, id: &AuthorityId) -> ();
+            /// Records whether clients are being drained from a member.
+            drain(name: &MemberName, draining: bool) -> ();
+            /// Stops a member and deletes it with its data.
+            discard(name: &MemberName) -> ();
+            /// Records that the cluster has formed.
+            record_formed(cluster_id: ClusterId) -> ();
+            /// Records the progress of a migration.
+            record_join(join: &Join) -> ();
+            /// Verifies that the member to be removed or deleted still matches the last observation.
+            confirm(step: &Step) -> ();
+            /// Routes clients to the members in `open`, and away from the members in `closed`.
+            serve(open: &[MemberName], closed: &[MemberName]) -> ();
+            /// Publishes the status of the cluster.
+            publish(status: &ClusterStatus) -> ();
+        }
+    };
+}
+
+macro_rules! declare {
+    ($($(#[$doc:meta])* $name:ident($($argument:ident: $Type:ty),*) -> $Output:ty;)*) => {$(
+        $(#[$doc])*
+        fn $name(&self, $($argument: $Type),*) -> impl Future<Output = Result<$Output, Self::Error>>;
+    )*};
+}
+
+macro_rules! call_released {
+    ($($(#[$doc:meta])* $name:ident($($argument:ident: $Type:ty),*) -> $Output:ty;)*) => {$(
+        async fn $name(&self, $($argument: $Type),*) -> Result<$Output, Self::Error> {
+            self.0.$name($($argument),*).await
+        }
+    )*};
+}
+
+macro_rules! call_current {
+    ($($(#[$doc:meta])* $name:ident($($argument:ident: $Type:ty),*) -> $Output:ty;)*) => {$(
+        async fn $name(&self, $($argument: $Type),*) -> Result<$Output, Self::Error> {
+            engine::Platform::$name(self, $($argument),*).await
+        }
+    )*};
+}
+
+/// The operations that the reconciler needs from a platform. Each must be safe to repeat after a crash.
+pub trait Platform {
+    /// The error of an operation. Its message is shown to users.
+    type Error: Error + Send + Sync + 'static;
+
+    with_operations!(declare);
+
+    /// Reads the state of the cluster without changing it.
+    fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
+    /// Returns `spec.tls.rotationWindow`, which overrides the `spread` of the reconciler's policy.
+    fn rotation_window(&self) -> Option<Duration> {
+        None
+    }
+    /// Returns the password of a user that has `spec.password`.
+    fn user_password(&self, _user: &str) -> Option<Password> {
+        None
+    }
+    /// Withdraws the request behind [`Observed::successor`].
+    fn refuse_restore(&self, _refusal: &Refusal) -> impl Future<Output = Result<(), Self::Error>> {
+        async { Ok(()) }
+    }
+    /// Issues certificates to the desired users that exist in etcd.
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &World);
+    /// Resolves when something has changed since the last observation. Spurious wakeups are allowed.
+    fn changed(&self) -> impl Future<Output = ()>;
+}
+
+/// Implements the current trait with the released one.
+pub(super) struct Adapter<P>(pub P);
+
+impl<P: Platform> engine::Platform for Adapter<P> {
+    type Error = P::Error;
+
+    with_operations!(call_released);
+
+    async fn observe(&self) -> Result<engine::Observed, Self::Error> {
+        let mut observed = engine::Observed::from(&self.0.observe().await?);
+        observed.desired.rotation_window = self.0.rotation_window();
+        Ok(observed)
+    }
+
+    fn user_password(&self, user: &str) -> Option<Password> {
+        self.0.user_password(user)
+    }
+
+    async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), Self::Error> {
+        self.0.refuse_restore(refusal).await
+    }
+
+    fn hand_out(&self, store: &Arc<AuthStore>, world: &quorate_plan::World) {
+        self.0.hand_out(store, &world.into());
+    }
+
+    async fn changed(&self) {
+        self.0.changed().await;
+    }
+}
+
+macro_rules! implement_released {
+    ($Platform:ty, $rotation_window:path) => {
+        impl Platform for $Platform {
+            type Error = <Self as engine::Platform>::Error;
+
+            with_operations!(call_current);
+
+            async fn observe(&self) -> Result<Observed, Self::Error> {
+                Ok((&engine::Platform::observe(self).await?).into())
+            }
+
+            fn rotation_window(&self) -> Option<Duration> {
+                $rotation_window(self)
+            }
+
+            fn user_password(&self, user: &str) -> Option<Password> {
+                engine::Platform::user_password(self, user)
+            }
+
+            async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), Self::Error> {
+                engine::Platform::refuse_restore(self, refusal).await
+            }
+
+            fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+                engine::Platform::hand_out(self, store, &world.into());
+            }
+
+            async fn changed(&self) {
+                engine::Platform::changed(self).await;
+            }
+        }
+    };
+}
+implement_released!(ProcessPlatform, quorate_hosts::compat::rotation_window);
+implement_released!(KubernetesPlatform, quorate_kubernetes::compat::rotation_window);
