@@ -8,7 +8,7 @@ use quorate_kubernetes::{
 use quorate_member::guard::protocol::GuardState;
 use quorate_plan::{
     PeerDomain, Scheme,
-    compat::{Incarnation, drift},
+    compat::{Incarnation, blocker, drift},
 };
 
 /// Everything that was observed about one member.
@@ -40,6 +40,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         pod: facts.pod,
         claim: facts.claim,
         guard: facts.guard,
+        guard_blocker: facts.guard.and_then(|guard| blocker(guard.why.as_ref()?)),
         clock_offset: facts.ahead,
         seen: facts.seen,
         formed: facts.formed,

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
 use quorate_etcd::http::Http;
 use quorate_member::guard::protocol::{
-    GUARD_PORT, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
+    GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
 };
 use quorate_plan::{Admission, Scheme};
 
@@ -51,6 +51,11 @@ impl Guards {
     /// Returns the state of the guard in a Pod, and the time on the guard's clock. Returns `None` if the
     /// guard does not respond or its response cannot be parsed.
     pub async fn ask(&self, pod: &PodView) -> Option<(GuardState, Option<Timestamp>)> {
+        self.report(pod).await.map(|(report, date)| (report.state, date))
+    }
+
+    /// Like [`Self::ask`], with the code of the guard's reason.
+    pub(crate) async fn report(&self, pod: &PodView) -> Option<(GuardReport, Option<Timestamp>)> {
         let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
         let http = if self.keep.load(Ordering::Relaxed) { &self.keep_alive } else { &self.one_shot };
         let reply =

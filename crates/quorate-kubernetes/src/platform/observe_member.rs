@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_etcd::Endpoint;
 use quorate_member::guard::protocol::{
-    CLIENT_PORT, CLIENT_TLS_PORT, GuardState, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
+    CLIENT_PORT, CLIENT_TLS_PORT, GuardReport, GuardState, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
 };
 use quorate_plan::{
     Admission, ClusterState, Data, Desired, Drift, DriftCause, Incarnation, MemberName, PeerDomain, Process,
@@ -119,7 +119,9 @@ impl KubernetesPlatform {
         let lingers = answer.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
         let pod = pod.map(|pod| if lingers { Arc::new(still_running(&pod)) } else { pod });
         let now = Timestamp::now();
-        let (guard, date) = answer.unzip();
+        let (report, date) = answer.unzip();
+        let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
+        let guard = report.map(|report| report.state);
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
         let setback = self.setback(member);
         let formed = formed_with(cluster, &member.object);
@@ -128,6 +130,7 @@ impl KubernetesPlatform {
             pod: pod.as_deref(),
             claim: claim.as_deref(),
             guard: guard.as_ref(),
+            guard_blocker,
             clock_offset,
             seen: pod.as_deref().and_then(|pod| self.seen(pod)),
             formed: formed.is_some(),
@@ -182,14 +185,14 @@ impl KubernetesPlatform {
         &self,
         pod: Option<&PodView>,
         node: Option<&str>,
-    ) -> (Option<(GuardState, Option<Timestamp>)>, Option<Host>) {
+    ) -> (Option<(GuardReport, Option<Timestamp>)>, Option<Host>) {
         let (Some(pod), Some(node)) = (pod, node) else { return (None, None) };
         let (guards, deleting) = (&self.shared.guards, pod.identity.deleting);
-        let answer = if deleting { None } else { guards.ask(pod).await };
+        let answer = if deleting { None } else { guards.report(pod).await };
         let starting = pod.created.is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
         let in_doubt = !starting && (answer.is_none() || !pod.ready.is);
         let host = Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt)).await;
-        (if deleting && host.trouble.is_some() { guards.ask(pod).await } else { answer }, Some(host))
+        (if deleting && host.trouble.is_some() { guards.report(pod).await } else { answer }, Some(host))
     }
 
     /// Returns whether the Pods of all initial members have IP addresses. True for a member that joins later.

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
-    Admission, EtcdOptions, EtcdVersion, MemberName, Side, Snapshot, Transport, version::Minor,
+    Admission, Blocker, EtcdOptions, EtcdVersion, MemberName, Side, Snapshot, Transport, compat,
+    version::Minor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -168,6 +169,41 @@ impl SnapshotCredentials {
 
 /// The response to `GET /state`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GuardReport {
+    /// The part that every release reports.
+    #[serde(flatten)]
+    pub state: GuardState,
+    /// What [`GuardState::why`] is about. A guard up to 08effe3 sends no code.
+    pub code: Option<ReasonCode>,
+}
+
+/// The kind of reason why etcd is not running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReasonCode {
+    /// A backup is being loaded.
+    Restoring,
+    /// The restore cannot succeed until the request or the store is changed.
+    RestoreRefused,
+    /// Any other reason, including those of later releases.
+    #[serde(other)]
+    Other,
+}
+
+impl GuardReport {
+    /// Returns what keeps etcd from starting, if the planner treats it specially.
+    pub fn blocker(&self) -> Option<Blocker> {
+        let why = self.state.why.as_ref()?;
+        match self.code {
+            Some(ReasonCode::Restoring) => Some(Blocker::Restoring),
+            Some(ReasonCode::RestoreRefused) => Some(Blocker::RestoreRefused(why.clone())),
+            Some(ReasonCode::Other) => None,
+            None => compat::blocker(why),
+        }
+    }
+}
+
+/// The state of a guard and its member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GuardState {
     /// The guard's current phase.
@@ -209,4 +245,29 @@ pub enum Phase {
     Running,
     /// etcd is being stopped.
     Stopping,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_code_decides_and_only_an_old_guards_message_is_parsed() {
+        let refused = "the restore is refused: no backup in s3://a/b";
+        for (why, code, expected) in [
+            ("q8zt", json!("Restoring"), Some(Blocker::Restoring)),
+            ("q8zt", json!("RestoreRefused"), Some(Blocker::RestoreRefused("q8zt".into()))),
+            (refused, json!("Other"), None),
+            (refused, json!("OfALaterRelease"), None),
+            (refused, json!(null), Some(Blocker::RestoreRefused(refused.into()))),
+        ] {
+            let sent =
+                json!({ "phase": "Waiting", "why": why, "started": false, "present": false, "code": code });
+            assert_eq!(serde_json::from_value::<GuardReport>(sent.clone()).unwrap().blocker(), expected);
+            // An operator of 08effe3 reads the same response.
+            assert_eq!(serde_json::from_value::<GuardState>(sent).unwrap().why.as_deref(), Some(why));
+        }
+    }
 }

@@ -13,7 +13,10 @@ use quorate_backup::{
 };
 use quorate_util::files;
 
-use super::{protocol::Phase, run::Guard};
+use super::{
+    protocol::{Phase, ReasonCode},
+    run::Guard,
+};
 
 /// The back-off after a failed restore.
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
@@ -23,7 +26,7 @@ impl Guard {
     /// optional and the store has nothing of the cluster.
     pub(super) async fn restore(&self, source: &Source) -> bool {
         loop {
-            let why = match self.try_restore(source).await {
+            let (code, why) = match self.try_restore(source).await {
                 Ok(Some(restored)) => {
                     tracing::info!("{}", restored.message());
                     return true;
@@ -35,10 +38,12 @@ impl Guard {
                     );
                     return false;
                 }
-                Err(error) if is_refusal(&*error) => format!("{}{error}", pod::REFUSED),
-                Err(error) => format!("cannot restore the backup: {error}; retrying"),
+                Err(error) if is_refusal(&*error) => {
+                    (ReasonCode::RestoreRefused, format!("{}{error}", pod::REFUSED))
+                }
+                Err(error) => (ReasonCode::Other, format!("cannot restore the backup: {error}; retrying")),
             };
-            self.state.set_phase(Phase::Waiting, Some(why));
+            self.state.set_phase_with_code(Phase::Waiting, Some(why), code);
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -74,7 +79,8 @@ impl Guard {
             folder: &dir,
         };
         let show = |what, done, total| {
-            state.set_phase(Phase::Waiting, Some(format!("{}: {origin}", progress_text(what, done, total))));
+            let progress = format!("{}: {origin}", progress_text(what, done, total));
+            state.set_phase_with_code(Phase::Waiting, Some(progress), ReasonCode::Restoring);
         };
         let (mut restored, parent) = origin.restore_with_parent(&programs, &seed, source.seen, &show).await?;
         restored.notes.extend(Lineage::replacing(selection.replaces));

@@ -54,7 +54,7 @@ fn status_code(ready: bool) -> StatusCode {
 }
 
 async fn state(State(shared): State<Arc<SharedState>>) -> Response {
-    match serde_json::to_string(&shared.state()) {
+    match serde_json::to_string(&shared.report()) {
         Ok(text) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }

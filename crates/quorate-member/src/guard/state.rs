@@ -17,7 +17,7 @@ use super::{
     certificates,
     judge::{Facts, Owner, Peers, Verdict, VolumeMark, judge},
     markers::Markers,
-    protocol::{Assignment, GuardState, Phase, Start},
+    protocol::{Assignment, GuardReport, GuardState, Phase, ReasonCode, Start},
 };
 use crate::Snapshots;
 
@@ -44,6 +44,7 @@ pub(super) struct SharedState {
 struct Current {
     phase: Phase,
     why: Option<String>,
+    code: ReasonCode,
     since: Option<Timestamp>,
     admission: Option<Admission>,
     may_start: bool,
@@ -72,6 +73,7 @@ impl SharedState {
         let current = Current {
             phase: Phase::Waiting,
             why: None,
+            code: ReasonCode::Other,
             since: None,
             may_start: saved.is_some(),
             admission: saved.or_else(|| assignment.admission.clone()),
@@ -150,6 +152,11 @@ impl SharedState {
 
     /// Sets the phase and its reason, and logs a change.
     pub(super) fn set_phase(&self, phase: Phase, why: Option<String>) {
+        self.set_phase_with_code(phase, why, ReasonCode::Other);
+    }
+
+    /// Like [`Self::set_phase`], for a reason that the operator acts on.
+    pub(super) fn set_phase_with_code(&self, phase: Phase, why: Option<String>, code: ReasonCode) {
         let mut current = self.current.lock();
         if (current.phase, &current.why) != (phase, &why) {
             let name = &self.assignment.name;
@@ -166,14 +173,14 @@ impl SharedState {
         if phase == Phase::Running {
             current.since = Some(Timestamp::now());
         }
-        (current.phase, current.why) = (phase, why);
+        (current.phase, current.why, current.code) = (phase, why, code);
     }
 
     /// Returns the response to `GET /state`.
-    pub(super) fn state(&self) -> GuardState {
+    pub(super) fn report(&self) -> GuardReport {
         let marked = matches!(self.markers.owner(), Owner::Marked(mark) if mark == self.mark());
         let current = self.current.lock();
-        GuardState {
+        let state = GuardState {
             phase: current.phase,
             why: current.why.clone(),
             unfit: (current.phase == Phase::Waiting).then(|| self.check_certificates().err()).flatten(),
@@ -186,7 +193,8 @@ impl SharedState {
             told: current.admission.clone().filter(|_| current.may_start),
             snapshots: self.snapshots.seen(),
             restored: files::read(&self.markers.restored()).ok().flatten(),
-        }
+        };
+        GuardReport { state, code: Some(current.code) }
     }
 
     /// Accepts a request for the first start. Repeating the same request succeeds.
@@ -303,8 +311,8 @@ mod tests {
     fn a_start_reported_by_peers_is_shown_in_the_state() {
         let dir = tempfile::tempdir().unwrap();
         let state = state(dir.path(), None);
-        assert!(!state.state().started);
+        assert!(!state.report().state.started);
         assert!(matches!(state.judge(Peers::Started), Verdict::Refuse(_)));
-        assert!(state.state().started);
+        assert!(state.report().state.started);
     }
 }

@@ -74,7 +74,7 @@ pub fn blocker(message: &str) -> Option<Blocker> {
     } else if message.contains("its PVC") || message.starts_with("its volume") {
         Some(Blocker::Volume)
     } else {
-        message.contains('`').then_some(Blocker::Manual)
+        message.contains("`quorate replace ").then_some(Blocker::Manual)
     }
 }
 

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::data::started;
 use quorate_member::guard::protocol::GuardState;
-use quorate_plan::{Drift, Incarnation, MemberName, PeerDomain, Recipe, Scheme};
+use quorate_plan::{Blocker, Drift, Incarnation, MemberName, PeerDomain, Recipe, Scheme};
 
 use self::{
     clients::{closed, draining, returned},
@@ -33,6 +33,8 @@ pub struct Facts<'a> {
     pub claim: Option<&'a ClaimView>,
     /// The guard's state, if the guard responded in this pass.
     pub guard: Option<&'a GuardState>,
+    /// What keeps the guard from starting etcd, if the planner treats it specially.
+    pub guard_blocker: Option<Blocker>,
     /// How far the node's clock is ahead of the operator's, according to the guard's response.
     pub clock_offset: Option<SignedDuration>,
     /// When the operator first observed the Pod in its current readiness state.

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Admission, Blocker, Process, compat};
+use quorate_plan::{Admission, Blocker, Process};
 
 use super::{
     Facts,
@@ -50,8 +50,8 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     match facts.guard {
         Some(guard) if pod.container.running.is_some() => {
             let process = from_guard(facts, guard);
-            let why = guard.why.as_deref().filter(|_| matches!(process, Process::Blocked { .. }));
-            (process, why.and_then(compat::blocker))
+            let blocker = facts.guard_blocker.clone().filter(|_| matches!(process, Process::Blocked { .. }));
+            (process, blocker)
         }
         _ if is_lost(&pod.container) => {
             let name = &pod.identity.name;

@@ -78,6 +78,7 @@ fn seen(change: impl FnOnce(&mut Scene)) -> Incarnation {
         volume_gone: scene.volume_gone.as_deref(),
         setback: None,
         restart_all: None,
+        guard_blocker: None,
         drift: None,
         misplaced: None,
         clients: Scheme::Http,
