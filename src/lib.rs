@@ -27,11 +27,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-pub mod cli;
+// The name `cli` belongs to the released module, which `library` lists.
+#[path = "cli/mod.rs"]
+mod commands;
 mod compat;
 mod library;
 
 pub use library::{
-    api, backup, engine, etcd, files, hosts, join, keys, kubernetes, member, pki, plan, process, programs,
-    registrator, shutdown, telemetry, yaml,
+    api, backup, cli, engine, etcd, files, hosts, join, keys, kubernetes, member, pki, plan, process,
+    programs, registrator, shutdown, telemetry, yaml,
 };

@@ -97,6 +97,10 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     let before = state();
     let inspect = |user| command(&["inspect", &urls(&old)[0], "--user", user], None);
     assert_refused(&inspect("root:wrong"), 3, "the source cluster has authentication enabled");
+    let json = succeeded(command(&["inspect", &urls(&old)[0], "--user", "root:sesame", "-o", "json"], None));
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert!(json["authEnabled"] == true && json["members"][0]["role"] == "leader", "{json}");
+    assert_eq!(json["obstacles"], serde_json::json!([]));
     let told = succeeded(inspect("root:sesame"));
     assert!(
         ["leader  3.5", "auth        enabled", "probably Kubernetes", "Nothing blocks"]

@@ -2,7 +2,7 @@
 
 mod backup;
 
-use std::path::Path;
+use std::{env::args_os, path::Path, process};
 
 use clap::CommandFactory;
 use quorate_hosts::{hosts::admin::Admin, process::folder::Folder};
@@ -17,23 +17,36 @@ use super::{
         recover,
         restore::{self, RestoreArgs},
     },
+    become_etcdctl,
     client::Request,
     cluster_dir::{self, existing},
     down, exit, explain, export, guard,
     hosts::{self, data::HostsRestorer},
     inspect,
     keys::{self, KeyCommand, access::Direct},
-    kubernetes::{self, KubernetesKeys, KubernetesRestorer, server::Server},
+    kubernetes::{self, KubernetesKeys, KubernetesRestorer},
     manifest, manual, operator, report, requests, scratch, status,
     target::Place::{Hosts, Kubernetes, Local},
     up, version,
 };
 
-/// Runs a parsed command. The binary passes in `build`, so that a new commit does not recompile the library.
+/// Runs the command line of this process as the `quorate` binary does, prints any error, and returns the exit code.
+/// The binary passes in `build`, so that a new commit does not recompile the library.
+pub async fn main(build: Build) -> process::ExitCode {
+    let result = match become_etcdctl(args_os()) {
+        Ok(()) => Box::pin(run(Cli::of(args_os()).unwrap_or_else(|error| error.exit()), build)).await,
+        Err(error) => Err(error),
+    };
+    let Err(error) = result else { return process::ExitCode::SUCCESS };
+    error.to_string().lines().for_each(exit::note);
+    process::ExitCode::from(error.code as u8)
+}
+
+/// Runs a parsed command.
 ///
 /// # Errors
 /// Returns an error with the exit code to use if the command fails.
-pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
+pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     match &cli.command {
         Command::Backup(args) => scratch::clear(args.target()),
         Command::Restore(args) => scratch::clear(&args.which.target),
@@ -67,8 +80,8 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             let (cluster, member) = if all { (name, None) } else { (None, name.map(MemberName)) };
             requests::run(&target, cluster.as_deref(), Request::Restart(member), &wait).await
         }
-        Command::RotateCertificates(which) => {
-            request(&which, Request::RotateCertificates, &WaitArgs::NEVER).await
+        Command::RotateCertificates { which, wait } => {
+            request(&which, Request::RotateCertificates, &wait).await
         }
         Command::Join(JoinCommand::Finish(args)) => {
             request(&args.which, Request::Join(JoinRequest::Finish), &args.wait).await
@@ -80,7 +93,9 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Restore(args) => match (args.prefix.prefix(), args.which.target.place()) {
             (Some(prefix), _) => Box::pin(on_keys(KeyCommand::Restore(&args, prefix))).await,
             (None, Local(_) | Hosts(_)) => Box::pin(restore(&args.which.target.dir, &args)).await,
-            (None, Kubernetes) => restore::run(KubernetesRestorer::open(&args.which).await?, &args).await,
+            (None, Kubernetes) => {
+                Box::pin(restore::run(KubernetesRestorer::open(&args.which).await?, &args)).await
+            }
         },
         Command::Usage(args) => Box::pin(on_keys(KeyCommand::Usage(&args))).await,
         Command::Diff(args) => Box::pin(on_keys(KeyCommand::Diff(&args))).await,
@@ -95,7 +110,7 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
                 let admin = Admin::open(folder)?;
                 Box::pin(recover::run(HostsRestorer::open(&admin, &args.place.etcd).await?, &args)).await
             }
-            Kubernetes => recover::run(KubernetesRestorer::open(&args.which).await?, &args).await,
+            Kubernetes => Box::pin(recover::run(KubernetesRestorer::open(&args.which).await?, &args)).await,
         },
         Command::Explain { which, output } => match which.target.place() {
             Local(folder) => explain::run(existing(&folder)?, output).await,
@@ -111,9 +126,9 @@ pub async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
                 Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to)
             }
         },
-        Command::Validate { file } => manifest::validate(&file),
+        Command::Validate { file, output } => manifest::validate(&file, output),
         Command::Crds { plural } => crds(plural.as_deref()),
-        Command::Operator(args) => operator::run(args, cli.log_format).await,
+        Command::Operator(args) => Box::pin(operator::run(args, cli.log_format)).await,
         Command::Down { dir, wipe, yes } => match dir.place() {
             Hosts(folder) => hosts::down(&Admin::open(folder)?, wipe, yes).await,
             _ => down::run(&dir, wipe, yes).await,
@@ -147,7 +162,7 @@ async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
             keys::run(Direct::new(&admin, admin.folder.root()), command).await
         }
         Kubernetes => {
-            let server = Server::of(&which.target).await?;
+            let server = which.target.server().await?;
             keys::run(KubernetesKeys::open(&server, which).await?, command).await
         }
     }

@@ -1,6 +1,6 @@
 //! `quorate down` in local mode: stops the members, and deletes their data only with `--wipe`.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
 use quorate_hosts::process::{
@@ -14,8 +14,9 @@ use quorate_hosts::process::{
 use super::{
     Dir,
     backup::restore::confirm,
-    exit::{self, CommandError, ExitCode},
+    exit::{self, CommandError},
     status,
+    timeout::{Deadline, poll_until},
 };
 
 /// How long to wait for `quorate up` to stop its members. Each of up to nine may use its full grace period.
@@ -49,19 +50,11 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
 }
 
 async fn take_lock(folder: &Folder) -> Result<Lock, CommandError> {
-    let waiting = async {
-        loop {
-            match Lock::take(folder) {
-                Err(LockError::Held { .. }) => tokio::time::sleep(POLL_INTERVAL).await,
-                result => return result,
-            }
+    let take = async || match Lock::take(folder) {
+        Err(LockError::Held { .. }) => {
+            Ok(ControlFlow::Continue("`quorate up` has not exited; check its log".into()))
         }
+        result => Ok(ControlFlow::Break(result?)),
     };
-    match tokio::time::timeout(STOP_TIMEOUT, waiting).await {
-        Ok(result) => Ok(result?),
-        Err(_) => Err(CommandError::new(
-            ExitCode::TimedOut,
-            "timed out waiting for `quorate up` to exit; check its log",
-        )),
-    }
+    poll_until(Deadline::after(STOP_TIMEOUT), POLL_INTERVAL, take).await
 }

@@ -99,21 +99,24 @@ Examples:
   quorate rotate-certificates --dir ./demo
 
   # Rotate the CAs of a cluster on Kubernetes
-  quorate rotate-certificates demo -n prod";
+  quorate rotate-certificates demo -n prod
+
+  # Wait up to half an hour until the old CAs are gone
+  quorate rotate-certificates demo -n prod --wait --timeout 30m";
 
 pub(super) const BACKUP: &str = "\
 Examples:
   # Back up to a directory
-  quorate backup --to /mnt/backups
+  quorate backup --store /mnt/backups
 
   # Back up to S3 and delete backups that are older than 14 days
-  quorate backup --to s3://my-bucket/etcd --keep 14d
+  quorate backup --store s3://my-bucket/etcd --keep 14d
 
   # Back up a cluster on Kubernetes to the store in its spec.backup
   quorate backup demo -n prod
 
   # Back up to S3 with the credentials in a Secret
-  quorate backup demo -n prod --to s3://my-bucket/etcd --secret backup-keys";
+  quorate backup demo -n prod --store s3://my-bucket/etcd --secret backup-keys";
 
 pub(super) const BACKUP_LIST: &str = "\
 Examples:
@@ -121,10 +124,10 @@ Examples:
   quorate backup list demo -n prod
 
   # List all backups in a store
-  quorate backup list --from s3://my-bucket/etcd
+  quorate backup list --store s3://my-bucket/etcd
 
   # List the backups of a cluster that no longer exists
-  quorate backup list --from s3://my-bucket/etcd --of prod/demo";
+  quorate backup list --store s3://my-bucket/etcd --of prod/demo";
 
 pub(super) const RESTORE: &str = "\
 Examples:
@@ -138,10 +141,10 @@ Examples:
   quorate restore demo -n prod --at=-1h --nearest
 
   # Restore a backup of prod/demo into the cluster demo in the namespace test
-  quorate restore demo -n test --of prod/demo --from s3://my-bucket/etcd
+  quorate restore demo -n test --of prod/demo --store s3://my-bucket/etcd
 
   # Restore the cluster in ./demo from a directory of backups
-  quorate restore --dir ./demo --from /mnt/backups
+  quorate restore --dir ./demo --store /mnt/backups
 
   # Undo the last ten minutes of changes to one prefix
   quorate restore demo -n prod --prefix /app/ --at=-10m
@@ -150,7 +153,7 @@ Examples:
   quorate restore --dir ./demo --prefix /app/ --at 4711 --dry-run
 
   # Create a cluster from a file written by `etcdctl snapshot save`
-  quorate restore -f cluster.yaml --from ./snapshot.db";
+  quorate restore -f cluster.yaml --store ./snapshot.db";
 
 pub(super) const USAGE: &str = "\
 Examples:
@@ -357,7 +360,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::commands::Cli;
 
     /// Returns all commands below `parent`, each with its full name. Hidden commands are included.
     fn descendants(parent: &Command, path: &str) -> Vec<(String, Command)> {

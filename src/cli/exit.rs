@@ -5,8 +5,9 @@ use std::{
     io::{self, Write},
 };
 
-use quorate_hosts::{hosts::HostsError, process::folder::Folder};
+use quorate_hosts::{hosts::HostsError, process::folder::Folder, restorer::RestorerError};
 use quorate_join::JoinError;
+use quorate_kubernetes::admin::AdminError;
 use quorate_plan::restore::Refusal;
 
 /// The exit codes, for `--help` and the manual page.
@@ -16,7 +17,7 @@ Exit codes:
   1  the command failed (see the error message)
   2  invalid command line
   3  refused: invalid manifest or size, unmet precondition, or not confirmed
-  4  cluster, member or backup not found, or `quorate up` is not running
+  4  cluster, member or backup not found, or no `quorate up` or operator is running
   5  timed out while waiting";
 
 /// The exit code of a failed command.
@@ -26,7 +27,7 @@ pub enum ExitCode {
     Failed = 1,
     /// The input is invalid, a precondition is not met, or the user did not confirm.
     Refused = 3,
-    /// The cluster, member, backup or file does not exist, or `quorate up` is not running.
+    /// The cluster, member, backup or file does not exist, or `quorate up` or the operator is not running.
     NotFound = 4,
     /// The command timed out while waiting.
     TimedOut = 5,
@@ -50,15 +51,22 @@ impl fmt::Display for CommandError {
 
 impl<E: std::error::Error + 'static> From<E> for CommandError {
     fn from(error: E) -> Self {
-        // Errors from an agent carry their own category.
-        let cause: &dyn std::error::Error = &error;
-        let code = match cause.downcast_ref() {
-            _ if cause.is::<JoinError>() || cause.is::<Refusal>() => ExitCode::Refused,
-            Some(HostsError::Refused(_)) => ExitCode::Refused,
-            Some(HostsError::NotFound(_)) => ExitCode::NotFound,
-            Some(HostsError::NotLeading | HostsError::Failed(_)) | None => ExitCode::Failed,
-        };
-        Self::new(code, error.to_string())
+        Self::new(code_of(&error), error.to_string())
+    }
+}
+
+fn code_of(error: &(dyn std::error::Error + 'static)) -> ExitCode {
+    match (error.downcast_ref(), error.downcast_ref(), error.downcast_ref()) {
+        _ if error.is::<JoinError>() || error.is::<Refusal>() => ExitCode::Refused,
+        (Some(HostsError::Refused(_)), _, _)
+        | (_, Some(AdminError::Refused(_)), _)
+        | (_, _, Some(RestorerError::Refused(_) | RestorerError::InvalidSpec(_))) => ExitCode::Refused,
+        (Some(HostsError::NotFound(_)), _, _)
+        | (_, Some(AdminError::NotFound(_)), _)
+        | (_, _, Some(RestorerError::NoSuchSurvivor(_))) => ExitCode::NotFound,
+        (_, Some(AdminError::TimedOut(_)), _) => ExitCode::TimedOut,
+        (_, _, Some(RestorerError::Hosts(cause))) => code_of(cause),
+        _ => ExitCode::Failed,
     }
 }
 
@@ -86,6 +94,11 @@ impl CommandError {
 /// Prints a message to standard error. Write errors, such as a closed pipe, are ignored.
 pub fn note(text: &str) {
     let _ = writeln!(io::stderr(), "quorate: {text}");
+}
+
+/// Prints a warning to standard error.
+pub(super) fn warn(text: &str) {
+    note(&format!("warning: {text}"));
 }
 
 /// Prints to standard output. A closed pipe, as with `| head`, is not an error.

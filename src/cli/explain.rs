@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use quorate_engine::{Clients, look};
 use quorate_plan as plan;
 use quorate_plan::{
-    Decision, Policy, Rule, Ruling,
+    Decision, Policy, RULES, Ruling,
     divergence::{Divergence, Outcome},
     status::{ClusterStatus, ConditionType},
 };
@@ -23,7 +23,9 @@ use super::{
 };
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
-    exit::print(&of(cluster).await?.text(output))
+    let explanation = of(cluster).await?;
+    cluster.missing_reconciler().await.iter().for_each(|why| exit::warn(why));
+    exit::print(&explanation.text(output))
 }
 
 /// Observes a cluster and explains the decision that follows.
@@ -48,7 +50,7 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
         decision: verb(&decision),
         operation: decision.operation().map(|operation| operation.kind.name().to_owned()),
         reason: decision.reason().to_owned(),
-        rule,
+        rule: rule.map(|rule| DecidingRule::named(rule.name)),
         steps: decision
             .steps()
             .iter()
@@ -70,18 +72,34 @@ pub(super) struct Explanation {
     pub cluster: String,
     /// When the operator observed this state. `None` if this command observed the cluster itself.
     pub as_of: Option<String>,
-    /// `Act`, `Wait` or `Settled`, or `InProgress` if it is unknown whether the reconciler acts or waits.
+    /// `Act`, `Wait` or `Settled`, or `InProgress` if an older operator does not publish whether it acts or waits.
     pub decision: &'static str,
     /// The kind of the operation in progress.
     pub operation: Option<String>,
     pub reason: String,
-    /// The rule that decided. `None` if the cluster matches the spec, and on Kubernetes, where the status
-    /// does not include the rule.
-    pub rule: Option<&'static Rule>,
+    /// The rule that decided. `None` if the cluster matches the spec, or if an older operator does not publish it.
+    pub rule: Option<DecidingRule>,
     pub steps: Vec<Planned>,
     /// The parts of the spec that are not applied.
     pub not_applied: Vec<String>,
     pub members: Vec<Member>,
+}
+
+/// The rule that made a decision.
+#[derive(Serialize)]
+pub(super) struct DecidingRule {
+    name: String,
+    why: &'static str,
+}
+
+impl DecidingRule {
+    pub fn named(name: &str) -> Self {
+        let why = RULES.iter().find(|rule| rule.name == name).map(|rule| rule.why);
+        Self {
+            name: name.to_owned(),
+            why: why.unwrap_or("this rule is only known to the operator's version of Quorate"),
+        }
+    }
 }
 
 /// A step of the decision.
@@ -128,8 +146,8 @@ impl Explanation {
             "steps": self.steps,
             "members": self.members,
         });
-        if let (Some(rule), Some(fields)) = (self.rule, value.as_object_mut()) {
-            fields.insert("rule".into(), json!({ "name": rule.name, "why": rule.why }));
+        if let (Some(rule), Some(fields)) = (&self.rule, value.as_object_mut()) {
+            fields.insert("rule".into(), json!(rule));
         }
         // Only on Kubernetes: a direct observation is current, and the spec is available locally.
         if let (Some(as_of), Some(fields)) = (&self.as_of, value.as_object_mut()) {
@@ -144,7 +162,7 @@ impl Explanation {
         if let Some(as_of) = &self.as_of {
             text.push_str(&format!("{as_of}\n"));
         }
-        if let Some(Rule { name, why, .. }) = self.rule {
+        if let Some(DecidingRule { name, why }) = &self.rule {
             text.push_str(&format!("rule {name}: {why}\n"));
         }
         for (n, Planned { step, member }) in self.steps.iter().enumerate() {

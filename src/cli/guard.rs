@@ -106,7 +106,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::{Cli, Command, MemberCommand};
+    use crate::commands::{Cli, Command, MemberCommand};
 
     const ASSIGNMENT: &str = r#"{"name":"demo-a","uid":"u-1","version":"3.6.16","peerUrl":"http://a.demo:2380","clientUrl":"http://a.demo:2379","peers":"demo"}"#;
 

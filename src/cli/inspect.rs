@@ -8,9 +8,11 @@ use quorate_api::is_client_url;
 use quorate_join::{Access, Inspected, Inspection};
 use quorate_plan::{advisories, status::amount};
 use quorate_util::files::FileError;
+use serde::Serialize;
 
 use super::{
     exit::{self, CommandError, ExitCode},
+    output::{Format, print_json},
     table,
 };
 
@@ -55,6 +57,9 @@ pub struct InspectArgs {
     /// An etcd user with the root role. The password is read from ETCDCTL_PASSWORD.
     #[arg(long, env = "ETCDCTL_USER", hide_env_values = true, default_value = "root")]
     user: String,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
 }
 
 impl InspectArgs {
@@ -92,18 +97,18 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
         return Err(CommandError::new(ExitCode::Refused, message));
     }
     let old = Inspection::of(&endpoints, &args.access()?).await?;
-    let rows = join_all(old.members.iter().map(row)).await;
-    let header =
-        ["NAME", "ID", "ROLE", "VERSION", "DB", "IN USE", "CALLS/S", "WATCHES", "CLIENT URL", "PEER URLS"];
-    let facts: String =
-        facts(&old).await?.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
-    exit::print(&format!("{}\n{facts}\n", table::columns(&header, &rows)))?;
-    let claimed =
-        old.claim.iter().map(|claim| format!("Quorate is already migrating this cluster ({claim:?})"));
-    let obstacles: Vec<_> =
-        old.obstacles.iter().cloned().chain(claimed).map(|why| format!("cannot migrate: {why}")).collect();
-    if !obstacles.is_empty() {
-        return Err(CommandError::refused(&obstacles));
+    let description = Description::of(&old).await?;
+    match args.output {
+        Format::Json => print_json(&description)?,
+        Format::Table => exit::print(&description.text())?,
+    }
+    if !description.obstacles.is_empty() {
+        let lines: Vec<_> =
+            description.obstacles.iter().map(|why| format!("cannot migrate: {why}")).collect();
+        return Err(CommandError::refused(&lines));
+    }
+    if args.output == Format::Json {
+        return Ok(());
     }
     exit::print(match old.is_local() {
         true => {
@@ -117,86 +122,182 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     })
 }
 
-async fn row(Inspected { listed, answer }: &Inspected) -> Vec<String> {
-    let mut cells = vec![listed.name.escape_debug().to_string(), listed.id.to_string()];
-    if let Some((client, report)) = answer {
-        let before = client.traffic().await.ok();
-        tokio::time::sleep(Duration::from_secs(SECONDS)).await;
-        let counted = before.zip(client.traffic().await.ok());
-        let role = if listed.learner {
-            "learner"
-        } else if report.leader == Some(report.id) {
-            "leader"
-        } else {
-            "voter"
-        };
-        cells.extend([
-            role.into(),
-            report.version.clone(),
-            amount(report.db_size),
-            amount(report.db_size_in_use),
-        ]);
-        cells.extend(counted.map_or(["-".into(), "-".into()], |((before, _), (after, watches))| {
-            [after.saturating_sub(before).div_ceil(SECONDS).to_string(), watches.to_string()]
-        }));
-        cells.push(client.endpoint().client_url.clone());
-    }
-    cells.resize(9, "-".into());
-    cells.push(listed.peer_urls.join(","));
-    cells
+/// What the command reports about a cluster.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Description {
+    cluster_id: String,
+    revision: i64,
+    members: Vec<Member>,
+    alarms: Vec<String>,
+    /// The revision up to which the history is compacted, or 0. `None` if the query failed.
+    compacted_revision: Option<i64>,
+    #[serde(skip)]
+    compaction_error: Option<String>,
+    peer_tls: bool,
+    client_tls: bool,
+    client_certificate_required: bool,
+    auth_enabled: bool,
+    json_web_tokens: bool,
+    users: Vec<String>,
+    leases: usize,
+    prefixes: Vec<String>,
+    advisories: Option<String>,
+    v2_api: bool,
+    /// What blocks a migration.
+    obstacles: Vec<String>,
 }
 
-async fn facts(old: &Inspection) -> Result<Vec<(&'static str, String)>, CommandError> {
-    let listed = |all: Vec<String>| if all.is_empty() { "none".to_owned() } else { all.join(", ") };
-    let revision = old.reports().map(|report| report.revision).max().unwrap_or_default();
-    let compaction = match old.client.compacted().await {
-        Ok(up_to @ 1..) => {
-            format!(
-                "up to revision {up_to}; if the members use auto-compaction, copy its settings to spec.etcd"
-            )
+/// A member in the output. One that does not respond has only its name, ID and peer URLs.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Member {
+    name: String,
+    id: String,
+    role: Option<&'static str>,
+    version: Option<String>,
+    db_size: Option<i64>,
+    db_size_in_use: Option<i64>,
+    calls_per_second: Option<u64>,
+    watches: Option<u64>,
+    #[serde(rename = "clientURL")]
+    client_url: Option<String>,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+}
+
+impl Member {
+    async fn of(Inspected { listed, answer }: &Inspected) -> Self {
+        let mut traffic = None;
+        if let Some((client, _)) = answer {
+            let before = client.traffic().await.ok();
+            tokio::time::sleep(Duration::from_secs(SECONDS)).await;
+            traffic = before.zip(client.traffic().await.ok());
         }
-        Ok(_) => "never".into(),
-        Err(failure) => format!("unknown: {}", failure.message),
-    };
-    let login = match old.auth.enabled {
-        true if old.client.signs_tokens().await == Some(true) => {
-            "enabled, with JSON Web Tokens (new members need the same auth-token)"
+        let report = answer.as_ref().map(|(_, report)| report);
+        Self {
+            name: listed.name.clone(),
+            id: listed.id.to_string(),
+            role: report.map(|report| match (listed.learner, report.leader == Some(report.id)) {
+                (true, _) => "learner",
+                (false, true) => "leader",
+                (false, false) => "voter",
+            }),
+            version: report.map(|report| report.version.clone()),
+            db_size: report.map(|report| report.db_size),
+            db_size_in_use: report.map(|report| report.db_size_in_use),
+            calls_per_second: traffic
+                .map(|((before, _), (after, _))| after.saturating_sub(before).div_ceil(SECONDS)),
+            watches: traffic.map(|(_, (_, watches))| watches),
+            client_url: answer.as_ref().map(|(client, _)| client.endpoint().client_url.clone()),
+            peer_urls: listed.peer_urls.clone(),
         }
-        true => "enabled",
-        false => "disabled",
-    };
-    let clients = match (old.tls.client, old.takes_strangers) {
-        (false, _) => "plain text",
-        (true, false) => "TLS",
-        (true, true) => "TLS, client certificate optional (new members will require one)",
-    };
-    let named = |prefix: &String| match KNOWN.iter().find(|(known, _)| known == prefix) {
-        Some((_, program)) => format!("{prefix:?} (probably {program})"),
-        None => format!("{prefix:?}"),
-    };
-    let mut facts = vec![
-        ("cluster", format!("{}, at revision {revision}", old.cluster_id)),
-        ("alarms", listed(old.reports().flat_map(|report| report.alarms.clone()).collect())),
-        ("compacted", compaction),
-        ("peers", if old.tls.peer { "TLS" } else { "plain text" }.into()),
-        ("clients", clients.into()),
-        ("auth", login.into()),
-        ("users", listed(old.auth.users.keys().map(|user| user.escape_debug().to_string()).collect())),
-        ("leases", old.client.lease_ids().await?.len().to_string()),
-        ("prefixes", listed(old.client.prefixes().await?.iter().map(named).collect())),
-    ];
-    let versions = old.reports().filter_map(|report| advisories::release(&report.version));
-    facts.extend(advisories::warning(versions).map(|warning| ("advisories", warning)));
-    let clients = old.members.iter().filter_map(|member| member.answer.as_ref());
-    if join_all(clients.map(|(client, _)| client.serves_v2()))
-        .await
-        .into_iter()
-        .any(|serves| serves.unwrap_or_default())
-    {
-        facts.push((
-            "v2 API",
-            "enabled (new members do not serve it: move its clients to the v3 API first)".into(),
-        ));
     }
-    Ok(facts)
+
+    fn row(&self) -> Vec<String> {
+        vec![
+            self.name.escape_debug().to_string(),
+            self.id.clone(),
+            table::or_dash(self.role),
+            table::or_dash(self.version.as_ref()),
+            table::or_dash(self.db_size.map(amount)),
+            table::or_dash(self.db_size_in_use.map(amount)),
+            table::or_dash(self.calls_per_second),
+            table::or_dash(self.watches),
+            table::or_dash(self.client_url.as_ref()),
+            self.peer_urls.join(","),
+        ]
+    }
+}
+
+impl Description {
+    async fn of(old: &Inspection) -> Result<Self, CommandError> {
+        let members = join_all(old.members.iter().map(Member::of)).await;
+        let compacted = old.client.compacted().await;
+        let clients = old.members.iter().filter_map(|member| member.answer.as_ref());
+        let serves_v2 = join_all(clients.map(|(client, _)| client.serves_v2())).await;
+        let claimed =
+            old.claim.iter().map(|claim| format!("Quorate is already migrating this cluster ({claim:?})"));
+        Ok(Self {
+            cluster_id: old.cluster_id.to_string(),
+            revision: old.reports().map(|report| report.revision).max().unwrap_or_default(),
+            members,
+            alarms: old.reports().flat_map(|report| report.alarms.clone()).collect(),
+            compacted_revision: compacted.as_ref().ok().map(|revision| (*revision).max(0)),
+            compaction_error: compacted.err().map(|failure| failure.message),
+            peer_tls: old.tls.peer,
+            client_tls: old.tls.client,
+            client_certificate_required: old.tls.client && !old.takes_strangers,
+            auth_enabled: old.auth.enabled,
+            json_web_tokens: old.auth.enabled && old.client.signs_tokens().await == Some(true),
+            users: old.auth.users.keys().cloned().collect(),
+            leases: old.client.lease_ids().await?.len(),
+            prefixes: old.client.prefixes().await?,
+            advisories: advisories::warning(
+                old.reports().filter_map(|report| advisories::release(&report.version)),
+            ),
+            v2_api: serves_v2.into_iter().any(|serves| serves.unwrap_or_default()),
+            obstacles: old.obstacles.iter().cloned().chain(claimed).collect(),
+        })
+    }
+
+    fn text(&self) -> String {
+        let header = [
+            "NAME",
+            "ID",
+            "ROLE",
+            "VERSION",
+            "DB",
+            "IN USE",
+            "CALLS/S",
+            "WATCHES",
+            "CLIENT URL",
+            "PEER URLS",
+        ];
+        let members = table::columns(&header, &Vec::from_iter(self.members.iter().map(Member::row)));
+        let facts: String = self.facts().iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
+        format!("{members}\n{facts}\n")
+    }
+
+    fn facts(&self) -> Vec<(&'static str, String)> {
+        let listed = |all: Vec<String>| if all.is_empty() { "none".to_owned() } else { all.join(", ") };
+        let compaction = match self.compacted_revision {
+            Some(0) => "never".into(),
+            Some(up_to) => {
+                format!(
+                    "up to revision {up_to}; if the members use auto-compaction, copy its settings to spec.etcd"
+                )
+            }
+            None => format!("unknown: {}", self.compaction_error.as_deref().unwrap_or_default()),
+        };
+        let login = match (self.auth_enabled, self.json_web_tokens) {
+            (false, _) => "disabled",
+            (true, false) => "enabled",
+            (true, true) => "enabled, with JSON Web Tokens (new members need the same auth-token)",
+        };
+        let clients = match (self.client_tls, self.client_certificate_required) {
+            (false, _) => "plain text",
+            (true, true) => "TLS",
+            (true, false) => "TLS, client certificate optional (new members will require one)",
+        };
+        let named = |prefix: &String| match KNOWN.iter().find(|(known, _)| known == prefix) {
+            Some((_, program)) => format!("{prefix:?} (probably {program})"),
+            None => format!("{prefix:?}"),
+        };
+        let mut facts = vec![
+            ("cluster", format!("{}, at revision {}", self.cluster_id, self.revision)),
+            ("alarms", listed(self.alarms.clone())),
+            ("compacted", compaction),
+            ("peers", if self.peer_tls { "TLS" } else { "plain text" }.into()),
+            ("clients", clients.into()),
+            ("auth", login.into()),
+            ("users", listed(self.users.iter().map(|user| user.escape_debug().to_string()).collect())),
+            ("leases", self.leases.to_string()),
+            ("prefixes", listed(self.prefixes.iter().map(named).collect())),
+        ];
+        facts.extend(self.advisories.clone().map(|warning| ("advisories", warning)));
+        let v2 = "enabled (new members do not serve it: move its clients to the v3 API first)";
+        facts.extend(self.v2_api.then(|| ("v2 API", v2.into())));
+        facts
+    }
 }

@@ -17,8 +17,12 @@ use quorate_kubernetes::render;
 use quorate_member as member;
 use quorate_plan::{advisories, server_only};
 use quorate_util::yaml;
+use serde_json::json;
 
-use super::exit::{self, CommandError, ExitCode};
+use super::{
+    exit::{self, CommandError, ExitCode},
+    output::{TextFormat, print_json},
+};
 
 /// Prints the changes that a manifest makes to a cluster.
 pub(super) fn show_changes(cluster: &str, changes: &[Change]) -> Result<(), CommandError> {
@@ -31,19 +35,36 @@ pub(super) fn show_changes(cluster: &str, changes: &[Change]) -> Result<(), Comm
 
 /// Runs `quorate validate`: applies the CRD's rules offline, and warns about anything that the operator would
 /// report in the `SpecApplied` condition.
-pub(super) fn validate(file: &Path) -> Result<(), CommandError> {
-    let (text, manifest) = read(file)?;
+pub(super) fn validate(file: &Path, output: TextFormat) -> Result<(), CommandError> {
+    let mut warnings = Vec::new();
+    let name = check(file, &mut warnings);
+    if output == TextFormat::Json {
+        let errors = name.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let (errors, valid) = (Vec::from_iter(errors.lines()), name.is_ok());
+        print_json(
+            &json!({"valid": valid, "name": name.as_ref().ok(), "errors": errors, "warnings": warnings}),
+        )?;
+        return name.map(drop);
+    }
+    warnings.iter().for_each(|warning| note(warning, file));
+    exit::print(&format!("{}: etcdcluster {} is valid\n", file.display(), name?))
+}
+
+/// Returns the name of the cluster if the manifest is valid for a new cluster, and collects its warnings.
+fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError> {
+    let text = text(file)?;
+    let manifest = parse(&text, file)?;
+    warnings.extend(manifest::warnings(&text, &manifest));
     check_new(&text, &manifest, file)?;
     if let Some((hosts, settings)) = hosts(&text, file)? {
         manifest::hosts::check_size(manifest.spec.size, hosts.len())
             .and(changes::check_manifest(&manifest, &settings, None))
             .map_err(|why| CommandError::refused(&[why]))?;
     }
-    warn(&manifest, file);
-    for warning in render::not_applied(&manifest.spec).iter().chain(&render::warnings(&manifest.spec)) {
-        note(warning, file);
-    }
-    exit::print(&format!("{}: etcdcluster {} is valid\n", file.display(), manifest.name))
+    warnings.extend(risks(&manifest));
+    warnings.extend(render::not_applied(&manifest.spec));
+    warnings.extend(render::warnings(&manifest.spec));
+    Ok(manifest.name)
 }
 
 /// Reads and validates a manifest. The path `-` means standard input.
@@ -106,22 +127,22 @@ pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -
     CommandError::refused(&problems.iter().map(placed).collect::<Vec<_>>())
 }
 
-/// Warns about settings in a valid manifest that would prevent members from serving, or that the etcd version
-/// makes unsafe. These are not errors, because the manifest of an existing cluster must stay valid.
+/// Warns about the [`risks`] of a manifest.
 pub(super) fn warn(manifest: &Manifest, file: &Path) {
-    let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return };
-    for warning in member::unfit(&desired.options, desired.version) {
-        note(&warning, file);
-    }
+    risks(manifest).iter().for_each(|warning| note(warning, file));
+}
+
+/// Describes the settings in a valid manifest that would prevent members from serving, or that the etcd version
+/// makes unsafe. These are not errors, because the manifest of an existing cluster must stay valid.
+fn risks(manifest: &Manifest) -> Vec<String> {
+    let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return Vec::new() };
+    let mut risks = member::unfit(&desired.options, desired.version);
     if let Some(why) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
-        note(
-            &format!("{why}; it is not turned on, and a cluster that already has it is open to anyone"),
-            file,
-        );
+        risks
+            .push(format!("{why}; it is not turned on, and a cluster that already has it is open to anyone"));
     }
-    if let Some(warning) = advisories::warning([desired.version]).filter(|_| desired.auth == Some(true)) {
-        note(&warning, file);
-    }
+    risks.extend(advisories::warning([desired.version]).filter(|_| desired.auth == Some(true)));
+    risks
 }
 
 /// Prints a warning to standard error, so that standard output stays machine-readable.

@@ -1,4 +1,7 @@
 //! The `quorate` command line: argument definitions, help texts and the implementation of each command.
+//!
+//! The crate calls this module `commands`, because `quorate::cli` is the released interface. [`Cli`] and the enums of
+//! commands are internal, and can gain flags and commands.
 
 mod backup;
 mod client;
@@ -29,6 +32,7 @@ mod scratch;
 mod status;
 mod table;
 mod target;
+mod timeout;
 mod up;
 mod version;
 
@@ -36,17 +40,29 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 
-pub use dispatch::run;
+pub use dispatch::main;
+pub(crate) use dispatch::run;
 pub use etcdctl::become_etcdctl;
 pub use exit::{CommandError, ExitCode, note};
 pub use operator::OperatorArgs;
 pub use output::{ExplainOutput, ListOutput, Output, VersionOutput};
 pub use target::Target;
+pub use timeout::WaitArgs;
 pub use version::Build;
 
 use quorate_telemetry::logs::LogFormat;
 
-use self::backup::{recover, restore, take};
+// The arguments that the released enum of commands holds too.
+use self::timeout::{AlwaysWaits, duration};
+pub(crate) use self::{
+    backup::{recover::RecoverArgs, restore::RestoreArgs, take::BackupArgs},
+    guard::{InstallArgs, RunArgs},
+    hosts::HostCommand,
+    inspect::InspectArgs,
+    keys::{DiffArgs, UsageArgs, pod::ReadBackupArgs},
+    output::TextFormat,
+    report::ReportArgs,
+};
 
 const DEFAULT_DIR: &str = "./quorate";
 
@@ -57,7 +73,7 @@ const DEFAULT_DIR: &str = "./quorate";
 /// on the cluster in the cluster directory.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, arg_required_else_help = true, after_long_help = exit::HELP)]
-pub struct Cli {
+pub(crate) struct Cli {
     /// The log format.
     #[arg(long, global = true, value_enum, default_value = "text", value_name = "FORMAT")]
     pub log_format: LogFormat,
@@ -87,7 +103,7 @@ pub struct ClusterArgs {
 
 /// The commands of `quorate`.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Create, start or update a cluster in local mode or on hosts.
     ///
     /// In local mode, the command runs the members on this machine and reconciles them with the manifest. It
@@ -100,7 +116,7 @@ pub enum Command {
     Up(UpArgs),
     /// Manage the hosts of a cluster that runs on several hosts.
     #[command(subcommand, after_help = examples::HOST)]
-    Host(hosts::HostCommand),
+    Host(HostCommand),
     /// Show the status of a cluster.
     ///
     /// Prints the members, certificates, conditions and the operation in progress. The json and yaml formats
@@ -149,17 +165,24 @@ pub enum Command {
     /// Replace the CAs and certificates of a cluster without downtime.
     ///
     /// A rolling restart makes the members trust the new CAs. Then all certificates are reissued, and a
-    /// second rolling restart removes the old CAs. The command returns immediately: follow the progress with
-    /// `quorate status`.
+    /// second rolling restart removes the old CAs. Without --wait, the command returns immediately: follow the
+    /// progress with `quorate status`.
     #[command(after_help = examples::ROTATE_CERTIFICATES)]
-    RotateCertificates(ClusterArgs),
+    RotateCertificates {
+        /// The cluster whose CAs to replace.
+        #[command(flatten)]
+        which: ClusterArgs,
+        /// Whether and how long to wait until the old CAs are gone.
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
     /// Back up a cluster and verify the backup.
     ///
     /// Takes a snapshot while the cluster keeps serving and writes it to a backup store. The backup is then
     /// verified with a test restore, which must match the cluster's data. On Kubernetes, the command creates
     /// an EtcdBackup and waits for it.
     #[command(after_help = examples::BACKUP)]
-    Backup(take::BackupArgs),
+    Backup(BackupArgs),
     /// Restore a cluster from a backup, or restore one prefix.
     ///
     /// Replaces ALL data in the cluster with a backup, an etcd snapshot file or an etcd data directory. With
@@ -176,23 +199,23 @@ pub enum Command {
     /// If a majority of the members is lost but one still has its data, consider `quorate recover`: a
     /// surviving member usually has more recent data than a backup.
     #[command(after_help = examples::RESTORE)]
-    Restore(restore::RestoreArgs),
+    Restore(RestoreArgs),
     /// Show the keys, bytes and write rate of each prefix.
     ///
     /// Watches the cluster for a few seconds to measure the write rate, and then reads all keys and values to measure
     /// their size. No values are printed. The cluster is not changed.
     #[command(after_help = examples::USAGE)]
-    Usage(keys::UsageArgs),
+    Usage(UsageArgs),
     /// Show which keys were created, changed and deleted.
     ///
     /// Compares the keys at a past revision or time with the current keys, or with another past state. A revision
     /// that is still in etcd's history needs no backup. Older revisions and all times need a backup store, usually
     /// with spec.backup.continuous. Values are printed only with --values. The cluster is not changed.
     #[command(after_help = examples::DIFF)]
-    Diff(Box<keys::DiffArgs>),
+    Diff(Box<DiffArgs>),
     /// Send the keys in a backup to one client (entry point of a Pod).
     #[command(hide = true)]
-    ReadBackup(keys::pod::ReadBackupArgs),
+    ReadBackup(ReadBackupArgs),
     /// Recover a cluster from a permanent loss of quorum.
     ///
     /// Rebuilds the cluster from the data of one surviving member. You lose every write that had not reached
@@ -205,14 +228,14 @@ pub enum Command {
     /// In local mode, stop the cluster with `quorate down` first and start it with `quorate up` afterwards.
     /// On hosts, make sure that the lost hosts stay powered off.
     #[command(after_help = examples::RECOVER)]
-    Recover(recover::RecoverArgs),
+    Recover(RecoverArgs),
     /// Check whether an existing etcd cluster can be migrated.
     ///
     /// Describes an etcd cluster that Quorate does not manage: its members, client traffic, TLS,
     /// authentication and key prefixes. Exits with code 3 if anything blocks a migration. The cluster is not
     /// changed.
     #[command(after_help = examples::INSPECT)]
-    Inspect(Box<inspect::InspectArgs>),
+    Inspect(Box<InspectArgs>),
     /// Finish or abandon the migration of an existing etcd cluster.
     ///
     /// A migration starts when you create a cluster with spec.bootstrap.join. New members then join the
@@ -234,8 +257,8 @@ pub enum Command {
     },
     /// Show what Quorate will do next and why.
     ///
-    /// Prints the reconciler's current decision, its reason and the exact etcd flags of each member. The
-    /// cluster is not changed.
+    /// Prints the reconciler's current decision with its reason, rule and steps, and the exact etcd flags of each
+    /// member. The cluster is not changed.
     #[command(after_help = examples::EXPLAIN)]
     Explain {
         /// The cluster to explain.
@@ -250,7 +273,7 @@ pub enum Command {
     /// The archive contains the spec, the status, the output of `quorate explain`, events, and the logs and metrics
     /// of the members. It contains no private keys, passwords or etcd values. The cluster is not changed.
     #[command(after_help = report::EXAMPLES)]
-    Report(report::ReportArgs),
+    Report(ReportArgs),
     /// Validate a manifest offline.
     ///
     /// Applies the validation rules of the CRD, and warns about settings that would not be applied. No
@@ -260,6 +283,9 @@ pub enum Command {
         /// The manifest to validate, or `-` for standard input.
         #[arg(short = 'f', long = "filename", value_name = "FILE")]
         file: PathBuf,
+        /// The output format.
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: TextFormat,
     },
     /// Print the CustomResourceDefinitions (CRDs).
     #[command(after_help = examples::CRDS)]
@@ -331,9 +357,11 @@ pub struct UpArgs {
     /// The first port to try for members (local mode). Each member uses five ports from a block of ten.
     #[arg(long, default_value_t = 2379, value_name = "PORT")]
     port: u16,
-    /// How many seconds to wait for a cluster on hosts. The agents continue after a timeout.
-    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
+    /// How long to wait for a cluster on hosts, such as 90s or 5m. The agents continue after a timeout.
+    #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = duration)]
     timeout: Duration,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
     /// Check the manifest and print what it would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
@@ -371,7 +399,7 @@ pub struct AskArgs {
 
 /// The subcommands of `quorate join`.
 #[derive(Debug, Subcommand)]
-pub enum JoinCommand {
+pub(crate) enum JoinCommand {
     /// Finish a migration and remove the source members.
     ///
     /// Run this command after all clients use the new members. The source members are removed permanently,
@@ -395,35 +423,13 @@ pub struct JoinArgs {
     wait: WaitArgs,
 }
 
-/// The flags that make a command wait for its request to complete.
-#[derive(Debug, Clone, Args)]
-pub struct WaitArgs {
-    /// Show progress and wait until the operation is complete.
-    #[arg(long)]
-    wait: bool,
-    /// How many seconds to wait with --wait. The operation continues after a timeout.
-    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
-    timeout: Duration,
-}
-
-impl WaitArgs {
-    /// The wait for a restored cluster to become available.
-    const RESTORE: Self = Self { wait: true, timeout: Duration::from_secs(600) };
-    /// The flags of a command that never waits.
-    const NEVER: Self = Self { wait: false, timeout: Duration::ZERO };
-}
-
 fn whole(text: &str) -> Result<i64, &'static str> {
     text.parse().map_err(|_| "expected a whole number: 3, 5, 7 or 9")
 }
 
-fn seconds(text: &str) -> Result<Duration, std::num::ParseIntError> {
-    text.parse().map(Duration::from_secs)
-}
-
 /// The subcommands of `quorate member`.
 #[derive(Debug, Subcommand)]
-pub enum MemberCommand {
+pub(crate) enum MemberCommand {
     /// List the members in the format of `etcdctl member list`.
     #[command(after_help = examples::MEMBER_LIST)]
     List {
@@ -431,15 +437,22 @@ pub enum MemberCommand {
         #[command(flatten)]
         which: ClusterArgs,
         /// The output format, as in etcdctl.
-        #[arg(short = 'w', short_alias = 'o', long = "write-out", value_enum, default_value = "simple")]
+        #[arg(
+            short = 'w',
+            short_alias = 'o',
+            long = "write-out",
+            alias = "output",
+            value_enum,
+            default_value = "simple"
+        )]
         output: ListOutput,
     },
     /// Run and supervise etcd (entry point of a member's Pod).
     #[command(hide = true)]
-    Run(Box<guard::RunArgs>),
+    Run(Box<RunArgs>),
     /// Copy this binary to a directory (init container of a member's Pod).
     #[command(hide = true)]
-    Install(guard::InstallArgs),
+    Install(InstallArgs),
 }
 
 #[cfg(test)]

@@ -1,6 +1,32 @@
 //! The output formats of the commands.
 
 use clap::ValueEnum;
+use serde::Serialize;
+
+use super::exit::{self, CommandError};
+
+/// The output format of a command that prints a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    /// A human-readable table.
+    Table,
+    /// Machine-readable JSON.
+    Json,
+}
+
+/// The output format of a command that prints lines of text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum TextFormat {
+    /// Human-readable text.
+    Text,
+    /// Machine-readable JSON.
+    Json,
+}
+
+/// Prints a value as indented JSON.
+pub(super) fn print_json(value: &impl Serialize) -> Result<(), CommandError> {
+    exit::print(&(serde_json::to_string_pretty(value)? + "\n"))
+}
 
 /// The output format of `quorate status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

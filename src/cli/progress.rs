@@ -10,7 +10,10 @@ use parking_lot::Mutex;
 use quorate_backup::progress_text;
 use quorate_util::shutdown::{AbortSignals, StopSignals};
 
-use super::exit::{self, CommandError};
+use super::{
+    exit::{self, CommandError},
+    timeout::Deadline,
+};
 
 /// The error of a command that a signal ended before it changed anything.
 pub(super) const UNCHANGED: &str = "interrupted; the cluster's data was not changed";
@@ -62,6 +65,19 @@ pub(super) async fn stoppable<T>(
     work: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
     until_signal(work, || UNCHANGED.to_owned()).await
+}
+
+/// Like [`stoppable`], but also cancels `work` at the deadline.
+pub(super) async fn stoppable_until<T>(
+    deadline: Deadline,
+    work: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    let canceled =
+        |_| Err(deadline.error("so the operation was canceled; the cluster's data was not changed"));
+    stoppable(async {
+        tokio::time::timeout(deadline.remaining(), Box::pin(work)).await.unwrap_or_else(canceled)
+    })
+    .await
 }
 
 /// Runs `wait` until a stop signal arrives. After [`stoppable`], a signal no longer ends the process by itself.

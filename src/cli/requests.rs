@@ -31,34 +31,53 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let mut client = target.client(cluster).await?;
     let request = client.resolve(request).await?;
-    if args.wait {
-        client.check_running()?;
-    }
-    // A migration ends only once, so a request may be unnecessary or too late.
-    if let Request::Join(_) = request {
-        let unsent = Receipt::default();
-        if request.is_done(&unsent, &client.poll(&request, &unsent).await?)? {
-            return exit::print("nothing to do: the migration has already ended as requested\n");
-        }
-    }
-    let (warnings, rotated) = match client.situation(&request).await {
-        Ok(situation) => {
-            (situation.check(&request).map_err(|why| CommandError::refused(&[why]))?, situation.rotated())
-        }
-        Err(error) if matches!(request, Request::RotateCertificates) => return Err(error),
-        // The other requests need no status, and may be what repairs the cluster.
-        Err(_) => Default::default(),
+    let Some(Accepted { warnings, rotated }) = check(client.as_mut(), &request, args.wait).await? else {
+        return exit::print("nothing to do: the migration has already ended as requested\n");
     };
-    let receipt = client.submit(&request, args).await?;
-    exit::print(&format!("{}\n", confirmation(&request, &receipt, &rotated)))?;
+    let receipt = Receipt { rotated, ..client.submit(&request, args).await? };
+    exit::print(&format!("{}\n", confirmation(&request, &receipt, args.wait)))?;
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
     for line in receipt.remark.clone().into_iter().chain(warnings) {
         exit::print(&format!("{line}\n"))?;
     }
-    wait::until_done(client.as_mut(), &request, &receipt, args).await
+    let Some(deadline) = args.deadline() else { return Ok(()) };
+    wait::until_done(client.as_mut(), &request, &receipt, deadline).await
 }
 
-fn confirmation(request: &Request, receipt: &Receipt, rotated: &[Side]) -> String {
+/// What is known about a request that may be submitted.
+#[derive(Default)]
+struct Accepted {
+    warnings: Vec<String>,
+    /// See [`Receipt::rotated`].
+    rotated: Vec<(Side, Option<String>)>,
+}
+
+/// Checks the preconditions of a request on any platform. Returns `None` if the request is already fulfilled.
+async fn check(
+    client: &mut dyn Client,
+    request: &Request,
+    waits: bool,
+) -> Result<Option<Accepted>, CommandError> {
+    client.check_actor(waits).await?;
+    // A migration ends only once, so a request may be unnecessary or too late.
+    if let Request::Join(_) = request {
+        let unsent = Receipt::default();
+        if request.is_done(&unsent, &client.poll(request, &unsent).await?)? {
+            return Ok(None);
+        }
+    }
+    match client.situation(request).await {
+        Ok(situation) => {
+            let warnings = situation.check(request).map_err(|why| CommandError::refused(&[why]))?;
+            Ok(Some(Accepted { warnings, rotated: situation.rotated() }))
+        }
+        Err(error) if matches!(request, Request::RotateCertificates) => Err(error),
+        // The other requests need no status, and may be what repairs the cluster.
+        Err(_) => Ok(Some(Accepted::default())),
+    }
+}
+
+fn confirmation(request: &Request, receipt: &Receipt, waits: bool) -> String {
     match request {
         Request::Scale(size) => {
             let (cluster, before) = &receipt.resized;
@@ -71,13 +90,14 @@ fn confirmation(request: &Request, receipt: &Receipt, rotated: &[Side]) -> Strin
             format!("members {} will be restarted one at a time", names.join(", "))
         }
         Request::RotateCertificates => {
-            let (what, cas) = match rotated {
-                [side] => (format!("a rotation of the {side} CA only"), "CA"),
+            let (what, cas) = match &receipt.rotated[..] {
+                [(side, _)] => (format!("a rotation of the {side} CA only"), "CA"),
                 _ => ("a CA rotation".to_owned(), "CAs"),
             };
+            let advice = if waits { "" } else { "\nfollow the progress with `quorate status`" };
             format!(
                 "requested {what}: a rolling restart adds the new {cas}, certificates are reissued, and a second \
-                 rolling restart removes the old {cas}\nfollow the progress with `quorate status`"
+                 rolling restart removes the old {cas}{advice}"
             )
         }
         Request::Join(JoinRequest::Finish) => {

@@ -6,7 +6,7 @@ use indicatif::HumanBytes;
 use quorate_hosts::process::{folder::Folder, lock::Lock};
 use quorate_plan::{
     backups::Restorable,
-    status::{ClusterStatus, Condition, ConditionType, MemberStatus, Role, SideStatus},
+    status::{ClusterStatus, Condition, ConditionType, MemberStatus, Reason, Role, SideStatus},
 };
 use quorate_util::{files, yaml};
 use serde::Serialize;
@@ -136,7 +136,10 @@ fn etcdctl_list<'a>(status: &'a ClusterStatus, members: &[&'a MemberStatus]) -> 
 
 /// Returns the number of ready members, or `?` if the cluster could not be observed.
 pub(super) fn ready_members(status: &ClusterStatus) -> String {
-    if status.ready.starts_with('?') { "?".to_owned() } else { status.ready_members.to_string() }
+    match status.reason(ConditionType::Available) {
+        Some(Reason::NotObserved | Reason::Unreachable) => "?".to_owned(),
+        _ => status.ready_members.to_string(),
+    }
 }
 
 fn status_table(status: &ClusterStatus, wide: bool) -> String {

@@ -13,8 +13,9 @@ use quorate_hosts::{
     hosts::folder::{AGENT, HostFolder},
     process::folder::Folder,
 };
+use quorate_kubernetes::admin::{Connection, Server};
 
-use super::{Cli, Command, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
+use super::{Cli, Command, CommandError, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
 
 /// The heading of the Kubernetes flags in `--help`.
 pub(super) const HEADING: &str = "Kubernetes options";
@@ -67,6 +68,12 @@ impl Target {
     /// Returns where the cluster is.
     pub(super) fn place(&self) -> Place {
         if self.on_kubernetes { Place::Kubernetes } else { self.dir.place() }
+    }
+
+    /// Returns a client for the API server that the flags select. Makes no API call.
+    pub(super) async fn server(&self) -> Result<Server, CommandError> {
+        let (kubeconfig, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
+        Ok(Server::connect(Connection { kubeconfig, context, namespace: self.namespace.as_deref() }).await?)
     }
 
     fn has_flags(&self) -> bool {
@@ -143,7 +150,7 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         )
         | Command::Explain { which, .. }
         | Command::Member(MemberCommand::List { which, .. })
-        | Command::RotateCertificates(which) => (&mut which.target, which.cluster.is_some()),
+        | Command::RotateCertificates { which, .. } => (&mut which.target, which.cluster.is_some()),
         Command::Backup(args) => match args.cluster() {
             Some(which) => (&mut which.target, which.cluster.is_some()),
             None => return Ok(()),
@@ -205,7 +212,7 @@ mod tests {
             | Command::Scale { which, .. }
             | Command::Explain { which, .. }
             | Command::Member(MemberCommand::List { which, .. })
-            | Command::RotateCertificates(which) => which.target,
+            | Command::RotateCertificates { which, .. } => which.target,
             Command::Replace(args) => args.target,
             Command::Restart(args) => args.target,
             other => panic!("{other:?}"),

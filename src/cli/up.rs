@@ -11,6 +11,7 @@ use quorate_hosts::{
         ProcessPlatform, binaries::Binaries, folder::Folder, logins::Logins, manifest::follow,
         restore::clear_abandoned, setup, state::RecordFile,
     },
+    restorer::local::Cluster,
 };
 use quorate_pki::Password;
 use quorate_plan::Record;
@@ -30,13 +31,14 @@ use super::{
     UpArgs,
     backup::{
         local_restorer,
-        restore::{self, PlaceArgs, Receiver},
+        restore::{self, Receiver},
     },
     cluster_dir::{formed_record, open},
     exit::{self, CommandError},
     join::inspect_source,
     live::LiveView,
     manifest, metrics_server,
+    timeout::Deadline,
 };
 
 pub(super) async fn run(
@@ -67,8 +69,8 @@ pub(super) async fn run(
     if let Some(from) = from.filter(|_| record.record.cluster_id.is_none())
         && let Some(origin) = restore::find_optional(from, cluster).await?
     {
-        let place = PlaceArgs { etcd: args.etcd.clone(), port: Some(args.port) };
-        local_restorer::replace_data(&folder, &record, &origin, &place).await?;
+        let cluster = Cluster { dir: &folder, record: &record, etcd: &args.etcd, port: Some(args.port) };
+        local_restorer::replace_data(cluster, &origin, Deadline::after(None)).await?;
     }
 
     let mut view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);

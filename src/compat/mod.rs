@@ -5,6 +5,7 @@
 
 pub mod api;
 pub mod backup_pod;
+pub mod cli;
 pub mod engine;
 pub mod hosts;
 pub mod kubernetes;

@@ -294,6 +294,8 @@ fn total_loss(minor: Minor) {
     let names: Vec<_> = secrets.iter().map(|secret| &secret["metadata"]["name"]).collect();
     assert_eq!(names, ["demo-peer-ca", "demo-client-ca", "demo-login"]);
     assert_eq!(secrets[2]["stringData"]["password"], password.reveal());
+    let list = succeeds(&up::command(&[&["backup", "credentials", "-o", "json"], &flags[..]].concat(), None));
+    assert_eq!(serde_json::from_str::<Value>(&list).unwrap()["items"], Value::from(secrets));
 
     runtime().block_on(async {
         let at = Some(Until::Revision(revision));

@@ -30,7 +30,7 @@ use quorate_backup::layout::{Manifest, Place};
 use quorate_plan::version::Minor;
 
 use crate::{
-    bad_input::says,
+    bad_input::{ends, says},
     common::{SECONDS, etcd::binary, in_process::runtime, up::Up},
     formats::keys,
 };
@@ -102,6 +102,25 @@ fn succeeds(output: &std::process::Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
+/// Takes a backup into the empty store `url`, lists it and verifies it.
+fn reports_are_available_as_json(up: &Up, url: &str) {
+    let json = |arguments: &[&str]| -> serde_json::Value {
+        serde_json::from_str(&up.succeed(&[arguments, &["--store", url, "-o", "json"]].concat())).unwrap()
+    };
+    says(&ends(&up.command(&["backup", "--store", url, "--timeout", "0"]), 5), &["was canceled"]);
+    let taken = json(&["backup", "--timeout", "5m"]);
+    let listed = json(&["backup", "list"]);
+    let (backup, range) = (&listed["backups"][0], &listed["ranges"][0]);
+    assert!(taken["verified"] == true && backup["state"] == "verified", "{taken} {listed}");
+    for field in ["location", "revision", "bytes", "time"] {
+        assert!(!taken[field].is_null() && taken[field] == backup[field], "{field}: {taken} {listed}");
+    }
+    assert!(range["state"] == "restorable" && range["untilRevision"] == taken["revision"], "{listed}");
+    let verified = json(&["backup", "verify", "--etcd", up.binary.path.to_str().unwrap()]);
+    let part = &verified["parts"][0];
+    assert!(part["result"] == "ok" && part["time"] == taken["time"], "{verified}");
+}
+
 fn back_up_and_restore(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     up.write_manifest(&format!(
@@ -141,7 +160,7 @@ fn back_up_and_restore(minor: Minor) {
     says(&said, &["NOSPACE", "leases    1 restored", "0000000000000abc", "quorate up"]);
     new.run();
     new.wait_ready(3);
-    says(&new.succeed(&["backup", "--to", &format!("{url}/../other")]), &["verified  yes"]);
+    reports_are_available_as_json(&new, &format!("{url}/../other"));
     runtime().block_on(async {
         let mut client = keys::client(&new.dir()).await;
         assert_eq!(keys::all(&mut client).await, before);

@@ -80,6 +80,7 @@ fn a_cluster_is_recovered_from_its_last_member() {
         &ends(&recover(&up, &["--yes", "--member", &names[0]]), 4),
         &[&names[0], "no member with that name has usable data"],
     );
+    says(&ends(&recover(&up, &["--yes", "--timeout", "0s"]), 5), &["data was not changed"]);
     killed(&up, &names[2]);
     assert_eq!(folders(&up.dir()), old, "no data was changed");
     let said = succeeds(&recover(&up, &["--yes"]));

@@ -107,7 +107,9 @@ fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
         });
         let before = ask(&up, keys::all);
         put(&up, "mistake");
-        succeeds(&restore(&up, &url, &["--yes", "--at", &revision.to_string()]));
+        says(&ends(&restore(&up, &url, &["--yes", "--timeout", "0s"]), 5), &["data was not changed"]);
+        assert_eq!(up.status().cluster_id, Some(id));
+        succeeds(&restore(&up, &url, &["--yes", "--at", &revision.to_string(), "--timeout", "5m"]));
         up.wait_ready(3);
         assert_eq!(ask(&up, keys::all), before, "round {round}");
     }

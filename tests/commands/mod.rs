@@ -1,6 +1,7 @@
 //! The command line, as used interactively and from scripts.
 
 mod etcdctl;
+mod kubernetes;
 mod live;
 mod offline;
 mod proxy;

@@ -141,3 +141,62 @@ fn a_dry_run_in_local_mode_creates_nothing() {
     says(&String::from_utf8_lossy(&output.stdout), &["creating cluster demo", "nothing was changed"]);
     assert!(!dir.exists());
 }
+
+/// Exit code 4, for the missing cluster or store, shows that the command line was accepted.
+#[test]
+fn every_spelling_of_the_common_flags_is_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |line: &str| {
+        let line = line.replace("STORE", dir.path().join("store").to_str().unwrap());
+        command(&Vec::from_iter(line.split(' ')), Some(&dir.path().join("cluster")))
+    };
+    for line in [
+        "backup --to STORE",
+        "backup --store STORE --wait --timeout 5m -o json",
+        "backup list --from STORE",
+        "backup list --store STORE -o json",
+        "backup verify --from STORE",
+        "backup verify --store STORE --timeout 5m --output json",
+        "restore --from STORE",
+        "restore --store STORE --wait --timeout 1h30m",
+        "recover --wait --timeout 300",
+        "diff --from 1 --to 2 --store STORE",
+        "usage --sample 30",
+        "usage --sample 5m",
+        "member list --output json",
+        "scale 5 --wait --timeout 300",
+        "scale 5 --wait --timeout 5m",
+        "rotate-certificates --wait --timeout 5m",
+        "up --wait --timeout 5m",
+        "host list -o json",
+        "host drain a --wait --timeout 5m",
+        "host rotate-password --wait --timeout 5m",
+    ] {
+        assert_eq!(run(line).status.code(), Some(4), "{line}: {:?}", run(line));
+    }
+    for (line, words) in [
+        ("scale 5 --timeout 5x", "such as 90s, 5m"),
+        ("usage --sample 2h", "at most 1h"),
+        ("backup --to STORE --store STORE", "cannot be used multiple times"),
+        // Someone who means five months must not lose every backup that is older than five minutes.
+        ("backup --keep 5m", "hours, days or weeks"),
+        ("restore --prefix /a --at 1 --timeout 5m", "cannot be used with"),
+    ] {
+        says(&ends(&run(line), 2), &[words]);
+    }
+}
+
+#[test]
+fn validate_reports_as_json() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.yaml");
+    for (size, code) in [(3, 0), (4, 3)] {
+        let head = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {name: demo}";
+        std::fs::write(&file, format!("{head}\nspec: {{size: {size}}}\n")).unwrap();
+        let output = command(&["validate", "-f", file.to_str().unwrap(), "-o", "json"], None);
+        ends(&output, code);
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(report["valid"], code == 0, "{report}");
+        assert_eq!(report["errors"].to_string().contains("spec.size"), code != 0, "{report}");
+    }
+}

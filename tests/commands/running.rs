@@ -189,7 +189,7 @@ fn waiting_shows_progress_and_honors_the_timeout(up: &Up) {
         }
         assert!(began.elapsed() < Duration::from_secs(60), "{json:#}");
     }
-    let output = up.command(&["scale", "3", "--wait"]);
+    let output = up.command(&["scale", "3", "--wait", "--timeout", "5m"]);
     let text = String::from_utf8(output.stdout).unwrap();
     let lines: Vec<_> = text.lines().collect();
     assert!(
@@ -212,9 +212,12 @@ fn without_up_the_last_status_is_marked_as_such(up: &mut Up) {
     }
     a_closed_pipe_is_not_an_error(up, "");
     let name = up.names().remove(0);
-    for arguments in
-        [&["scale", "5", "--wait"][..], &["restart", &name, "--wait"], &["replace", &name, "--wait"]]
-    {
+    for arguments in [
+        &["scale", "5", "--wait"][..],
+        &["rotate-certificates", "--wait"],
+        &["restart", &name, "--wait"],
+        &["replace", &name, "--wait"],
+    ] {
         says(
             &ends(&up.command(arguments), 4),
             &["`quorate up` is not running", "start it with `quorate up --dir"],
@@ -222,5 +225,5 @@ fn without_up_the_last_status_is_marked_as_such(up: &mut Up) {
     }
     let text = up.succeed(&["scale", "5"]);
     says(&text, &["size 3 → 5", "the new size takes effect when it starts"]);
-    up.succeed(&["explain"]);
+    says(&ends(&up.command(&["explain"]), 0), &["`quorate up` is not running"]);
 }

@@ -1,6 +1,6 @@
 //! Every `quorate` command in a code block of the manual is accepted by the command-line parser.
 
-use clap::Parser;
+use clap::CommandFactory;
 use quorate::cli::Cli;
 
 use crate::{common::pages::Block, docs::convention::all_pages};
@@ -24,7 +24,9 @@ fn every_command_parses() {
         for block in page.blocks() {
             for arguments in commands(&block) {
                 count += 1;
-                if let Err(error) = Cli::try_parse_from(["quorate"].into_iter().chain(arguments)) {
+                if let Err(error) =
+                    Cli::command().try_get_matches_from(["quorate"].into_iter().chain(arguments))
+                {
                     errors.push(format!("{}:{}: {error}", page.path.display(), block.line));
                 }
             }

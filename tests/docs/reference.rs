@@ -220,6 +220,9 @@ fn row(arg: &Arg) -> String {
     if takes && !defaults.is_empty() {
         write!(meaning, " Default: `{}`.", defaults.join(" ")).unwrap();
     }
+    for alias in arg.get_visible_aliases().unwrap_or_default() {
+        write!(meaning, " Also accepted as `--{alias}`.").unwrap();
+    }
     if let Some(variable) = arg.get_env() {
         write!(meaning, " Environment variable: `{}`.", variable.to_string_lossy()).unwrap();
     }

@@ -6,10 +6,11 @@ use std::{
     process::{Command, Output},
 };
 
+use quorate_kubernetes::labels;
 use quorate_plan::status::ClusterStatus;
 use serde_json::Value;
 
-use crate::namespace::TestNamespace;
+use crate::{adoption::until, namespace::TestNamespace};
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -54,6 +55,14 @@ fn the_commands_show_a_cluster_and_refuse_bad_requests() {
     println!("status, member list and explain: done");
     check_etcdctl_flags(&namespace);
     check_errors(namespace.kubectl.name(), &own);
+
+    let rule =
+        || serde_json::from_str::<Value>(&stdout(&own(&["explain", "-o", "json"]))).unwrap()["rule"].clone();
+    let annotations =
+        || namespace.kubectl.must(&["get", "etcd", "demo", "--output=jsonpath={.metadata.annotations}"], "");
+    until("an idle cluster has no decision", annotations, |all| !all.contains(labels::DECISION));
+    namespace.apply_spec("demo", "size: 3\npaused: true");
+    until("explain names the rule", rule, |rule| rule["name"] == "paused");
 }
 
 fn check_read_commands(

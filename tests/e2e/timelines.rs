@@ -79,6 +79,8 @@ fn one_manifest_starts_empty_and_brings_the_last_write_back_after_a_disaster() {
     until("the recorder is gone", || recorders(&namespace), String::is_empty);
     let listed = namespace.quorate(&["backup", "list", "demo"]);
     assert!(listed.contains(&id), "{listed}");
+    let listed = namespace.quorate(&["backup", "list", "demo", "-o", "json"]);
+    assert!(listed.contains(&format!("\"timeline\": \"{id}\"")), "{listed}");
     until("no Pod is left", || namespace.pods(), Vec::is_empty);
 
     lose(&namespace);

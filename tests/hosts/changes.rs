@@ -48,11 +48,11 @@ fn cas_are_rotated() {
     let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
     let before = keys(1);
     hosts.begin_load(RATE);
-    assert!(hosts.succeed(&["rotate-certificates"]).contains("clients have 5 s"));
-    hosts.wait_told("Drop: ");
-    hosts.wait("the rotation is finished", |status| {
-        status.is("Ready") && status.condition("CertificatesReady").unwrap().reason == "AsExpected"
-    });
+    assert!(
+        hosts.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]).contains("clients have 5 s")
+    );
+    let (_, status) = hosts.shown().unwrap();
+    assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");
     end_planned(&hosts, "rotation");
     let after = keys(1);
     assert!(

@@ -15,6 +15,10 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
     let members = hosts.wait_well();
     assert!(hosts.succeed(&["explain"]).contains("--listen-peer-urls=https://0.0.0.0:2380"));
     assert_eq!(hosts.succeed(&["host", "list"]).matches(" healthy").count(), 3);
+    let listed: serde_json::Value =
+        serde_json::from_str(&hosts.succeed(&["host", "list", "-o", "json"])).unwrap();
+    let first = &listed["hosts"][0];
+    assert!(first["name"] == "host1" && first["port"] == 2379 && first["state"] == "healthy", "{listed}");
     assert_eq!(hosts.sh(2, "ps -o user= -C quorate,etcd | sort -u"), "quorate");
 
     let all = || hosts.etcdctl(&["get", "", "--prefix", "-w", "fields"]);
@@ -107,6 +111,9 @@ fn what_stands_in_the_way_is_reported_before_the_cluster_forms() {
     let members = hosts.wait_well();
     hosts.succeed(&["down", "--yes"]);
     hosts.sh(1, "sleep 2; ! pgrep -x etcd");
-    hosts.succeed(&["up", "--timeout", "60"]);
+    for arguments in [&["explain"][..], &["host", "list"]] {
+        assert_refused(&hosts.command(arguments), 0, "there is no leading agent");
+    }
+    hosts.succeed(&["up", "--timeout", "1m"]);
     assert_eq!(hosts.wait_well(), members);
 }

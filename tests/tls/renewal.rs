@@ -75,7 +75,8 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
 pub fn rotate_cas(up: &Up, what: &str) {
     let before = all_authorities(up);
     under_load(up, what, rotated(up, &before), |up| {
-        up.succeed(&["rotate-certificates"]);
+        up.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]);
+        assert!(rotated(up, &before)(&up.status()), "the command returned too early");
     });
     for member in up.names() {
         for side in ["peer", "client"] {

@@ -40,6 +40,7 @@ mod salvage;
 pub mod schedule;
 pub mod store;
 mod supervise;
+pub mod survivors;
 mod take;
 pub mod target;
 pub mod timeline;

@@ -60,7 +60,7 @@ pub use self::{
     run::{Driver, PassError, Retries, Turn},
 };
 use quorate_plan::{
-    self as plan, Decision, MemberName, Policy, Step, World, auth::MAX_PASSWORD_BYTES,
+    self as plan, Decision, MemberName, Policy, Ruling, Step, World, auth::MAX_PASSWORD_BYTES,
     divergence::Divergence, status::ClusterStatus,
 };
 use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
@@ -220,14 +220,14 @@ impl<P: Platform> Engine<P> {
     async fn pass_in_span(&mut self) -> Result<Pass, P::Error> {
         let started = Instant::now();
         let unapplied = self.platform.ensure().await?;
-        let (observation, now, decision) = self.observe_and_decide(&unapplied).await?;
+        let (observation, now, ruling) = self.observe_and_decide(&unapplied).await?;
         let Observation { world, generation, first_starts } = observation;
         self.record_starts(&first_starts).await;
         if let Some(refusal) = plan::restore::refusal(&world) {
             warn!(%refusal, "refused a recovery request");
             self.platform.refuse_restore(&refusal).await?;
         }
-        let Acted { decision, outcomes, rest } = self.act(&world, decision).await;
+        let Acted { decision, outcomes, rest } = self.act(&world, ruling.decision.clone()).await;
         let previous = self.published.as_ref();
         let mut status = plan::status::describe(&world, &decision, generation, previous, now);
         plan::status::add_failures(&mut status, &self.platform.optional_failures(), previous, now);
@@ -236,6 +236,7 @@ impl<P: Platform> Engine<P> {
             self.platform.hand_out(store, &world);
         }
         self.metrics.record_pass(started.elapsed(), &world.desired, &status);
+        self.platform.publish_ruling(&world, &ruling).await;
         self.publish(status.clone()).await?;
         let rest = self.until_publishable(&status).map_or(rest, |delay| delay.min(rest));
         Ok(Pass { status, decision, outcomes, rest })
@@ -266,14 +267,14 @@ impl<P: Platform> Engine<P> {
     async fn observe_and_decide(
         &mut self,
         unapplied: &[String],
-    ) -> Result<(Observation, Timestamp, Decision), P::Error> {
+    ) -> Result<(Observation, Timestamp, Ruling), P::Error> {
         let mut trust_kubelet = self.settled;
         loop {
             let observation = self.observe_with(trust_kubelet, unapplied).await?;
             let now = Timestamp::now();
-            let decision = plan::decide(&observation.world, now);
-            if !trust_kubelet || decision == Decision::Settled {
-                return Ok((observation, now, decision));
+            let ruling = plan::apply_rules(&observation.world, now);
+            if !trust_kubelet || ruling.decision == Decision::Settled {
+                return Ok((observation, now, ruling));
             }
             trust_kubelet = false;
         }

@@ -10,8 +10,8 @@ use std::{
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, PlatformKind, Recipe, Record, Side,
-    Sides, Snapshot, Step, Successor, Transport, World,
+    Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, PlatformKind, Recipe, Record, Ruling,
+    Side, Sides, Snapshot, Step, Successor, Transport, World,
     auth::AuthStore,
     backups::Backups,
     certificates::Certificates,
@@ -165,6 +165,11 @@ pub trait Platform {
     /// Issues certificates to the desired users that exist in etcd. A failure must not block the
     /// reconciliation of members.
     fn hand_out(&self, store: &Arc<AuthStore>, world: &World);
+    /// Publishes the planner's ruling for commands that cannot observe the cluster themselves. A failure must not
+    /// block the reconciliation of members.
+    fn publish_ruling(&self, _world: &World, _ruling: &Ruling) -> impl Future<Output = ()> {
+        async {}
+    }
     /// Publishes the status of the cluster.
     fn publish(&self, status: &ClusterStatus) -> impl Future<Output = Result<(), Self::Error>>;
     /// Resolves when something has changed since the last observation. Spurious wakeups are allowed.

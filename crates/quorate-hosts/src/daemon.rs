@@ -169,18 +169,42 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 
 /// Returns a shell `export` command with the variables that etcdctl needs to reach the cluster.
 pub fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
-    let urls: Vec<_> =
-        status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
-    let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", urls.join(","))];
-    if urls.iter().any(|url| Scheme::of(url) == Scheme::Https) {
-        let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
-        let path = |file: &str| folder.tls().join(file).display().to_string();
-        variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
+    EtcdctlAccess::of(status, folder).export(folder)
+}
+
+/// How etcdctl connects to a cluster.
+#[derive(Debug)]
+pub struct EtcdctlAccess {
+    endpoints: String,
+    /// Whether it uses the client certificate in the cluster directory.
+    pub uses_tls: bool,
+    /// Whether it logs in with the admin password.
+    pub uses_password: bool,
+}
+
+impl EtcdctlAccess {
+    /// Returns the access to the ready members.
+    pub fn of(status: &ClusterStatus, dir: &Folder) -> Self {
+        let urls: Vec<_> =
+            status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
+        let uses_tls = urls.iter().any(|url| Scheme::of(url) == Scheme::Https);
+        let record = files::read_yaml::<RecordFile>(&dir.record()).ok().flatten();
+        let server_only = record.is_some_and(|record| Tls::server_only(record.spec.tls.as_ref()));
+        let uses_password = (!uses_tls || server_only) && status.get(ConditionType::AuthReady).is_some();
+        Self { endpoints: urls.join(","), uses_tls, uses_password }
     }
-    let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
-    let server_only = record.is_some_and(|record| Tls::server_only(record.spec.tls.as_ref()));
-    if (variables.len() == 1 || server_only) && status.get(ConditionType::AuthReady).is_some() {
-        variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", folder.login().join("password").display()));
+
+    /// Returns a shell `export` command with etcdctl's variables.
+    pub fn export(&self, dir: &Folder) -> String {
+        let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", self.endpoints)];
+        if self.uses_tls {
+            let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
+            let path = |file: &str| dir.tls().join(file).display().to_string();
+            variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
+        }
+        if self.uses_password {
+            variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", dir.login().join("password").display()));
+        }
+        format!("export {}", variables.join(" "))
     }
-    format!("export {}", variables.join(" "))
 }

@@ -2,7 +2,7 @@
 //!
 //! [`process`] is local mode, in which `quorate up` runs every member on one machine. [`hosts`] runs an agent
 //! on each of several hosts, and each agent uses [`process`] for its own member. [`daemon`] is the long-running
-//! part of `quorate up`.
+//! part of `quorate up`. [`restorer`] replaces the data of a cluster on either platform.
 //!
 //! ```
 //! use std::path::Path;
@@ -18,4 +18,5 @@ pub mod compat;
 pub mod daemon;
 pub mod hosts;
 pub mod process;
+pub mod restorer;
 mod test_timers;

@@ -10,6 +10,7 @@
 //! assert_eq!(service.metadata.name.as_deref(), Some("demo-peers"));
 //! ```
 
+pub mod admin;
 pub mod api_server;
 pub mod cache;
 pub mod certificates;

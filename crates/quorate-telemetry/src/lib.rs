@@ -17,6 +17,7 @@ pub mod http;
 pub mod logs;
 pub mod metrics;
 pub mod operator;
+pub mod redact;
 mod register;
 
 pub use register::Register;

@@ -1,6 +1,6 @@
 //! `quorate backup credentials`: prints the CAs and the admin password in a backup as Kubernetes Secrets.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use quorate_api::{BackupIdentity, BackupSource, BackupStore};
 use quorate_backup::{ClusterCredentials, layout::Owner, pod::FROM_BACKUP, timeline::TimelineId};
 use quorate_kubernetes::labels;
@@ -9,18 +9,21 @@ use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use super::{identity::store_error, restore::select};
-use crate::cli::exit::{self, CommandError, ExitCode};
+use crate::commands::{
+    exit::{self, CommandError, ExitCode},
+    output::print_json,
+};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
   # Print the Secrets of the lost cluster demo
-  quorate backup credentials --from s3://etcd --of prod/demo --identity key.txt";
+  quorate backup credentials --store s3://etcd --of prod/demo --identity key.txt";
 
 /// The arguments of `quorate backup credentials`.
 #[derive(Debug, Args)]
 pub struct CredentialsArgs {
     /// The backup store, or the location of one backup. It is read with the settings in the environment.
-    #[arg(long = "from", value_name = "URL")]
+    #[arg(long = "store", visible_alias = "from", value_name = "URL")]
     url: String,
     /// The cluster that the backup was taken from. The Secrets are for a cluster with the same name.
     #[arg(long, value_name = "NAMESPACE/NAME")]
@@ -31,6 +34,17 @@ pub struct CredentialsArgs {
     /// A file from age-keygen with a private key for the backup. Can be repeated.
     #[arg(long, value_name = "FILE", required = true)]
     identity: Vec<String>,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value = "yaml")]
+    output: SecretsFormat,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum SecretsFormat {
+    /// One YAML document for each Secret.
+    Yaml,
+    /// A List of the Secrets as JSON.
+    Json,
 }
 
 pub async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
@@ -54,7 +68,11 @@ pub async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
         );
         CommandError::new(ExitCode::NotFound, message)
     })?;
-    let documents: Result<Vec<_>, _> = secrets(name, &credentials).iter().map(yaml::to_string).collect();
+    let secrets = secrets(name, &credentials);
+    if args.output == SecretsFormat::Json {
+        return print_json(&json!({"apiVersion": "v1", "kind": "List", "items": secrets}));
+    }
+    let documents: Result<Vec<_>, _> = secrets.iter().map(yaml::to_string).collect();
     exit::print(&documents?.join("---\n"))
 }
 

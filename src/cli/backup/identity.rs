@@ -4,7 +4,7 @@ use clap::Args;
 use quorate_api::BackupIdentity;
 use quorate_backup::{Identities, pod, store::StoreError};
 
-use crate::cli::{
+use crate::commands::{
     exit::{CommandError, ExitCode},
     target,
 };

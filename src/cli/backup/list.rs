@@ -13,11 +13,14 @@ use quorate_backup::{
 };
 use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
 use quorate_plan::status::amount;
+use serde::Serialize;
+use serde_json::json;
 
 use super::store::StoreArgs;
-use crate::cli::{
+use crate::commands::{
     ClusterArgs,
     exit::{self, CommandError, ExitCode},
+    output::{Format, print_json},
     table,
 };
 
@@ -27,12 +30,15 @@ pub struct ListArgs {
     #[command(flatten)]
     pub which: ClusterArgs,
     /// The backup store. Defaults to the store in spec.backup.
-    #[arg(long = "from", value_name = "URL")]
+    #[arg(long = "store", visible_alias = "from", value_name = "URL")]
     url: Option<String>,
     /// List only the backups of this cluster. Use NAME alone for a cluster in local mode or on hosts. Defaults to
-    /// the selected cluster, or with --from to all clusters.
+    /// the selected cluster, or with --store to all clusters.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     pub of: Option<String>,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    pub(in crate::commands) output: Format,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -53,14 +59,14 @@ impl ListArgs {
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = store_url(&args.store(record.spec.backup.as_ref())?)?;
-    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name))).await
+    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), args.output).await
 }
 
 /// Lists the backups in a store.
-pub async fn of_store(url: &str, of: Option<&str>) -> Result<(), CommandError> {
+pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(), CommandError> {
     let store = Store::open(url, &pod::settings()?)?;
     let clusters = clusters_in(&store, url, of).await?;
-    let (mut backups, mut ranges) = (Vec::<Vec<String>>::new(), Vec::new());
+    let (mut backups, mut ranges) = (Vec::new(), Vec::new());
     for (owner, timeline) in clusters.iter().flat_map(|(owner, all)| all.iter().map(move |one| (owner, one)))
     {
         timeline
@@ -68,15 +74,18 @@ pub async fn of_store(url: &str, of: Option<&str>) -> Result<(), CommandError> {
             .iter()
             .filter_map(|backup| backup.manifest.as_ref().err())
             .for_each(|why| exit::note(why));
-        backups.extend(timeline.backups.iter().map(|backup| backup_row(&store, timeline, backup)));
-        let columns = [owner.to_string(), timeline.id.to_string(), timeline.origin()];
-        ranges.extend(range_rows(timeline).into_iter().map(|row| [&columns[..], &row].concat()));
+        backups.extend(timeline.backups.iter().map(|backup| ListedBackup::new(&store, timeline, backup)));
+        ranges.extend(ListedRange::all(owner, timeline));
+    }
+    if output == Format::Json {
+        return print_json(&json!({"backups": backups, "ranges": ranges}));
     }
     let header =
         ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "TIMELINE", "ENCODING", "LOCATION"];
-    let backups = table::columns(&header, &backups);
+    let backups = table::columns(&header, &Vec::from_iter(backups.into_iter().map(ListedBackup::row)));
     let header = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
-    exit::print(&format!("{backups}\n{}", table::columns(&header, &ranges)))
+    let ranges = table::columns(&header, &Vec::from_iter(ranges.into_iter().map(ListedRange::row)));
+    exit::print(&format!("{backups}\n{ranges}"))
 }
 
 /// Loads the timelines of one cluster or of all clusters. Fails if there are none.
@@ -94,59 +103,133 @@ pub(super) async fn clusters_in(
     Ok(clusters)
 }
 
-fn backup_row(
-    store: &Store,
-    timeline: &Timeline,
-    Backup { place, manifest, encoding, .. }: &Backup,
-) -> Vec<String> {
-    let [revision, size, version, verified] = match manifest {
-        Ok(manifest) => [
-            manifest.revision.to_string(),
-            amount(manifest.size.cast_signed()),
-            manifest.etcd_version.clone(),
-            if manifest.bad { "FAILED" } else { manifest.verified.map_or("NO", |_| "yes") }.to_owned(),
-        ],
-        Err(_) => ["-", "-", "-", "DAMAGED"].map(str::to_owned),
-    };
-    let (owner, time) = (place.owner.to_string(), format!("{:.3}", place.time));
-    let encoding = if encoding.is_empty() { "plain".to_owned() } else { encoding.join("+") };
-    vec![
-        owner,
-        time,
-        revision,
-        size,
-        version,
-        verified,
-        timeline.id.to_string(),
-        encoding,
-        store.address(place),
-    ]
+/// A backup in the output. A damaged backup has no revision, size or version.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListedBackup {
+    cluster: String,
+    time: String,
+    revision: Option<i64>,
+    bytes: Option<u64>,
+    etcd_version: Option<String>,
+    state: BackupState,
+    timeline: String,
+    encoding: Vec<String>,
+    location: String,
 }
 
-/// Returns the state, the revisions and the times of each restorable range and of each gap.
-fn range_rows(timeline: &Timeline) -> Vec<[String; 4]> {
-    let row = |state: &str, (first, last): (i64, i64), from: Point, until: Point| {
-        let revisions = match last - first {
-            0 => first.to_string(),
-            1.. => format!("{first}-{last}"),
-            _ => "-".to_owned(),
-        };
-        [state.to_owned(), revisions, format!("{:.3}", from.time), format!("{:.3}", until.time)]
-    };
-    let (mut rows, mut end) = (Vec::new(), None::<Point>);
-    for range in timeline.ranges() {
-        let (from, until) = (range.from, range.until);
-        rows.extend(end.map(|end| row("gap", (end.revision + 1, from.revision - 1), end, from)));
-        rows.push(row("restorable", (from.revision, until.revision), from, until));
-        end = Some(until);
-    }
-    let last = timeline.log.segments.iter().max_by_key(|name| name.last);
-    match (end, last.map(|name| Point { revision: name.last, time: name.time })) {
-        (None, _) => rows.push(["unusable", "-", "-", "-"].map(str::to_owned)),
-        (Some(end), Some(last)) if last.revision > end.revision => {
-            rows.push(row("gap", (end.revision + 1, last.revision), end, last));
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum BackupState {
+    Verified,
+    Unverified,
+    Failed,
+    Damaged,
+}
+
+impl ListedBackup {
+    fn new(store: &Store, timeline: &Timeline, Backup { place, manifest, encoding, .. }: &Backup) -> Self {
+        let manifest = manifest.as_ref().ok();
+        Self {
+            cluster: place.owner.to_string(),
+            time: format!("{:.3}", place.time),
+            revision: manifest.map(|manifest| manifest.revision),
+            bytes: manifest.map(|manifest| manifest.size),
+            etcd_version: manifest.map(|manifest| manifest.etcd_version.clone()),
+            state: match manifest {
+                None => BackupState::Damaged,
+                Some(manifest) if manifest.bad => BackupState::Failed,
+                Some(manifest) if manifest.verified.is_some() => BackupState::Verified,
+                Some(_) => BackupState::Unverified,
+            },
+            timeline: timeline.id.to_string(),
+            encoding: encoding.clone(),
+            location: store.address(place),
         }
-        _ => {}
     }
-    rows
+
+    fn row(self) -> Vec<String> {
+        let verified = match self.state {
+            BackupState::Verified => "yes",
+            BackupState::Unverified => "NO",
+            BackupState::Failed => "FAILED",
+            BackupState::Damaged => "DAMAGED",
+        };
+        vec![
+            self.cluster,
+            self.time,
+            table::or_dash(self.revision),
+            table::or_dash(self.bytes.map(|bytes| amount(bytes.cast_signed()))),
+            table::or_dash(self.etcd_version),
+            verified.to_owned(),
+            self.timeline,
+            if self.encoding.is_empty() { "plain".to_owned() } else { self.encoding.join("+") },
+            self.location,
+        ]
+    }
+}
+
+/// A restorable range or a gap of a timeline, or a whole timeline that is unusable.
+#[derive(Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListedRange {
+    cluster: String,
+    timeline: String,
+    origin: String,
+    state: &'static str,
+    from_revision: Option<i64>,
+    until_revision: Option<i64>,
+    from: Option<String>,
+    until: Option<String>,
+}
+
+impl ListedRange {
+    fn all(owner: &Owner, timeline: &Timeline) -> Vec<Self> {
+        let unusable = Self {
+            cluster: owner.to_string(),
+            timeline: timeline.id.to_string(),
+            origin: timeline.origin(),
+            state: "unusable",
+            from_revision: None,
+            until_revision: None,
+            from: None,
+            until: None,
+        };
+        // A gap between two consecutive revisions has times, but no revisions.
+        let range = |state, (first, last): (i64, i64), from: Point, until: Point| Self {
+            state,
+            from_revision: (first <= last).then_some(first),
+            until_revision: (first <= last).then_some(last),
+            from: Some(format!("{:.3}", from.time)),
+            until: Some(format!("{:.3}", until.time)),
+            ..unusable.clone()
+        };
+        let (mut all, mut end) = (Vec::new(), None::<Point>);
+        for restorable in timeline.ranges() {
+            let (from, until) = (restorable.from, restorable.until);
+            all.extend(end.map(|end| range("gap", (end.revision + 1, from.revision - 1), end, from)));
+            all.push(range("restorable", (from.revision, until.revision), from, until));
+            end = Some(until);
+        }
+        let last = timeline.log.segments.iter().max_by_key(|name| name.last);
+        match (end, last.map(|name| Point { revision: name.last, time: name.time })) {
+            (None, _) => all.push(unusable),
+            (Some(end), Some(last)) if last.revision > end.revision => {
+                all.push(range("gap", (end.revision + 1, last.revision), end, last));
+            }
+            _ => {}
+        }
+        all
+    }
+
+    fn row(self) -> Vec<String> {
+        let revisions = self.from_revision.zip(self.until_revision).map(revision_span);
+        let [revisions, from, until] = [revisions, self.from, self.until].map(table::or_dash);
+        vec![self.cluster, self.timeline, self.origin, self.state.to_owned(), revisions, from, until]
+    }
+}
+
+/// Formats the first and the last revision of a range.
+pub(super) fn revision_span((first, last): (i64, i64)) -> String {
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
 }

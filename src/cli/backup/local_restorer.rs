@@ -1,42 +1,39 @@
-//! Restore and recovery in local mode. The command loads the data next to the cluster. The process that holds
-//! the lock on the cluster directory, which is this command or the running `up`, then switches to that data.
+//! `quorate restore` and `quorate recover` in local mode.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, path::Path, time::Duration};
 
 use quorate_api::{BackupSource, manifest::Manifest};
-use quorate_backup::{Origin, Restored, SalvageError, Salvaged, salvage};
-use quorate_engine::{Clients, look};
-use quorate_hosts::process::{
-    Members, ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, lock::Lock, manifest::follow,
-    restore, state::RecordFile, work::Work,
+use quorate_backup::{Origin, Restored, survivors::Survivors};
+use quorate_hosts::{
+    process::{ProcessError, folder::Folder, lock::Lock, manifest::follow, state::RecordFile, work::Work},
+    restorer::local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
 };
-use quorate_plan::{MemberName, Policy, World, status::ConditionType};
-use quorate_telemetry::metrics::Metrics;
+use quorate_plan::status::ConditionType;
 use quorate_util::files;
 
 use super::{
     restore as command,
     restore::{MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
 };
-use crate::cli::{
-    WaitArgs,
+use crate::commands::{
     client::{
         Client,
-        restorer::{Candidate, Restorer, Subject, Survivors, load_until_switch, losses, newest_backup},
+        local::check_running,
+        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable},
         wait,
     },
     cluster_dir,
-    exit::{self, CommandError},
-    progress::{Progress, detachable, stoppable},
+    exit::{self, CommandError, ExitCode},
+    progress::{Progress, detachable, stoppable, stoppable_until},
     status,
+    timeout::{Deadline, poll_until},
 };
 
-const DEFAULT_PORT: u16 = 2379;
 /// How long `up` may take to stop its members and switch. An `up` of an earlier release never does.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The [`Restorer`] for a cluster directory.
-pub(in crate::cli) struct LocalRestorer<'a> {
+pub(in crate::commands) struct LocalRestorer<'a> {
     folder: Folder,
     wanted: (String, Manifest),
     /// The manifest's file, if `-f` names one.
@@ -44,14 +41,6 @@ pub(in crate::cli) struct LocalRestorer<'a> {
     place: &'a PlaceArgs,
     /// The lock, the cluster record and the survivors' snapshots, during a recovery.
     recovery: Option<(Lock, RecordFile, Work)>,
-}
-
-/// The new data of a local cluster.
-pub(in crate::cli) enum Data {
-    /// Data that is ready to be loaded.
-    Ready(Origin),
-    /// The data of a member that is still running, and is stopped only after the user has confirmed.
-    Running(MemberName),
 }
 
 impl<'a> LocalRestorer<'a> {
@@ -86,7 +75,7 @@ impl Restorer for LocalRestorer<'_> {
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
         let record = files::read_yaml::<RecordFile>(&self.folder.record()).ok().flatten();
-        let seen = status::read(&self.folder).ok().and_then(|status| status.revision);
+        let seen = last_revision(&self.folder);
         let current = (record.as_ref().and_then(|file| file.record.cluster_id), seen);
         let Manifest { name, spec, .. } = &self.wanted.1;
         let spec =
@@ -96,98 +85,60 @@ impl Restorer for LocalRestorer<'_> {
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
-        let folder = &self.folder;
-        let (lock, record) = cluster_dir::open(folder, &self.wanted, None)?;
-        let world = observe(folder).await?;
-        let losses = losses(&world, named)?;
-        let work = Work::begin(folder.verifying())?;
-        let mut candidates = Vec::new();
-        for name in losses.survivors {
-            // A killed `quorate up` leaves its members running.
-            let running = world.incarnations.iter().find(|member| member.name == name && member.running());
-            let found = match running {
-                Some(member) => {
-                    Ok((member.report.as_ref().map(|report| report.revision), Data::Running(name.clone())))
-                }
-                None => snapshot(folder, &record, self.place, &work, &name).await?.map(|saved| {
-                    (Some(saved.revision), Data::Ready(Origin::Survivor(name.clone(), saved.file)))
-                }),
-            };
-            match found {
-                Ok((revision, data)) => {
-                    candidates.push(Candidate {
-                        position: revision.map(|revision| ("revision", revision)),
-                        data,
-                        name,
-                    });
-                }
-                Err(error) => exit::note(&format!("cannot use the data of member {name}: {error}")),
-            }
-        }
-        let revision = status::read(folder).ok().and_then(|status| status.revision);
-        let backup = newest_backup(folder, world).await;
+        let (lock, record) = cluster_dir::open(&self.folder, &self.wanted, None)?;
+        let (work, progress) = (Work::begin(self.folder.verifying())?, Progress::new());
+        let on_progress = |what, done, total| progress.show(what, done, total);
+        let cluster = cluster(&self.folder, &record, self.place);
+        let survivors =
+            stoppable(async { Ok(cluster.survivors(named, &work, &on_progress, &note_unusable).await?) })
+                .await?;
         self.recovery = Some((lock, record, work));
-        Ok(Survivors { candidates, lost: losses.lost, revision, backup })
+        Ok(survivors)
     }
 
-    async fn replace(self, data: Data) -> Result<(), CommandError> {
+    async fn replace(self, data: Data, deadline: Deadline) -> Result<(), CommandError> {
         let Self { folder, wanted, file, place, recovery } = self;
-        let (_lock, record, work) = match (recovery, &data) {
+        // The snapshots of the survivors are kept until the data is replaced.
+        let (_lock, record, mut work) = match (recovery, &data) {
             (Some((lock, record, work)), _) => (lock, record, Some(work)),
             (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&folder) => {
-                return replace_while_running(&folder, origin, place).await;
+                return replace_while_running(&folder, origin, place, deadline).await;
             }
             (None, _) => {
                 cluster_dir::open(&folder, &wanted, file).map(|(lock, record)| (lock, record, None))?
             }
         };
-        let port = first_port(&folder, &record, place);
-        // The snapshots of the survivors are kept until the data is replaced.
-        let (origin, _work) = match data {
-            Data::Ready(origin) => (origin, work),
+        let cluster = cluster(&folder, &record, place);
+        let port = cluster.first_port();
+        let origin = match data {
+            Data::Ready(origin) => origin,
             Data::Running(name) => {
-                let work = work.map_or_else(|| Work::begin(folder.verifying()), Ok)?;
-                Members::new(folder.clone(), Binaries::default()).stop_all().await?;
-                let saved = snapshot(&folder, &record, place, &work, &name).await??;
-                (Origin::Survivor(name, saved.file), Some(work))
+                let held = work.take().map_or_else(|| Work::begin(folder.verifying()), Ok)?;
+                let (work, progress) = (work.insert(held), Progress::new());
+                let on_progress = |what, done, total| progress.show(what, done, total);
+                stoppable_until(deadline, async {
+                    Ok(cluster.stop_survivor(name, work, &on_progress).await?)
+                })
+                .await?
             }
         };
-        replace_data(&folder, &record, &origin, place).await?;
+        replace_data(cluster, &origin, deadline).await?;
         let port = if port == DEFAULT_PORT { String::new() } else { format!(" --port {port}") };
         exit::print(&format!("next      quorate up --dir {}{port}\n", folder.root().display()))
     }
 }
 
-/// Creates a snapshot of a stopped member's data in `work`. The inner error concerns only this member.
-async fn snapshot(
-    folder: &Folder,
-    record: &RecordFile,
-    place: &PlaceArgs,
-    work: &Work,
-    name: &MemberName,
-) -> Result<Result<Salvaged, SalvageError>, CommandError> {
-    let ((programs, _), progress) = (place.programs(record).await?, Progress::new());
-    let on_progress = |what, done, total| progress.show(what, done, total);
-    let (data, copy) = (folder.member(name).data(), work.folder().join(&name.0));
-    fs::create_dir_all(&copy)?;
-    stoppable(async { Ok(salvage(&programs, &data, &copy, &on_progress).await) }).await
-}
-
-fn first_port(folder: &Folder, record: &RecordFile, place: &PlaceArgs) -> u16 {
-    place.port.or_else(|| restore::first_port(folder, record)).unwrap_or(DEFAULT_PORT)
+fn cluster<'a>(dir: &'a Folder, record: &'a RecordFile, place: &'a PlaceArgs) -> Cluster<'a> {
+    Cluster { dir, record, etcd: &place.etcd, port: place.port }
 }
 
 /// Replaces a cluster's data with `origin` and prints a summary. The caller must hold the directory lock.
-pub(in crate::cli) async fn replace_data(
-    folder: &Folder,
-    record: &RecordFile,
+pub(in crate::commands) async fn replace_data(
+    cluster: Cluster<'_>,
     origin: &Origin,
-    place: &PlaceArgs,
+    deadline: Deadline,
 ) -> Result<(), CommandError> {
-    let (work, restored) = load(folder, record, origin, place).await?;
-    // The directory stays locked until it is renamed, or another command would take it for abandoned.
-    let former = restore::switch(&Members::new(folder.clone(), Binaries::default()), work.folder()).await?;
-    work.keep();
+    let (restored, former) = load(cluster, origin, deadline).await?.switch(cluster.dir).await?;
     print_summary(restored, former.as_deref())
 }
 
@@ -196,38 +147,34 @@ async fn replace_while_running(
     folder: &Folder,
     origin: &Origin,
     place: &PlaceArgs,
+    deadline: Deadline,
 ) -> Result<(), CommandError> {
     let missing = || ProcessError::RecordMissing(folder.record().display().to_string());
     let record = files::read_yaml(&folder.record())?.ok_or_else(missing)?;
-    let (work, restored) = load(folder, &record, origin, place).await?;
-    let request = folder.restore_request();
-    files::rename(work.folder(), &request)?;
-    work.keep();
-    let taken = stoppable(async {
-        let deadline = tokio::time::Instant::now() + SWITCH_TIMEOUT;
-        while request.exists() || folder.restored().exists() {
-            folder.check_running()?;
-            if tokio::time::Instant::now() > deadline {
-                return Err(CommandError::failed(
-                    "`quorate up` did not switch to the restored data; run `quorate down` and try again",
-                ));
-            }
-            tokio::time::sleep(folder.actor().poll_interval).await;
-        }
-        Ok(())
-    });
-    // Withdraw the request, so that a later `up` does not carry it out. The rename fails if `up` was faster.
-    if let Err(error) = taken.await
-        && files::rename(&request, &folder.restoring()).is_ok()
+    let (restored, handover) =
+        load(cluster(folder, &record, place), origin, deadline).await?.hand_over(folder)?;
+    let poll = async || match handover.is_complete() {
+        true => Ok(ControlFlow::Break(())),
+        false => check_running(folder).map(|()| ControlFlow::Continue(String::new())),
+    };
+    let switched = async {
+        let result = poll_until(Deadline::after(SWITCH_TIMEOUT), folder.actor().poll_interval, poll).await;
+        result.map_err(|error| match error.code {
+            ExitCode::TimedOut => CommandError::failed(
+                "`quorate up` did not switch to the restored data; run `quorate down` and try again",
+            ),
+            _ => error,
+        })
+    };
+    if let Err(error) = stoppable_until(deadline, switched).await
+        && handover.withdraw()?
     {
-        files::remove_folder(&folder.restoring())?;
         return Err(error);
     }
     let cluster_id = Some(restored.cluster_id.to_string());
-    let former = files::names(&folder.replaced())?.into_iter().max().map(|name| folder.replaced().join(name));
-    print_summary(restored, former.as_deref())?;
-    detachable(wait::follow(&folder.actor(), &WaitArgs::RESTORE, async || {
-        folder.check_running()?;
+    print_summary(restored, handover.former_data()?.as_deref())?;
+    detachable(wait::follow(&folder.actor(), deadline.or(AVAILABLE_TIMEOUT), async || {
+        check_running(folder)?;
         // The switch deletes the status of the previous cluster.
         let status = status::read(folder).unwrap_or_default();
         let done = status.cluster_id == cluster_id
@@ -237,37 +184,10 @@ async fn replace_while_running(
     .await
 }
 
-/// Loads the data into a work directory. The cluster is not affected.
-async fn load(
-    folder: &Folder,
-    record: &RecordFile,
-    origin: &Origin,
-    place: &PlaceArgs,
-) -> Result<(Work, Restored), CommandError> {
-    let recovered = async || match origin {
-        Origin::Survivor(..) => observe(folder).await.map(Some),
-        _ => Ok(None),
-    };
-    let load = async || {
-        let (programs, binaries) = place.programs(record).await?;
-        let seen = status::read(folder).ok().and_then(|status| status.revision);
-        let progress = Progress::new();
-        let on_progress = |what, done, total| progress.show(what, done, total);
-        let seed = restore::Request {
-            origin,
-            programs,
-            binaries,
-            first_port: first_port(folder, record, place),
-            seen,
-        };
-        Ok(restore::load(folder, record, seed, &on_progress).await?)
-    };
-    stoppable(load_until_switch(recovered, load)).await
-}
-
-async fn observe(folder: &Folder) -> Result<World, CommandError> {
-    let observed = ProcessPlatform::new(folder.clone(), Binaries::default(), 0).probe()?;
-    Ok(look(observed, &mut Clients::new(Arc::new(Metrics::default())), Policy::default(), None).await)
+async fn load(cluster: Cluster<'_>, origin: &Origin, deadline: Deadline) -> Result<Loaded, CommandError> {
+    let progress = Progress::new();
+    let on_progress = |what, done, total| progress.show(what, done, total);
+    stoppable_until(deadline, async { Ok(cluster.load(origin, &on_progress).await?) }).await
 }
 
 fn print_summary(Restored { mut notes, .. }: Restored, former: Option<&Path>) -> Result<(), CommandError> {

@@ -19,7 +19,7 @@ use quorate_plan::{ClusterId, backups::StoreCheck};
 use quorate_telemetry::logs::{self, Above, LogFormat};
 use quorate_util::shutdown::StopSignals;
 
-use crate::cli::{
+use crate::commands::{
     exit::CommandError,
     progress::{Progress, stoppable},
 };

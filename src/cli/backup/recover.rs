@@ -1,14 +1,18 @@
 //! `quorate recover`: rebuilds a cluster from one surviving member after a permanent loss of quorum.
 
+use std::time::Duration;
+
 use clap::Args;
+use quorate_backup::survivors::{Candidate, Survivors, most_recent};
 use quorate_plan::backups::VerifiedBackup;
 
 use super::restore::{PlaceArgs, ask, confirm};
-use crate::cli::{
+use crate::commands::{
     ClusterArgs,
-    client::restorer::{Candidate, Restorer, Survivors},
+    client::restorer::Restorer,
     exit::{self, CommandError},
     progress::stoppable,
+    timeout::{AlwaysWaits, Deadline, duration},
 };
 
 /// The arguments of `quorate recover`.
@@ -20,19 +24,28 @@ pub struct RecoverArgs {
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
     #[command(flatten)]
-    pub(in crate::cli) place: PlaceArgs,
+    pub(in crate::commands) place: PlaceArgs,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
+    /// How long to wait after the confirmation, such as 90s or 5m. By default there is no limit. After a timeout, the
+    /// operator continues on Kubernetes. Elsewhere the recovery is canceled, unless the data has already been replaced.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(in crate::commands) timeout: Option<Duration>,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
 }
 
-pub(in crate::cli) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs) -> Result<(), CommandError> {
+pub(in crate::commands) async fn run<R: Restorer>(
+    mut cluster: R,
+    args: &RecoverArgs,
+) -> Result<(), CommandError> {
     let Survivors { candidates, lost, revision, backup } = cluster.survivors(args.member.as_deref()).await?;
-    let described: Vec<_> = candidates.iter().map(describe).collect();
-    let Candidate { name, data, position } = most_recent(candidates).ok_or_else(|| {
+    let described: Vec<_> = candidates.iter().map(ToString::to_string).collect();
+    let Candidate { name, data, revision: own_revision, .. } = most_recent(candidates).ok_or_else(|| {
         CommandError::failed(
             "cannot recover: no candidate member has usable data, and no data was changed; restore a backup with \
-             `quorate restore --from URL`",
+             `quorate restore --store URL`",
         )
     })?;
     let subject = cluster.describe().await?;
@@ -42,7 +55,7 @@ pub(in crate::cli) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs)
         format!("  candidate members: {}", described.join(", ")),
     ];
     lines.extend(revision.map(|revision| format!("  last observed revision: {revision}")));
-    lines.extend(backup.map(|backup| alternative(&backup, position)));
+    lines.extend(backup.map(|backup| alternative(&backup, own_revision)));
     lines.push(format!(
         "you will LOSE every write that had not reached {name}: the most recent writes, or all writes since that \
          member was stopped or disconnected"
@@ -56,17 +69,17 @@ pub(in crate::cli) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs)
         true => stoppable(ask(lines.join("\n"), args.yes)).await?,
         false => confirm(&lines.join("\n"), args.yes)?,
     }
-    cluster.replace(data).await
+    cluster.replace(data, Deadline::after(args.timeout)).await
 }
 
-/// Describes what `quorate restore` would return instead of the member at `position`.
-fn alternative(backup: &VerifiedBackup, position: Option<(&str, i64)>) -> String {
+/// Describes what `quorate restore` would return instead of a member whose data has `own_revision`.
+fn alternative(backup: &VerifiedBackup, own_revision: Option<i64>) -> String {
     let (revision, time) = backup
         .restorable
         .as_ref()
         .map_or((backup.revision, &backup.time), |range| (range.until_revision, &range.until));
-    let advice = match position {
-        Some(("revision", own)) if own < revision => {
+    let advice = match own_revision {
+        Some(own) if own < revision => {
             format!(
                 "this is {} revisions AHEAD of the member, so run `quorate restore` instead",
                 revision - own
@@ -75,31 +88,4 @@ fn alternative(backup: &VerifiedBackup, position: Option<(&str, i64)>) -> String
         _ => "to use it, run `quorate restore`".to_owned(),
     };
     format!("  backup store: up to revision {revision}, as of {time} ({advice})")
-}
-
-/// Committed history is the same on every member, so the highest position includes all the lower ones.
-fn most_recent<Data>(candidates: Vec<Candidate<Data>>) -> Option<Candidate<Data>> {
-    candidates.into_iter().max_by_key(|candidate| candidate.position)
-}
-
-fn describe<Data>(Candidate { name, position, .. }: &Candidate<Data>) -> String {
-    position.map_or_else(|| name.to_string(), |(unit, value)| format!("{name} ({unit} {value})"))
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_plan::MemberName;
-
-    use super::*;
-
-    #[test]
-    fn the_member_with_the_most_recent_data_is_chosen() {
-        let candidates = [("a", Some(7)), ("b", Some(9)), ("c", None)].map(|(name, revision)| Candidate {
-            name: MemberName(name.into()),
-            position: revision.map(|revision| ("revision", revision)),
-            data: (),
-        });
-        assert_eq!(candidates.each_ref().map(describe), ["a (revision 7)", "b (revision 9)", "c"]);
-        assert_eq!(most_recent(candidates.into()).unwrap().name.0, "b");
-    }
 }

@@ -3,18 +3,18 @@
 use std::{
     io::{IsTerminal, stdin},
     path::PathBuf,
+    time::Duration,
 };
 
 use clap::Args;
 use jiff::Timestamp;
 use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate};
 use quorate_backup::{
-    Origin, Programs, RestoreError, SelectError, Source,
+    Origin, RestoreError, SelectError, Source,
     layout::Until,
     pod, target,
     timeline::{Refusal, Selection, TimelineId},
 };
-use quorate_hosts::process::{binaries::Binaries, state::RecordFile};
 use quorate_plan::{ClusterId, EtcdVersion};
 
 use super::{
@@ -22,14 +22,15 @@ use super::{
     prefix::PrefixArgs,
     store::StoreArgs,
 };
-use crate::cli::{
+use crate::commands::{
     ClusterArgs,
     client::restorer::Restorer,
     exit::{self, CommandError, ExitCode},
+    timeout::{AlwaysWaits, Deadline, duration},
 };
 
 /// The last line of a prompt, on platforms that keep the previous data.
-pub(in crate::cli) const MOVED_ASIDE: &str = "the current data will be moved aside, not deleted";
+pub(in crate::commands) const MOVED_ASIDE: &str = "the current data will be moved aside, not deleted";
 
 /// The arguments of `quorate restore`.
 #[derive(Debug, Args)]
@@ -38,7 +39,7 @@ pub struct RestoreArgs {
     pub which: ClusterArgs,
     /// A backup store, a file from `etcdctl snapshot save`, or the data directory of a stopped etcd. Defaults
     /// to the store in spec.backup.
-    #[arg(long = "from", value_name = "URL|FILE")]
+    #[arg(long = "store", visible_alias = "from", value_name = "URL|FILE")]
     url: Option<String>,
     /// Restore a backup of another cluster. Use NAME alone for a cluster in local mode or on hosts.
     #[arg(long, value_name = "NAMESPACE/NAME")]
@@ -63,6 +64,12 @@ pub struct RestoreArgs {
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
+    /// How long to wait after the confirmation, such as 90s or 5m. By default there is no limit. After a timeout, the
+    /// operator continues on Kubernetes. Elsewhere the restore is canceled, unless the data has already been replaced.
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "prefix")]
+    pub(in crate::commands) timeout: Option<Duration>,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
     #[command(flatten)]
     pub prefix: PrefixArgs,
     #[command(flatten)]
@@ -111,18 +118,6 @@ pub struct PlaceArgs {
     pub port: Option<u16>,
 }
 
-impl PlaceArgs {
-    /// Returns the etcd and etcdutl binaries of the cluster's desired version, and all etcd binaries found.
-    pub async fn programs(&self, record: &RecordFile) -> Result<(Programs, Binaries), CommandError> {
-        let desired = validate::check(&record.name, &record.spec)
-            .map_err(|problems| CommandError::refused(&problems))?;
-        let binaries = Binaries::find(&self.etcd).await?;
-        let etcd = binaries.get(desired.version);
-        let etcd = etcd.ok_or_else(|| CommandError::failed(binaries.missing(desired.version)))?;
-        Ok((Programs::beside(etcd)?, binaries))
-    }
-}
-
 /// The value of `--at`: a time or revision, or `None` for `latest`.
 #[derive(Debug, Clone, Copy)]
 struct Moment(Option<Until>);
@@ -131,7 +126,10 @@ fn moment(text: &str) -> Result<Moment, String> {
     target::parse(text, Timestamp::now()).map(Moment)
 }
 
-pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RestoreArgs) -> Result<(), CommandError> {
+pub(in crate::commands) async fn run(
+    mut cluster: impl Restorer,
+    args: &RestoreArgs,
+) -> Result<(), CommandError> {
     let subject = cluster.describe().await?;
     let (data, source) = cluster.find(args.source(&subject.owner, subject.policy.as_ref())?).await?;
     if subject.migrating {
@@ -148,7 +146,7 @@ pub(in crate::cli) async fn run(mut cluster: impl Restorer, args: &RestoreArgs) 
             args.yes,
         )?;
     }
-    cluster.replace(data).await
+    cluster.replace(data, Deadline::after(args.timeout)).await
 }
 
 /// The cluster that is to receive restored data.

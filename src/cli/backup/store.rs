@@ -3,7 +3,7 @@
 use clap::Args;
 use quorate_api::{BackupPolicy, BackupStore};
 
-use crate::cli::{
+use crate::commands::{
     exit::{CommandError, ExitCode},
     target,
 };
@@ -21,7 +21,7 @@ pub struct StoreArgs {
 
 impl StoreArgs {
     /// Returns the store that the flags select, or else the store of `policy`.
-    pub(in crate::cli) fn store(
+    pub(in crate::commands) fn store(
         &self,
         url: Option<&str>,
         policy: Option<&BackupPolicy>,

@@ -1,11 +1,14 @@
 //! `quorate backup` in local mode and on hosts.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use quorate_api::{BackupPolicy, EtcdBackupSpec};
 use quorate_backup::{Outcome, schedule};
 use quorate_hosts::hosts::backups::{BackupAccess, back_up};
 use quorate_plan::status::amount;
+use serde::Serialize;
 
 use super::{
     credentials::{self, CredentialsArgs},
@@ -14,10 +17,12 @@ use super::{
     store::StoreArgs,
     verify::{self, VerifyArgs},
 };
-use crate::cli::{
+use crate::commands::{
     ClusterArgs, Target, examples,
     exit::{self, CommandError},
-    progress::{Progress, stoppable},
+    output::{TextFormat, print_json},
+    progress::{Progress, stoppable_until},
+    timeout::{AlwaysWaits, Deadline, duration},
 };
 
 /// The arguments of `quorate backup`.
@@ -30,7 +35,7 @@ pub struct BackupArgs {
     pub which: ClusterArgs,
     /// The backup store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or a directory.
     /// Defaults to the store in spec.backup.
-    #[arg(long = "to", value_name = "URL")]
+    #[arg(long = "store", visible_alias = "to", value_name = "URL")]
     url: Option<String>,
     /// Do not verify the backup with a test restore. An unverified backup may turn out to be unusable.
     #[arg(long)]
@@ -38,13 +43,22 @@ pub struct BackupArgs {
     /// After verification, delete this cluster's backups that are older than this, such as 36h, 14d or 2w.
     #[arg(long, value_name = "TIME", value_parser = keep, conflicts_with = "skip_verification")]
     keep: Option<String>,
+    /// How long to wait for the backup, such as 90s or 5m. By default there is no limit. After a timeout, the backup
+    /// continues on Kubernetes, and is canceled elsewhere.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(in crate::commands) timeout: Option<Duration>,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value = "text")]
+    pub(in crate::commands) output: TextFormat,
     #[command(flatten)]
     store: StoreArgs,
 }
 
 impl BackupArgs {
     /// Returns the flags that select the cluster, or `None` for a command that needs no cluster or runs in a Pod.
-    pub(in crate::cli) fn cluster(&mut self) -> Option<&mut ClusterArgs> {
+    pub(in crate::commands) fn cluster(&mut self) -> Option<&mut ClusterArgs> {
         match &mut self.command {
             None => Some(&mut self.which),
             Some(BackupCommand::List(args)) => Some(&mut args.which),
@@ -54,7 +68,7 @@ impl BackupArgs {
     }
 
     /// Returns the flags that select the platform and the cluster directory.
-    pub(in crate::cli) fn target(&self) -> &Target {
+    pub(in crate::commands) fn target(&self) -> &Target {
         match &self.command {
             Some(BackupCommand::List(args)) => &args.which.target,
             Some(BackupCommand::Verify(args)) => &args.which.target,
@@ -87,7 +101,7 @@ impl BackupArgs {
 pub enum BackupCommand {
     /// List the backups, timelines and restorable ranges in a backup store.
     ///
-    /// On Kubernetes, a short-lived Pod reads the cluster's store with the store's Secret or PVC. With --from
+    /// On Kubernetes, a short-lived Pod reads the cluster's store with the store's Secret or PVC. With --store
     /// alone, the store is read directly, with the settings in the environment, such as AWS_ACCESS_KEY_ID, and
     /// no cluster is needed.
     #[command(after_help = examples::BACKUP_LIST)]
@@ -97,7 +111,7 @@ pub enum BackupCommand {
     /// Exits with 1 if a restore would fail, and with 3 if a private key is missing or wrong. Changes neither the
     /// cluster nor the store. Needs about three times the size of the database in TMPDIR.
     ///
-    /// On Kubernetes, a short-lived Pod does the work. With --from alone, the store is read directly, with the
+    /// On Kubernetes, a short-lived Pod does the work. With --store alone, the store is read directly, with the
     /// settings in the environment, and no cluster is needed.
     #[command(after_help = verify::EXAMPLES)]
     Verify(VerifyArgs),
@@ -126,24 +140,50 @@ fn keep(text: &str) -> Result<String, &'static str> {
 }
 
 pub async fn run(cluster: &impl BackupAccess, args: &BackupArgs) -> Result<(), CommandError> {
+    let deadline = Deadline::after(args.timeout);
     let record = cluster.read_record().await?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();
     let on_progress = |what, done, total| progress.show(what, done, total);
-    let warn = |warning: &str| exit::note(&format!("warning: {warning}"));
     let Outcome { place, manifest, older, .. } =
-        stoppable(async { Ok(back_up(cluster, &spec, &on_progress, &warn).await?) }).await?;
+        stoppable_until(deadline, async { Ok(back_up(cluster, &spec, &on_progress, &exit::warn).await?) })
+            .await?;
     drop(progress);
-    let (size, time) = (amount(manifest.size.cast_signed()), format!("{:.3}", manifest.time));
-    let mut text = summary(&place, manifest.revision, &size, &time, manifest.verified.is_some());
-    text.extend(older.map(|older| format!("retention {older}\n")));
-    exit::print(&text)
+    let summary = Summary {
+        location: place,
+        revision: manifest.revision,
+        bytes: manifest.size.cast_signed(),
+        time: format!("{:.3}", manifest.time),
+        verified: manifest.verified.is_some(),
+        retention: older,
+    };
+    summary.print(args.output)
 }
 
-/// Formats the summary of a completed backup.
-pub fn summary(place: &str, revision: i64, size: &str, time: &str, verified: bool) -> String {
-    let verified = if verified { "yes (a test restore matched the cluster's data)" } else { "no" };
-    format!(
-        "backup    {place}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n"
-    )
+/// The summary of a completed backup.
+#[derive(Serialize)]
+pub(in crate::commands) struct Summary {
+    pub location: String,
+    pub revision: i64,
+    pub bytes: i64,
+    pub time: String,
+    pub verified: bool,
+    /// What `--keep` has deleted, or why it failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
+}
+
+impl Summary {
+    pub fn print(&self, output: TextFormat) -> Result<(), CommandError> {
+        if output == TextFormat::Json {
+            return print_json(self);
+        }
+        let (Self { location, revision, time, .. }, size) = (self, amount(self.bytes));
+        let verified = if self.verified { "yes (a test restore matched the cluster's data)" } else { "no" };
+        let retention =
+            self.retention.as_ref().map(|older| format!("retention {older}\n")).unwrap_or_default();
+        exit::print(&format!(
+            "backup    {location}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n{retention}"
+        ))
+    }
 }

@@ -1,6 +1,6 @@
 //! `quorate backup verify`: restores what a store has into a temporary etcd, and reports what would fail.
 
-use std::{cmp::Reverse, path::PathBuf};
+use std::{cmp::Reverse, path::PathBuf, time::Duration};
 
 use clap::Args;
 use parking_lot::Mutex;
@@ -17,13 +17,20 @@ use quorate_hosts::{
     hosts::{access::ClusterAccess, backups::store_url},
     process::binaries::Binaries,
 };
+use serde_json::{Value, json};
 
-use super::{identity::IdentityArgs, list::clusters_in, store::StoreArgs};
-use crate::cli::{
+use super::{
+    identity::IdentityArgs,
+    list::{clusters_in, revision_span},
+    store::StoreArgs,
+};
+use crate::commands::{
     ClusterArgs,
     exit::{self, CommandError, ExitCode},
-    progress::{Progress, stoppable},
+    output::{Format, print_json},
+    progress::{Progress, stoppable_until},
     scratch, table,
+    timeout::{AlwaysWaits, Deadline, duration},
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -32,7 +39,7 @@ Examples:
   quorate backup verify demo -n prod --identity-secret backup-key
 
   # Check that a key can restore the latest data, without a cluster
-  quorate backup verify --from s3://my-bucket/etcd --identity key.txt --latest";
+  quorate backup verify --store s3://my-bucket/etcd --identity key.txt --latest";
 
 /// The arguments of `quorate backup verify`.
 #[derive(Debug, Args)]
@@ -40,10 +47,10 @@ pub struct VerifyArgs {
     #[command(flatten)]
     pub which: ClusterArgs,
     /// The backup store. Defaults to the store in spec.backup.
-    #[arg(long = "from", value_name = "URL")]
+    #[arg(long = "store", visible_alias = "from", value_name = "URL")]
     url: Option<String>,
     /// Check only the backups of this cluster. Use NAME alone for a cluster in local mode or on hosts. Defaults to
-    /// the selected cluster, or with --from to all clusters.
+    /// the selected cluster, or with --store to all clusters.
     #[arg(long, value_name = "NAMESPACE/NAME")]
     pub of: Option<String>,
     /// Check only this timeline, as `quorate backup list` shows it.
@@ -56,6 +63,14 @@ pub struct VerifyArgs {
     /// cluster's binary, or to `etcd` in PATH.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
     etcd: Vec<PathBuf>,
+    /// Cancel the check after this time, such as 90s or 5m. By default there is no limit.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(in crate::commands) timeout: Option<Duration>,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    pub(in crate::commands) output: Format,
     #[command(flatten)]
     pub identity: IdentityArgs,
     #[command(flatten)]
@@ -75,7 +90,8 @@ impl VerifyArgs {
         self.store.store(self.url.as_deref(), policy)
     }
 
-    /// Returns the command line with which a Pod of the cluster `own` makes this check.
+    /// Returns the command line with which a Pod of the cluster `own` makes this check. It uses the older flag
+    /// `--from`, because the Pod has the operator's binary.
     pub fn in_pod(&self, store: &BackupStore, own: &str) -> Vec<String> {
         let mut arguments = vec![
             "backup".to_owned(),
@@ -106,6 +122,7 @@ pub async fn of_store(
     etcd: Option<PathBuf>,
     args: &VerifyArgs,
 ) -> Result<(), CommandError> {
+    let deadline = Deadline::after(args.timeout);
     let identities = args.identity.load()?;
     let has_keys = !identities.is_empty();
     let store = &Store::open(url, &pod::settings()?)?.with_identities(identities);
@@ -125,7 +142,7 @@ pub async fn of_store(
     let on_backup = |place: &Place| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
     let on_progress =
         |what, done, total| progress.say(format!("{}: {}", current.lock(), progress_text(what, done, total)));
-    let checked = stoppable(async {
+    let checked = stoppable_until(deadline, async {
         let work = scratch::temporary()?;
         let audit = Audit { store, programs, scratch: &work.folder().join("backup"), latest: args.latest };
         let mut all = Vec::new();
@@ -139,7 +156,7 @@ pub async fn of_store(
     });
     let checked = checked.await?;
     drop(progress);
-    report(&checked)?;
+    report(&checked, args.output)?;
     let backups = timelines.iter().flat_map(|(_, timeline)| &timeline.backups);
     let was_checked =
         |place: &Place| checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(place));
@@ -164,13 +181,12 @@ async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<Programs, C
 }
 
 /// Prints the findings, each with its cluster and timeline, and fails if a restore would.
-fn report(checked: &[([String; 2], Finding)]) -> Result<(), CommandError> {
+fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), CommandError> {
     let (mut rows, mut problems, mut code) = (Vec::new(), String::new(), None);
     for ([owner, timeline], Finding { backup, revisions, verdict }) in checked {
         let part =
             backup.as_ref().map_or("change log".to_owned(), |place| format!("backup {:.3}", place.time));
-        let span = revisions
-            .map(|(first, last)| if first == last { first.to_string() } else { format!("{first}-{last}") });
+        let span = revisions.map(revision_span);
         let (result, problem) = match verdict {
             Verdict::Matches => ("ok", None),
             Verdict::Restores if backup.is_none() => ("ok", None),
@@ -193,11 +209,35 @@ fn report(checked: &[([String; 2], Finding)]) -> Result<(), CommandError> {
         ]);
     }
     let table = table::columns(&["CLUSTER", "TIMELINE", "PART", "REVISIONS", "RESULT"], &rows);
-    let Some(code) = code else { return exit::print(&table) };
-    exit::print(&format!("{table}{problems}\n"))?;
+    match output {
+        Format::Json => print_json(&json!({"parts": checked.iter().map(as_json).collect::<Value>()}))?,
+        Format::Table if problems.is_empty() => exit::print(&table)?,
+        Format::Table => exit::print(&format!("{table}{problems}\n"))?,
+    }
+    let Some(code) = code else { return Ok(()) };
     let why = match code {
         ExitCode::Refused => "a restore would fail, because a private key is missing or wrong",
         _ => "a restore would fail; take a new backup with `quorate backup`",
     };
     Err(CommandError::new(code, why))
+}
+
+fn as_json(([owner, timeline], Finding { backup, revisions, verdict }): &([String; 2], Finding)) -> Value {
+    let (result, problem) = match verdict {
+        Verdict::Matches | Verdict::Restores => ("ok", None),
+        Verdict::Rejected => ("skipped", None),
+        Verdict::NeedsKey(why) => ("noKey", Some(why)),
+        Verdict::Fails(why) => ("failed", Some(why)),
+    };
+    json!({
+        "cluster": owner,
+        "timeline": timeline,
+        "part": if backup.is_some() { "backup" } else { "changeLog" },
+        "time": backup.as_ref().map(|place| format!("{:.3}", place.time)),
+        "fromRevision": revisions.map(|(first, _)| first),
+        "untilRevision": revisions.map(|(_, last)| last),
+        "result": result,
+        "hashMatched": *verdict == Verdict::Matches,
+        "problem": problem,
+    })
 }

@@ -8,12 +8,16 @@ use quorate_hosts::{
 use quorate_plan::{Incarnation, status::ClusterStatus};
 use quorate_util::files;
 
-use crate::cli::exit::CommandError;
+use super::local::check_running;
+use crate::commands::exit::CommandError;
 
 /// A cluster that a command can observe without its reconciler.
-pub(in crate::cli) trait Direct: ClusterAccess {
+pub(in crate::commands) trait Direct: ClusterAccess {
     /// Observes the cluster without changing it, and also returns the last published status.
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError>;
+
+    /// Returns why nothing carries out a decision now, if no reconciler is running.
+    async fn missing_reconciler(&self) -> Option<String>;
 
     /// Returns the etcd flags that a member would start with.
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError>;
@@ -26,6 +30,10 @@ impl Direct for Folder {
         Ok((self.observed().await?, shown))
     }
 
+    async fn missing_reconciler(&self) -> Option<String> {
+        check_running(self).err().map(|error| error.to_string())
+    }
+
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
         Ok(Members::new(self.clone(), Binaries::default()).flags(&member.name)?)
     }
@@ -35,6 +43,10 @@ impl Direct for Admin {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         let survey = self.survey().await?;
         Ok((self.probe(&survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
+    }
+
+    async fn missing_reconciler(&self) -> Option<String> {
+        self.survey().await.ok()?.engine.err()
     }
 
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {

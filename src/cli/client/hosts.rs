@@ -12,9 +12,10 @@ use quorate_hosts::hosts::{
 use quorate_plan::{MemberName, Policy, Side, status::ClusterStatus};
 
 use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size, wait};
-use crate::cli::{
+use crate::commands::{
     WaitArgs,
     exit::{self, CommandError},
+    timeout::Deadline,
 };
 
 /// How long a waiting command keeps quiet about the lack of a leading agent, which is normal during an election.
@@ -24,6 +25,10 @@ const ELECTION_TIME: Duration = Duration::from_secs(15);
 impl Client for Admin {
     fn actor(&self) -> Actor {
         Actor { name: "the agents", poll_interval: Duration::from_millis(200) }
+    }
+
+    async fn check_actor(&mut self, _: bool) -> Result<(), CommandError> {
+        check_leader(self).await
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
@@ -98,12 +103,24 @@ impl Client for Admin {
         Ok(receipt)
     }
 
-    async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
+    async fn poll(&mut self, request: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
         let (survey, poll) = read(self, Duration::ZERO).await?;
+        // Clients must get the new CA before the rotation ends.
+        if matches!(request, Request::RotateCertificates) && survey.engine.is_ok() {
+            self.hand_out(&survey.replica, &poll.status)?;
+        }
         let members = &survey.replica.register.members;
         let pending = members.iter().any(|member| member.restart && receipt.members.contains(&member.name));
         Ok(Poll { pending, ..poll })
     }
+}
+
+/// Fails if no agent responds, and warns if none leads. A request then waits for an election before it fails.
+pub(in crate::commands) async fn check_leader(admin: &Admin) -> Result<(), CommandError> {
+    if let Err(why) = admin.survey().await?.engine {
+        exit::warn(&format!("{why}, so nothing changes the cluster until one is elected"));
+    }
+    Ok(())
 }
 
 /// Returns the member on the host called `name`, unless a member has that name too.
@@ -115,7 +132,10 @@ fn member_on_host(register: &Register, name: &MemberName) -> Option<MemberName> 
 fn describe_rotation(admin: &Admin, register: &Register) -> Option<String> {
     let mut files = format!("{AGENT}/tls and {AGENT}/users on each host");
     if !admin.folder.is_of_agent() {
-        files += &format!(", and in {} whenever you run `quorate status`", admin.folder.root().display());
+        files += &format!(
+            ", and in {} during --wait and whenever you run `quorate status`",
+            admin.folder.root().display()
+        );
     }
     let own_ca = Side::ALL.into_iter().any(|side| register.trusts_own_ca(side)).then(|| {
         "warning: CAs that Quorate manages replace your own CA, whose certificates stop working".to_owned()
@@ -124,15 +144,16 @@ fn describe_rotation(admin: &Admin, register: &Register) -> Option<String> {
     lines.reduce(|text, line| format!("{text}\n{line}"))
 }
 
-/// Waits for a change that only exists on hosts, such as the removal of a host: with `--wait`, polls until
+/// Waits for a change that only exists on hosts, such as the removal of a host: polls until
 /// the status reflects the latest spec and `done` returns true.
-pub(in crate::cli) async fn until(
+pub(in crate::commands) async fn until(
     admin: &Admin,
-    args: &WaitArgs,
+    deadline: Deadline,
     done: impl Fn(&Register, &ClusterStatus) -> bool,
 ) -> Result<(), CommandError> {
-    wait::follow(&admin.actor(), args, async || {
-        let (survey, Poll { status, current, .. }) = read(admin, ELECTION_TIME.min(args.timeout)).await?;
+    wait::follow(&admin.actor(), deadline, async || {
+        let (survey, Poll { status, current, .. }) =
+            read(admin, ELECTION_TIME.min(deadline.remaining())).await?;
         let done = current && done(&survey.replica.register, &status);
         Ok((status, done))
     })
@@ -140,16 +161,17 @@ pub(in crate::cli) async fn until(
 }
 
 /// Like [`until`], for a result that the status does not show. Prints nothing at the end.
-pub(in crate::cli) async fn until_observed(
+pub(in crate::commands) async fn until_observed(
     admin: &Admin,
     timeout: Duration,
     done: impl AsyncFn(&Survey) -> bool,
 ) -> Result<(), CommandError> {
+    let deadline = Deadline::after(timeout);
     let poll = async || {
-        let (survey, Poll { status, .. }) = read(admin, ELECTION_TIME.min(timeout)).await?;
+        let (survey, Poll { status, .. }) = read(admin, ELECTION_TIME.min(deadline.remaining())).await?;
         Ok((status, done(&survey).await))
     };
-    wait::show_progress(&admin.actor(), timeout, poll).await.map(drop)
+    wait::show_progress(&admin.actor(), deadline, poll).await.map(drop)
 }
 
 /// Reads the status, after waiting up to `patience` for an agent to lead.

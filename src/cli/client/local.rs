@@ -14,7 +14,7 @@ use quorate_plan::{
 use quorate_util::files;
 
 use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size};
-use crate::cli::{
+use crate::commands::{
     WaitArgs,
     exit::{self, CommandError, ExitCode},
     manifest as manifest_file, status,
@@ -26,14 +26,13 @@ impl Client for Folder {
         Actor { name: "`quorate up`", poll_interval: Duration::from_millis(200) }
     }
 
-    fn check_running(&self) -> Result<(), CommandError> {
-        if Lock::is_held(self) {
-            return Ok(());
-        }
-        let root = self.root().display();
-        let message =
-            format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
-        Err(CommandError::new(ExitCode::NotFound, message))
+    async fn check_actor(&mut self, waits: bool) -> Result<(), CommandError> {
+        // Without `--wait`, the receipt says that `up` is not running.
+        if waits { check_running(self) } else { Ok(()) }
+    }
+
+    async fn watch_actor(&mut self, _: &ClusterStatus) -> Result<(), CommandError> {
+        check_running(self)
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
@@ -97,6 +96,16 @@ impl Client for Folder {
         let current = record.is_some_and(|record| status.observed_generation >= Some(record.generation));
         Ok(Poll { status, current, pending })
     }
+}
+
+/// Fails unless `quorate up` is running.
+pub(in crate::commands) fn check_running(dir: &Folder) -> Result<(), CommandError> {
+    if Lock::is_held(dir) {
+        return Ok(());
+    }
+    let root = dir.root().display();
+    let message = format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
+    Err(CommandError::new(ExitCode::NotFound, message))
 }
 
 /// Sets `spec.size` in the manifest. Returns the name of the cluster and its previous size.

@@ -5,7 +5,7 @@
 
 pub(super) mod direct;
 pub(super) mod hosts;
-mod local;
+pub(super) mod local;
 pub(super) mod restorer;
 pub(super) mod situation;
 pub(super) mod wait;
@@ -19,7 +19,7 @@ use quorate_plan::{
     ClusterSize, MemberName, Policy, Side,
     certificates::Source,
     join::JoinRequest,
-    status::{ClusterStatus, ConditionType, Reason},
+    status::{ClusterStatus, ConditionType, Reason, SideStatus},
 };
 
 use self::situation::Situation;
@@ -34,8 +34,11 @@ pub(super) trait Client {
     /// Returns the component that carries out requests.
     fn actor(&self) -> Actor;
 
-    /// Fails if nothing would carry out a request, so that waiting for one is pointless.
-    fn check_running(&self) -> Result<(), CommandError> {
+    /// Warns if nothing would carry out a request now. Fails instead if the command `waits`, and that is pointless.
+    async fn check_actor(&mut self, waits: bool) -> Result<(), CommandError>;
+
+    /// Fails if the actor has stopped during a wait. `status` is from the last [`Self::poll`].
+    async fn watch_actor(&mut self, _status: &ClusterStatus) -> Result<(), CommandError> {
         Ok(())
     }
 
@@ -77,6 +80,8 @@ pub(super) struct Receipt {
     pub members: Vec<MemberName>,
     /// The time in the request, if the platform compares it with later events.
     pub asked: Timestamp,
+    /// The sides whose CA is to be replaced, each with the fingerprint of its CA before the request.
+    pub rotated: Vec<(Side, Option<String>)>,
     /// Text to print after the confirmation.
     pub remark: Option<String>,
 }
@@ -111,12 +116,29 @@ impl Request {
             Self::Restart(_) => {
                 members.all(|member| member.ready || receipt.members.iter().all(|name| name.0 != member.name))
             }
-            // The status does not tell which request a rotation belongs to, so no command waits for one.
-            Self::RotateCertificates => true,
+            // If an earlier rotation was in progress, the status shows the requested one as soon as that has ended.
+            Self::RotateCertificates => {
+                let is_replaced = |(side, before): &(Side, Option<String>)| {
+                    certificates(status, *side)
+                        .is_some_and(|now| now.authority != *before && now.step.is_none())
+                };
+                receipt.rotated.iter().all(is_replaced)
+                    && status.operation.is_none()
+                    && status.members_are_ready()
+            }
             // The end of a migration is final, and an abandoned cluster may have no reconciler left.
             Self::Join(request) => return has_ended(status, *request),
         };
         Ok(shown && *current && !pending)
+    }
+}
+
+/// Returns the state of the peer or client certificates, unless that side does not use TLS.
+fn certificates(status: &ClusterStatus, side: Side) -> Option<&SideStatus> {
+    let all = status.certificates.as_ref()?;
+    match side {
+        Side::Peer => all.peer.as_ref(),
+        Side::Client => all.client.as_ref(),
     }
 }
 
@@ -197,6 +219,28 @@ mod tests {
             };
             assert_eq!(is_done(true, false), done, "{request:?}, Ready is {ready}");
             assert!(!is_done(false, false) && !is_done(true, true), "{request:?}");
+        }
+    }
+
+    #[test]
+    fn a_rotation_is_done_when_the_old_cas_are_gone() {
+        let receipt = Receipt { rotated: vec![(Side::Client, Some("old".into()))], ..Receipt::default() };
+        for (authority, step, done) in [
+            ("old", None, false),
+            ("old", Some("Trust"), false),
+            ("new", Some("Drop"), false),
+            ("new", Some("Pending"), false),
+            ("new", None, true),
+        ] {
+            let mut poll = poll("Ready", "True", "");
+            let sides =
+                json!({"peer": {"authority": "old"}, "client": {"authority": authority, "step": step}});
+            poll.status.certificates = serde_json::from_value(sides).unwrap();
+            assert_eq!(
+                Request::RotateCertificates.is_done(&receipt, &poll).unwrap(),
+                done,
+                "{authority} {step:?}"
+            );
         }
     }
 

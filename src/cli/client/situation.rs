@@ -7,10 +7,10 @@ use quorate_plan::{
     status::{ClusterStatus, ConditionType, Reason},
 };
 
-use super::Request;
+use super::{Request, certificates};
 
 /// The state of a cluster before a request is submitted.
-pub(in crate::cli) struct Situation {
+pub(in crate::commands) struct Situation {
     pub spec: EtcdClusterSpec,
     pub status: ClusterStatus,
     /// Whether the TLS modes `Secret` and `CertManager` take effect, which they do only on Kubernetes.
@@ -39,9 +39,14 @@ impl Situation {
         }
     }
 
-    /// Returns the sides whose CA a rotation replaces.
-    pub fn rotated(&self) -> Vec<Side> {
-        Side::ALL.into_iter().filter(|side| self.unrotated(*side).is_none()).collect()
+    /// Returns the sides whose CA a rotation replaces, each with the fingerprint of that CA.
+    pub fn rotated(&self) -> Vec<(Side, Option<String>)> {
+        let ca = |side| certificates(&self.status, side)?.authority.clone();
+        Side::ALL
+            .into_iter()
+            .filter(|side| self.unrotated(*side).is_none())
+            .map(|side| (side, ca(side)))
+            .collect()
     }
 
     /// Returns the state in which the reconciler changes nothing, and the field that causes it.
@@ -92,10 +97,7 @@ impl Situation {
     /// Returns why Quorate cannot replace the CA of `side`, and what to do instead.
     fn unrotated(&self, side: Side) -> Option<String> {
         let tls = self.spec.tls.as_ref();
-        let is_in_use = self.status.certificates.as_ref().is_some_and(|all| match side {
-            Side::Peer => all.peer.is_some(),
-            Side::Client => all.client.is_some(),
-        });
+        let is_in_use = certificates(&self.status, side).is_some();
         let is_disabled = match Tls::asked(tls, side) {
             Some(Source::None) => true,
             Some(Source::Managed) => false,
@@ -174,7 +176,7 @@ mod tests {
             (tls("{mode: Disabled}", "{}"), &[Side::Client], 1),
             (Situation { has_secrets: false, ..tls(SECRET, SECRET) }, &Side::ALL, 0),
         ] {
-            assert_eq!(situation.rotated(), rotated);
+            assert_eq!(Vec::from_iter(situation.rotated().into_iter().map(|(side, _)| side)), rotated);
             assert_eq!(situation.check(&Request::RotateCertificates).unwrap().len(), warnings);
         }
     }

@@ -1,46 +1,44 @@
 //! `--wait`: polls the status until a request is complete.
 
-use std::{io::IsTerminal, time::Duration};
+use std::{io::IsTerminal, ops::ControlFlow};
 
 use quorate_plan::{
     OperationKind,
     status::{ClusterStatus, ConditionType, Reason},
 };
-use tokio::time::Instant;
 
 use super::{Actor, Client, Receipt, Request};
-use crate::cli::{
-    WaitArgs,
-    exit::{self, CommandError, ExitCode},
+use crate::commands::{
+    exit::{self, CommandError},
     live::LiveView,
+    timeout::{Deadline, poll_until},
 };
 
-/// With `--wait`, waits until a submitted request is complete.
-pub(in crate::cli) async fn until_done(
+/// Waits until a submitted request is complete.
+pub(in crate::commands) async fn until_done(
     client: &mut dyn Client,
     request: &Request,
     receipt: &Receipt,
-    args: &WaitArgs,
+    deadline: Deadline,
 ) -> Result<(), CommandError> {
-    follow(&client.actor(), args, async || {
-        client.check_running()?;
+    follow(&client.actor(), deadline, async || {
         let poll = client.poll(request, receipt).await?;
         let done = request.is_done(receipt, &poll)?;
+        if !done {
+            client.watch_actor(&poll.status).await?;
+        }
         Ok((poll.status, done))
     })
     .await
 }
 
-/// With `--wait`, polls until `poll` reports completion or the timeout expires.
-pub(in crate::cli) async fn follow(
+/// Polls until `poll` reports completion, and prints the result.
+pub(in crate::commands) async fn follow(
     actor: &Actor,
-    args: &WaitArgs,
+    deadline: Deadline,
     poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<(), CommandError> {
-    if !args.wait {
-        return Ok(());
-    }
-    let status = show_progress(actor, args.timeout, poll).await?;
+    let status = show_progress(actor, deadline, poll).await?;
     let grows = status.operation.as_ref().is_some_and(|one| one.kind() == Some(OperationKind::ScaleOut));
     // A restore or a migration is done before all members are ready, and a count would look like a failure.
     if status.holds(ConditionType::Available) && (grows || status.ready_members < status.size) {
@@ -56,16 +54,15 @@ pub(in crate::cli) async fn follow(
 /// Shows the live view on a terminal, and otherwise prints a line whenever the reason changes.
 pub(super) async fn show_progress(
     actor: &Actor,
-    timeout: Duration,
+    deadline: Deadline,
     mut poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<ClusterStatus, CommandError> {
     let mut view = std::io::stderr().is_terminal().then(LiveView::new);
-    let deadline = Instant::now() + timeout;
     let mut last_reason = String::new();
-    loop {
+    poll_until(deadline, actor.poll_interval, async || {
         let (status, done) = poll().await?;
         if done {
-            return Ok(status);
+            return Ok(ControlFlow::Break(status));
         }
         let reason = reason(&status, actor);
         match &mut view {
@@ -73,19 +70,10 @@ pub(super) async fn show_progress(
             None if reason != last_reason => exit::print(&format!("{reason}\n"))?,
             None => {}
         }
-        last_reason = reason;
-        if Instant::now() >= deadline {
-            drop(view);
-            let seconds = timeout.as_secs();
-            return Err(CommandError::new(
-                ExitCode::TimedOut,
-                format!(
-                    "timed out after {seconds} s, but the operation continues; last status: {last_reason}"
-                ),
-            ));
-        }
-        tokio::time::sleep(actor.poll_interval).await;
-    }
+        last_reason.clone_from(&reason);
+        Ok(ControlFlow::Continue(reason))
+    })
+    .await
 }
 
 /// Describes what the reconciler is doing or waiting for.

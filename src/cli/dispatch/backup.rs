@@ -3,7 +3,7 @@
 use quorate_hosts::hosts::admin::Admin;
 use quorate_telemetry::logs::LogFormat;
 
-use crate::cli::{
+use crate::commands::{
     CommandError,
     backup::{
         credentials,
@@ -24,7 +24,7 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
             (Some(url), _) => Box::pin(verify::of_store(url, check.of.as_deref(), None, check)).await,
             (None, Local(folder)) => Box::pin(verify::of_cluster(existing(&folder)?, check)).await,
             (None, Hosts(folder)) => Box::pin(verify::of_cluster(&Admin::open(folder)?, check)).await,
-            (None, Kubernetes) => Box::pin(kubernetes::backup(args)).await,
+            (None, Kubernetes) => Box::pin(kubernetes::verify_backups(check)).await,
         },
         (Some(BackupCommand::Credentials(args)), _) => Box::pin(credentials::run(args)).await,
         (Some(BackupCommand::Check(args)), _) => pod::check(args).await,
@@ -39,11 +39,9 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
 /// Runs `quorate backup list`.
 async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
     match (args.direct(), args.which.target.place()) {
-        (Some(url), _) => list::of_store(url, args.of.as_deref()).await,
+        (Some(url), _) => list::of_store(url, args.of.as_deref(), args.output).await,
         (None, Local(folder)) => list::of_cluster(existing(&folder)?, args).await,
         (None, Hosts(folder)) => list::of_cluster(&Admin::open(folder)?, args).await,
-        (None, Kubernetes) => {
-            kubernetes::list_backups(&args.which, |policy| args.store(policy), args.of.as_deref()).await
-        }
+        (None, Kubernetes) => kubernetes::list_backups(args).await,
     }
 }

@@ -16,7 +16,7 @@ use super::{
     refused,
     setup::{self, Install},
 };
-use crate::cli::{
+use crate::commands::{
     Dir,
     exit::{self, CommandError},
 };

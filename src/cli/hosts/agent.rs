@@ -31,7 +31,7 @@ use quorate_util::shutdown::StopSignals;
 use tokio::{net::TcpListener, time::timeout};
 use tracing::{info, warn};
 
-use crate::cli::{exit::CommandError, metrics_server};
+use crate::commands::{exit::CommandError, metrics_server};
 
 /// How long to wait until the member can be stopped safely. The compose file's grace period is one minute.
 const SAFE_STOP_TIMEOUT: Duration = Duration::from_secs(40);

@@ -17,20 +17,23 @@ use quorate_hosts::{
         register::{Register, Replica},
     },
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
+    restorer::on_hosts::{Cluster, Data},
 };
 use quorate_join::Access;
 use quorate_pki::Password;
 use quorate_plan::Side;
 
 use super::{
-    data, refused,
+    data::HostsRestorer,
+    refused,
     setup::{self, Inspected, Install},
 };
-use crate::cli::{
+use crate::commands::{
     backup::restore::{self, Receiver},
     client::restorer::Restorer,
     exit::{self, CommandError},
     join::inspect_source,
+    timeout::Deadline,
 };
 
 /// The creation of a cluster on hosts that have none.
@@ -44,8 +47,8 @@ pub(super) struct Creation<'a> {
 }
 
 impl Creation<'_> {
-    /// Creates the cluster, with the data in `from` if that is given.
-    pub async fn run(&self, from: Option<&BackupSource>) -> Result<(), CommandError> {
+    /// Creates the cluster, with the data in `from` if that is given. The deadline applies to that restore.
+    pub async fn run(&self, from: Option<&BackupSource>, deadline: Deadline) -> Result<(), CommandError> {
         let (Inspected { installation, hosts, .. }, manifest) = (self.inspected, self.manifest);
         hosts::check_size(manifest.spec.size, hosts.len()).map_err(refused)?;
         changes::check_manifest(manifest, &self.settings(), None).map_err(refused)?;
@@ -81,8 +84,8 @@ impl Creation<'_> {
         self.prepare(&mut replica).await?;
         match origin {
             Some(origin) => {
-                let restorer = data::HostsRestorer { admin: self.admin(), replica, etcd: self.etcd };
-                restorer.replace(data::Data::Backup(origin)).await
+                let restorer = HostsRestorer(Cluster::new(self.admin(), replica, self.etcd));
+                restorer.replace(Data::Backup(origin), deadline).await
             }
             None => self.found(&replica).await,
         }

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use quorate_hosts::hosts::{admin::Admin, folder::AGENT, register::Register};
 
-use crate::cli::{
+use crate::commands::{
     backup::restore::confirm,
     down::DURING_MIGRATION,
     exit::{self, CommandError, ExitCode},

@@ -6,11 +6,11 @@ use clap::Args;
 use quorate_hosts::hosts::admin::Admin;
 
 use super::HostArgs;
-use crate::cli::{
+use crate::commands::{
     Dir,
     client::hosts::{until, until_observed},
     exit::{self, CommandError},
-    seconds,
+    timeout::{AlwaysWaits, duration},
 };
 
 /// The arguments of `quorate host drain`.
@@ -20,12 +20,11 @@ pub struct DrainArgs {
     pub(super) dir: Dir,
     /// The name of the host.
     name: String,
-    /// How many seconds to wait until the member has stopped. The drain continues after a timeout.
-    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
+    /// How long to wait until the member has stopped, such as 90s or 5m. The drain continues after a timeout.
+    #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = duration)]
     timeout: Duration,
-    /// Has no effect, because the command always waits.
-    #[arg(long, hide = true)]
-    wait: bool,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
 }
 
 /// Drains a host. Always waits, because the next step of a script is a reboot.
@@ -52,6 +51,9 @@ pub(super) async fn undrain(
 ) -> Result<(), CommandError> {
     admin.undrain(name).await?;
     exit::print(&format!("host {name} is no longer drained\n"))?;
-    until(admin, wait, |_, status| status.members.iter().all(|member| member.node != *name || member.ready))
-        .await
+    let Some(deadline) = wait.deadline() else { return Ok(()) };
+    until(admin, deadline, |_, status| {
+        status.members.iter().all(|member| member.node != *name || member.ready)
+    })
+    .await
 }

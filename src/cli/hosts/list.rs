@@ -1,47 +1,115 @@
 //! `quorate host list`.
 
+use clap::Args;
 use quorate_hosts::hosts::admin::Admin;
 use quorate_plan::{hosts::Host, status::MemberStatus};
+use serde::Serialize;
+use serde_json::json;
 
-use crate::cli::{
+use crate::commands::{
+    Dir,
     exit::{self, CommandError},
+    output::{Format, print_json},
     table,
 };
 
-pub(super) async fn run(admin: &Admin) -> Result<(), CommandError> {
+/// The arguments of `quorate host list`.
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    pub(super) dir: Dir,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    pub(super) output: Format,
+}
+
+/// A host in the output.
+#[derive(Serialize)]
+struct ListedHost {
+    name: String,
+    address: String,
+    port: u16,
+    zone: Option<String>,
+    member: Option<String>,
+    leading: bool,
+    state: State,
+    /// Why the host is unusable, or its member is not ready.
+    message: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+enum State {
+    Healthy,
+    NotReady,
+    Spare,
+    Draining,
+    Drained,
+    Leaving,
+    Unusable,
+}
+
+pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
     let register = &survey.replica.register;
     let (observed, status) = tokio::try_join!(admin.probe(&survey.replica), admin.status(&survey))?;
-    let rows = register.hosts.iter().zip(&observed.hosts).map(|(host, seen)| {
-        let leads = survey.engine.as_ref().is_ok_and(|(engine, _)| engine.name == seen.name);
+    if let Err(why) = &survey.engine {
+        exit::warn(why);
+    }
+    let (mut hosts, mut rows) = (Vec::new(), Vec::new());
+    for (host, seen) in register.hosts.iter().zip(&observed.hosts) {
         let member = status.members.iter().find(|member| member.node == seen.name);
         // The agent's report is newer than the status.
         let runs = observed.incarnations.iter().any(|member| member.node == seen.name && member.running());
-        vec![
-            seen.name.clone(),
+        let (state, message) = state(seen, member, runs, register.is_drained(&seen.name));
+        let listed = ListedHost {
+            name: seen.name.clone(),
+            address: host.spec.host(),
+            port: host.spec.client_port(),
+            zone: host.spec.zone.clone(),
+            member: register.member_on(host).map(|member| member.name.0.clone()),
+            leading: survey.engine.as_ref().is_ok_and(|(engine, _)| engine.name == seen.name),
+            state,
+            message,
+        };
+        rows.push(vec![
+            listed.name.clone(),
             host.spec.port.map_or_else(|| host.spec.host(), |port| host.spec.socket(port)),
-            host.spec.zone.clone().unwrap_or("-".into()),
-            register.member_on(host).map_or("-".into(), |member| member.name.0.clone()),
-            leads.to_string(),
-            state(seen, member, runs, register.is_drained(&seen.name)),
-        ]
-    });
-    exit::print(&table::columns(
-        &["NAME", "ADDRESS", "ZONE", "MEMBER", "LEADING", "STATE"],
-        &rows.collect::<Vec<_>>(),
-    ))
+            table::or_dash(listed.zone.as_ref()),
+            table::or_dash(listed.member.as_ref()),
+            listed.leading.to_string(),
+            describe(&listed),
+        ]);
+        hosts.push(listed);
+    }
+    match output {
+        Format::Json => print_json(&json!({"hosts": hosts})),
+        Format::Table => {
+            exit::print(&table::columns(&["NAME", "ADDRESS", "ZONE", "MEMBER", "LEADING", "STATE"], &rows))
+        }
+    }
 }
 
-fn state(host: &Host, member: Option<&MemberStatus>, runs: bool, drained: bool) -> String {
+fn state(host: &Host, member: Option<&MemberStatus>, runs: bool, drained: bool) -> (State, Option<String>) {
     match &host.trouble {
-        Some(trouble) => trouble.clone(),
-        None if host.leaving => "leaving".into(),
-        None if drained => if runs { "draining" } else { "drained" }.into(),
-        None if !host.occupied => "spare".into(),
-        None if runs && member.is_some_and(|member| member.ready) => "healthy".into(),
-        None => match member.and_then(|member| member.message.as_ref()) {
-            Some(why) => format!("not ready: {why}"),
-            None => "not ready".into(),
-        },
+        Some(problem) => (State::Unusable, Some(problem.clone())),
+        None if host.leaving => (State::Leaving, None),
+        None if drained => (if runs { State::Draining } else { State::Drained }, None),
+        None if !host.occupied => (State::Spare, None),
+        None if runs && member.is_some_and(|member| member.ready) => (State::Healthy, None),
+        None => (State::NotReady, member.and_then(|member| member.message.clone())),
+    }
+}
+
+fn describe(ListedHost { state, message, .. }: &ListedHost) -> String {
+    match (state, message) {
+        (State::Healthy, _) => "healthy".into(),
+        (State::NotReady, Some(why)) => format!("not ready: {why}"),
+        (State::NotReady, None) => "not ready".into(),
+        (State::Spare, _) => "spare".into(),
+        (State::Draining, _) => "draining".into(),
+        (State::Drained, _) => "drained".into(),
+        (State::Leaving, _) => "leaving".into(),
+        (State::Unusable, why) => table::or_dash(why.as_ref()),
     }
 }

@@ -25,7 +25,7 @@ use quorate_telemetry::logs::LogFormat;
 
 use super::{
     Dir, WaitArgs,
-    client::hosts::until,
+    client::hosts::{check_leader, until},
     examples,
     exit::{self, CommandError, ExitCode},
     target::Place,
@@ -38,7 +38,7 @@ pub enum HostCommand {
     ///
     /// The LEADING column shows which host runs the leading agent, which reconciles the cluster.
     #[command(after_help = examples::HOST_LIST)]
-    List(Dir),
+    List(list::ListArgs),
     /// Add a spare host, or change the address of a host.
     ///
     /// Installs the agent over SSH and adds the host as a spare. This needs key-based SSH access as root or
@@ -107,13 +107,13 @@ pub struct HostArgs {
 
 pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), CommandError> {
     match command {
-        HostCommand::List(dir) => list::run(&open(&dir)?).await,
-        HostCommand::Add(args) => Box::pin(add::run(&open(&args.dir)?, &args)).await,
-        HostCommand::Drain(args) => drain::drain(&open(&args.dir)?, &args).await,
+        HostCommand::List(args) => list::run(&open(&args.dir)?, args.output).await,
+        HostCommand::Add(args) => Box::pin(add::run(&open_for_request(&args.dir).await?, &args)).await,
+        HostCommand::Drain(args) => drain::drain(&open_for_request(&args.dir).await?, &args).await,
         HostCommand::Undrain(args) => drain::undrain(&open(&args.dir)?, &args).await,
         HostCommand::Uninstall(args) => Box::pin(uninstall::run(&args)).await,
-        HostCommand::Remove(args) => remove_host(&open(&args.dir)?, &args, false).await,
-        HostCommand::Forget(args) => remove_host(&open(&args.dir)?, &args, true).await,
+        HostCommand::Remove(args) => remove_host(&open_for_request(&args.dir).await?, &args, false).await,
+        HostCommand::Forget(args) => remove_host(&open_for_request(&args.dir).await?, &args, true).await,
         HostCommand::Rekey(dir) => {
             open(&dir)?.rekey().await?;
             exit::print(
@@ -121,7 +121,9 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
                  to replace the passwords, run `quorate host rotate-password`\n",
             )
         }
-        HostCommand::RotatePassword(args) => Box::pin(password::run(&open(&args.dir)?, &args)).await,
+        HostCommand::RotatePassword(args) => {
+            Box::pin(password::run(&open_for_request(&args.dir).await?, &args)).await
+        }
         HostCommand::Run(args) => agent::run(args, format).await,
     }
 }
@@ -136,6 +138,13 @@ fn open(dir: &Dir) -> Result<Admin, CommandError> {
         return Err(CommandError::new(ExitCode::NotFound, message));
     };
     Ok(Admin::open(folder)?)
+}
+
+/// Like [`open`], for a command that needs a leading agent.
+async fn open_for_request(dir: &Dir) -> Result<Admin, CommandError> {
+    let admin = open(dir)?;
+    check_leader(&admin).await?;
+    Ok(admin)
 }
 
 fn refused(why: impl Into<String>) -> CommandError {
@@ -175,5 +184,7 @@ async fn remove_host(
         "host {name} will be removed{}\ndelete it from your manifest too, or the next `quorate up -f` adds it again\n",
         member.unwrap_or_default()
     ))?;
-    until(admin, wait, |register, status| register.host(name).is_err() && status.members_are_ready()).await
+    let Some(deadline) = wait.deadline() else { return Ok(()) };
+    until(admin, deadline, |register, status| register.host(name).is_err() && status.members_are_ready())
+        .await
 }

@@ -9,11 +9,11 @@ use quorate_plan::{
     status::{ConditionType, Reason},
 };
 
-use crate::cli::{
+use crate::commands::{
     Dir,
     client::hosts::until_observed,
     exit::{self, CommandError},
-    seconds,
+    timeout::{AlwaysWaits, duration},
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -26,9 +26,11 @@ Examples:
 pub struct RotatePasswordArgs {
     #[command(flatten)]
     pub(super) dir: Dir,
-    /// How many seconds to wait until etcd has the new passwords. The agents continue after a timeout.
-    #[arg(long, default_value = "600", value_name = "SECONDS", value_parser = seconds)]
+    /// How long to wait until etcd has the new passwords, such as 90s or 5m. The agents continue after a timeout.
+    #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = duration)]
     timeout: Duration,
+    #[command(flatten)]
+    always_waits: AlwaysWaits,
 }
 
 pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), CommandError> {

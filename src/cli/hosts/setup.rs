@@ -16,11 +16,12 @@ use quorate_hosts::{
         register::{HostEntry, Register},
     },
     process::{binaries::Binaries, folder::Folder, state::RecordFile},
+    restorer,
 };
 use quorate_plan::EtcdVersion;
 
-use super::{data, refused};
-use crate::cli::{
+use super::refused;
+use crate::commands::{
     Dir,
     exit::{self, CommandError},
     manifest,
@@ -109,7 +110,7 @@ impl Install<'_> {
     ) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
         let running =
             self.register.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
-        let versions = running.chain([data::version(self.cluster)?]).collect();
-        Ok((data::binaries(&installation.admin, self.etcd).await?, versions))
+        let versions = running.chain([restorer::desired_version(self.cluster)?]).collect();
+        Ok((restorer::on_hosts::binaries(&installation.admin, self.etcd).await?, versions))
     }
 }

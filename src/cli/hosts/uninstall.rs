@@ -8,7 +8,7 @@ use quorate_hosts::hosts::{Wish, admin::Installation, folder::AGENT, register::R
 use quorate_plan::quorum;
 
 use super::{open, refused, setup};
-use crate::cli::{
+use crate::commands::{
     Dir,
     backup::restore::confirm,
     exit::{self, CommandError},

@@ -10,17 +10,14 @@ use quorate_api::{
     manifest::{Manifest, hosts::HostSpec},
 };
 use quorate_hosts::{
-    daemon::etcdctl,
+    daemon::EtcdctlAccess,
     hosts::{
         admin::{Admin, Survey},
         register::Register,
     },
     process::logins::Logins,
 };
-use quorate_plan::{
-    auth::ADMIN,
-    status::{ClusterStatus, ConditionType, Reason},
-};
+use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
 use super::{
     create::Creation,
@@ -28,12 +25,13 @@ use super::{
     setup::{Inspected, inspect},
     update::update,
 };
-use crate::cli::{
-    Dir, UpArgs, WaitArgs,
+use crate::commands::{
+    Dir, UpArgs,
     backup::restore::RestoreArgs,
     client::hosts::until,
     exit::{self, CommandError},
     manifest,
+    timeout::Deadline,
 };
 
 /// How long to wait for users that are not ready when the cluster is.
@@ -61,7 +59,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
             let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
             let creation =
                 Creation { inspected: &inspected, manifest, logins, etcd: &args.etcd, dry_run: args.dry_run };
-            Box::pin(creation.run(from)).await?;
+            Box::pin(creation.run(from, Deadline::after(None))).await?;
         }
         wanted => Box::pin(update(&inspected, wanted.as_ref(), file, args)).await?,
     }
@@ -69,7 +67,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         return exit::print("dry run: nothing was changed\n");
     }
     // A settled cluster is accepted too, so that a spec that cannot be applied does not block the command.
-    until(admin, &WaitArgs { wait: true, timeout: args.timeout }, |register, status| {
+    until(admin, Deadline::after(args.timeout), |register, status| {
         let settled = status.reason(ConditionType::Progressing) == Some(Reason::Settled);
         let held = status.holds(ConditionType::Paused) || drained(register).next().is_some();
         status.holds(ConditionType::Available) && (status.holds(ConditionType::Ready) || settled || held)
@@ -77,7 +75,8 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     .await?;
     let (survey, status) = survey_with_users(admin).await?;
     let register = &survey.replica.register;
-    warnings(register, &status).iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
+    let of_spec = admin.probe(&survey.replica).await?.desired.warnings;
+    warnings(register, &status, of_spec).iter().for_each(|warning| exit::warn(warning));
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);
     } else {
@@ -89,17 +88,14 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
             );
         }
     }
-    let mut variables = etcdctl(&status, &admin.folder);
-    let by_certificate = variables.contains("ETCDCTL_CERT=")
+    let mut access = EtcdctlAccess::of(&status, &admin.folder);
+    let by_certificate = access.uses_tls
         && !register.has_optional_client_certificates()
         && !Tls::server_only(register.cluster.spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
-    let logs_in = register.has_adopted_login() || register.cluster.spec.auth.is_some() && !by_certificate;
-    if logs_in && !variables.contains("ETCDCTL_USER=") {
-        let password = admin.folder.login().join("password");
-        variables += &format!(" ETCDCTL_USER={ADMIN}:$(cat {})", password.display());
-    }
-    exit::print(&format!("the cluster is ready: {variables}\n"))
+    access.uses_password |=
+        register.has_adopted_login() || register.cluster.spec.auth.is_some() && !by_certificate;
+    exit::print(&format!("the cluster is ready: {}\n", access.export(&admin.folder)))
 }
 
 /// Surveys the cluster once its state says which users are ready, or after [`USERS_TIMEOUT`].
@@ -123,14 +119,12 @@ fn drained(register: &Register) -> impl Iterator<Item = &String> {
     register.placed().map(|(_, host)| &host.spec.name).filter(|name| register.is_drained(name))
 }
 
-fn warnings(register: &Register, status: &ClusterStatus) -> Vec<String> {
+/// Returns the warnings about a cluster. Those in `of_spec` matter only once the spec is applied.
+fn warnings(register: &Register, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
     let unready = status.get(ConditionType::AuthReady).filter(|one| !one.is_true());
     let users = unready.map(|one| format!("cannot write the credentials of every user: {}", one.message));
-    // If the spec is applied, any warnings follow a semicolon in the condition's message.
-    let spec = status.get(ConditionType::SpecApplied).and_then(|one| match one.is_true() {
-        true => one.message.split_once("; ").map(|(_, warnings)| warnings.to_owned()),
-        false => Some(one.message.clone()),
-    });
+    let unapplied = status.get(ConditionType::SpecApplied).filter(|one| !one.is_true());
+    let spec = unapplied.map_or(of_spec, |one| vec![one.message.clone()]);
     let drains = drained(register)
         .map(|name| format!("no member is changed until you run `quorate host undrain {name}`"));
     users.into_iter().chain(spec).chain(drains).collect()
@@ -185,5 +179,5 @@ pub async fn restore_new(
     let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
     let creation =
         Creation { inspected: &inspected, manifest, logins, etcd: &args.place.etcd, dry_run: false };
-    Box::pin(creation.run(Some(&from))).await
+    Box::pin(creation.run(Some(&from), Deadline::after(args.timeout))).await
 }

@@ -26,7 +26,7 @@ use super::{
     refused,
     setup::{self, Inspected, Install},
 };
-use crate::cli::{
+use crate::commands::{
     UpArgs,
     backup::restore::confirm,
     exit::{self, CommandError},

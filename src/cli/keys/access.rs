@@ -12,14 +12,18 @@ use quorate_api::BackupPolicy;
 use quorate_backup::Programs;
 use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_hosts::{hosts::access::ClusterAccess, process::work::Work};
+use quorate_hosts::{
+    hosts::access::ClusterAccess,
+    process::{binaries::Binaries, work::Work},
+    restorer,
+};
 use quorate_plan::{Policy, maintenance::quota};
 
 use super::stored::{Messages, Query, Workplace, messages};
-use crate::cli::{backup::restore::PlaceArgs, exit::CommandError};
+use crate::commands::exit::CommandError;
 
 /// A cluster as the commands need it.
-pub(in crate::cli) struct Cluster {
+pub(in crate::commands) struct Cluster {
     /// The cluster's name in a backup store.
     pub owner: String,
     pub policy: Option<BackupPolicy>,
@@ -32,7 +36,7 @@ pub(in crate::cli) struct Cluster {
 }
 
 /// Access to the keys of a cluster on one platform.
-pub(in crate::cli) trait KeyAccess {
+pub(in crate::commands) trait KeyAccess {
     /// Describes the cluster, without changing it.
     async fn describe(&self) -> Result<Cluster, CommandError>;
 
@@ -44,7 +48,7 @@ pub(in crate::cli) trait KeyAccess {
 }
 
 /// The [`KeyAccess`] for a cluster whose members and store this machine can reach.
-pub(in crate::cli) struct Direct<'a, C> {
+pub(in crate::commands) struct Direct<'a, C> {
     cluster: &'a C,
     dir: &'a Path,
     /// The scratch directory, while a past state uses it. The two states of a diff share its lock.
@@ -75,10 +79,7 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
         let newest = members.iter().filter(|member| member.running()).max_by_key(|member| member.version);
         match newest.filter(|_| etcd.is_empty()) {
             Some(member) => Ok(Programs::beside(&self.cluster.etcd(member)?)?),
-            None => {
-                let place = PlaceArgs { etcd: etcd.to_vec(), port: None };
-                Ok(place.programs(&self.cluster.read_record().await?).await?.0)
-            }
+            None => Ok(restorer::programs(&self.cluster.read_record().await?, &Binaries::find(etcd).await?)?),
         }
     }
 }

@@ -16,21 +16,22 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    KeysOutput, Printer,
+    Printer,
     access::KeyAccess,
     states::{Comparison, Past, Reader, State},
 };
-use crate::cli::{
+use crate::commands::{
     ClusterArgs,
     backup::{identity::IdentityArgs, store::StoreArgs},
     exit::CommandError,
+    output::Format,
 };
 
 /// The arguments of `quorate diff`.
 #[derive(Debug, Args)]
 pub struct DiffArgs {
     #[command(flatten)]
-    pub(in crate::cli) which: ClusterArgs,
+    pub(in crate::commands) which: ClusterArgs,
     /// The first state: a revision, a time with a time zone such as "2026-12-19 10:04:59 UTC", a time before now such
     /// as -1h, or `latest` for the newest state in the backup store.
     #[arg(long, value_name = "TIME|REVISION", value_parser = point, allow_hyphen_values = true)]
@@ -46,7 +47,7 @@ pub struct DiffArgs {
     values: bool,
     /// The output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: KeysOutput,
+    output: Format,
     /// The backup store for states that etcd's history no longer has, or a snapshot file to use as `latest`. Defaults to
     /// the store in spec.backup.
     #[arg(long = "store", value_name = "URL|FILE")]
@@ -103,7 +104,7 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
     let Comparison { before, after, mut differences } =
         reader.compare(&past(args.from), args.to.map(past).as_ref(), values).await?;
 
-    let (mut printer, is_json) = (Printer::default(), args.output == KeysOutput::Json);
+    let (mut printer, is_json) = (Printer::default(), args.output == Format::Json);
     let (mut created, mut changed, mut deleted) = (0_u64, 0_u64, 0_u64);
     if is_json {
         let state = |State { revision, source }: &State| json!({"revision": revision, "source": source});

@@ -10,10 +10,8 @@ mod usage;
 
 use std::cell::Cell;
 
-use clap::ValueEnum;
-
 use self::access::KeyAccess;
-pub(super) use self::{diff::DiffArgs, usage::UsageArgs};
+pub(crate) use self::{diff::DiffArgs, usage::UsageArgs};
 use super::{
     ClusterArgs,
     backup::restore::RestoreArgs,
@@ -57,15 +55,6 @@ pub(super) async fn run(cluster: impl KeyAccess, command: KeyCommand<'_>) -> Res
     let result = until_signal(work, message).await;
     cluster.clean_up().await;
     result
-}
-
-/// The output format of `quorate usage` and `quorate diff`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum KeysOutput {
-    /// A human-readable table.
-    Table,
-    /// Machine-readable JSON.
-    Json,
 }
 
 /// Standard output for a list of any length.

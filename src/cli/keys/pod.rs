@@ -16,15 +16,15 @@ use tokio::{
 };
 
 use super::stored::{Query, Workplace, messages};
-use crate::cli::{
+use crate::commands::{
     exit::{CommandError, ExitCode},
     progress::stoppable,
 };
 
 /// The port that the command forwards to.
-pub(in crate::cli) const PORT: u16 = 2390;
+pub(in crate::commands) const PORT: u16 = 2390;
 /// How long the Pod waits for its command.
-pub(in crate::cli) const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(in crate::commands) const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest silence on the connection. Proxies in front of an API server close idle connections.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -42,7 +42,7 @@ pub struct ReadBackupArgs {
     etcd: PathBuf,
 }
 
-pub(in crate::cli) async fn run(args: &ReadBackupArgs) -> Result<(), CommandError> {
+pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), CommandError> {
     stoppable(async {
         let query: Query = serde_json::from_str(&args.query)?;
         let accepted = timeout(CONNECT_TIMEOUT, accept(&args.token_digest)).await;

@@ -17,7 +17,7 @@ use super::{
     show_keys,
     states::{Comparison, Past, Reader},
 };
-use crate::cli::{
+use crate::commands::{
     backup::restore::{RestoreArgs, ask},
     exit::{self, CommandError, ExitCode},
     progress::Progress,

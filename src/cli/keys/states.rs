@@ -18,7 +18,7 @@ use super::{
     show_keys,
     stored::Query,
 };
-use crate::cli::{
+use crate::commands::{
     exit::{self, CommandError, ExitCode},
     progress::Progress,
 };

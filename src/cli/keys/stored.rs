@@ -18,12 +18,12 @@ use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, Sender};
 
-use crate::cli::{backup::restore::select, exit::CommandError};
+use crate::commands::{backup::restore::select, exit::CommandError};
 
 /// The keys to read from a store. A Pod receives this as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Query {
+pub(in crate::commands) struct Query {
     pub source: BackupSource,
     /// The running cluster's name in the store.
     pub own: String,
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Query {
 }
 
 /// The messages of a state that is being read. Dropping the stream ends the work.
-pub(in crate::cli) type Messages<'a> = LocalBoxStream<'a, Result<Message, CommandError>>;
+pub(in crate::commands) type Messages<'a> = LocalBoxStream<'a, Result<Message, CommandError>>;
 
 /// What a private etcd needs.
 pub(super) struct Workplace<Guard> {

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, os::unix::ffi::OsStrExt, pin::pin, time::Duration};
 
-use clap::{Args, ValueEnum, value_parser};
+use clap::{Args, ValueEnum};
 use futures::TryStreamExt;
 use quorate_keys::{
     Members, pages, sample_writes,
@@ -12,19 +12,21 @@ use quorate_keys::{
 use quorate_plan::status::amount;
 use serde_json::{Value, json};
 
-use super::{KeysOutput, access::KeyAccess, show_keys};
-use crate::cli::{
+use super::{access::KeyAccess, show_keys};
+use crate::commands::{
     ClusterArgs,
     exit::{self, CommandError},
+    output::Format,
     progress::Progress,
     table,
+    timeout::duration,
 };
 
 /// The arguments of `quorate usage`.
 #[derive(Debug, Args)]
 pub struct UsageArgs {
     #[command(flatten)]
-    pub(in crate::cli) which: ClusterArgs,
+    pub(in crate::commands) which: ClusterArgs,
     /// Count only the keys that start with this prefix.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
@@ -37,12 +39,12 @@ pub struct UsageArgs {
     /// How many prefixes to list. The others are added up in one row.
     #[arg(long, default_value_t = 20, value_name = "N")]
     limit: usize,
-    /// How many seconds to watch the cluster for the write rate. Use 0 to skip the measurement.
-    #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = value_parser!(u32).range(..=3600))]
+    /// How long to watch the cluster for the write rate, such as 30s or 5m. Use 0 to skip the measurement.
+    #[arg(long, default_value = "5s", value_name = "DURATION", value_parser = sample_seconds)]
     sample: u32,
     /// The output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: KeysOutput,
+    output: Format,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -55,13 +57,20 @@ enum Column {
     Writes,
 }
 
+fn sample_seconds(text: &str) -> Result<u32, &'static str> {
+    let time = duration(text)?;
+    let seconds =
+        u32::try_from(time.as_secs()).ok().filter(|seconds| *seconds <= 3600 && time.subsec_nanos() == 0);
+    seconds.ok_or("expected whole seconds, and at most 1h")
+}
+
 pub(super) async fn run(access: &impl KeyAccess, args: &UsageArgs) -> Result<(), CommandError> {
     let cluster = access.describe().await?;
     let members = Members::connect(cluster.clients).await?;
     let Ranking { prefixes, other, total } = measure(&members, args).await?;
     let report = members.report().await?;
     let rate = |usage: &Usage| (args.sample > 0).then(|| usage.writes as f64 / f64::from(args.sample));
-    if args.output == KeysOutput::Json {
+    if args.output == Format::Json {
         let fields =
             |usage: &Usage| json!({"keys": usage.keys, "bytes": usage.bytes, "writesPerSecond": rate(usage)});
         let named = |(prefix, usage): &(Vec<u8>, Usage)| {

@@ -1,56 +1,64 @@
 //! `quorate backup` on Kubernetes: creates an EtcdBackup and reports its progress.
 
-use std::time::Duration;
+use std::ops::ControlFlow;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdBackup;
-use quorate_kubernetes::labels;
-
-use super::{
-    server::{Server, backup_policy},
-    store_pod::verify_backups,
+use quorate_kubernetes::{
+    admin::{NOTE, backup_policy},
+    labels,
 };
-use crate::cli::{
-    backup::take::{BackupArgs, BackupCommand, summary},
+
+use super::{POLL_INTERVAL, operator::OperatorWatch};
+use crate::commands::{
+    backup::take::{BackupArgs, Summary},
     exit::{self, CommandError},
     progress::Progress,
+    timeout::{Deadline, poll_until},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Runs `quorate backup` or `quorate backup verify`.
-pub(in crate::cli) async fn backup(args: &BackupArgs) -> Result<(), CommandError> {
-    if let Some(BackupCommand::Verify(args)) = &args.command {
-        return verify_backups(args).await;
-    }
-    let server = Server::of(&args.which.target).await?;
+/// Runs `quorate backup`.
+pub(in crate::commands) async fn backup(args: &BackupArgs) -> Result<(), CommandError> {
+    let (deadline, mut operator) = (Deadline::after(args.timeout), OperatorWatch::new());
+    let server = args.which.target.server().await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let spec = args.spec(cluster.name_any(), backup_policy(&cluster).as_ref())?;
+    operator.before_request(&server, true).await?;
     let name = format!("{}-{}", spec.cluster, Timestamp::now().strftime("%Y%m%d-%H%M%S"));
     server.create_backup(&EtcdBackup::new(&name, spec)).await?;
     exit::note(&format!("created EtcdBackup {name}; the backup continues if you interrupt this command"));
     let progress = Progress::new();
-    loop {
+    let poll = async || {
         let status = server.backup(&name).await?.status.unwrap_or_default();
-        let condition = status.conditions.first();
+        let message = status.conditions.first().map(|condition| condition.message.clone());
         if status.is("Failed") {
-            let why = condition.map(|condition| condition.message.as_str()).unwrap_or_default();
-            return Err(CommandError::failed(format!("EtcdBackup {name} failed: {why}")));
+            return Err(CommandError::failed(format!(
+                "EtcdBackup {name} failed: {}",
+                message.unwrap_or_default()
+            )));
         }
         if status.is("Complete") {
-            let text = |text: &Option<String>| text.clone().unwrap_or_default();
-            let (place, size, time) = (text(&status.place), text(&status.size), text(&status.time));
-            let revision = status.revision.unwrap_or_default();
-            drop(progress);
-            return exit::print(&summary(&place, revision, &size, &time, status.verified));
+            return Ok(ControlFlow::Break(status));
         }
-        if let Some(condition) = condition {
-            let logged = server.last_line(&name, labels::BACKUP_CONTAINER).await;
-            progress.say(
-                logged.as_ref().unwrap_or(&condition.message).trim_start_matches("quorate: ").to_owned(),
-            );
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        operator.while_waiting(&server, message.is_some()).await?;
+        let Some(message) = message else {
+            return Ok(ControlFlow::Continue("waiting for the operator to start the backup".to_owned()));
+        };
+        let logged = server.last_line(&name, labels::BACKUP_CONTAINER).await;
+        let activity = logged.map_or(message, |line| line.trim_start_matches(NOTE).to_owned());
+        progress.say(activity.clone());
+        Ok(ControlFlow::Continue(activity))
+    };
+    let status = poll_until(deadline, POLL_INTERVAL, poll).await?;
+    drop(progress);
+    let summary = Summary {
+        location: status.place.unwrap_or_default(),
+        revision: status.revision.unwrap_or_default(),
+        bytes: status.bytes.unwrap_or_default(),
+        time: status.time.unwrap_or_default(),
+        verified: status.verified,
+        retention: None,
+    };
+    summary.print(args.output)
 }

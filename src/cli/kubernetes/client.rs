@@ -1,47 +1,60 @@
 //! The client for Kubernetes. It writes each request into a custom resource, and the operator carries it out.
 
-use std::{collections::BTreeMap, time::Duration};
-
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
-use quorate_kubernetes::labels;
-use quorate_plan::{MemberName, status::ClusterStatus};
+use quorate_kubernetes::{
+    admin::{Cluster, Restarts, Server},
+    labels,
+};
+use quorate_plan::{
+    MemberName,
+    status::{ClusterStatus, ConditionType, Reason},
+};
 use serde_json::Value;
 
 use super::{
-    server::{Cluster, Server},
-    status::{shown, unmanaged},
+    POLL_INTERVAL,
+    operator::OperatorWatch,
+    status::{shown, with_operator},
 };
-use crate::cli::{
+use crate::commands::{
     Target, WaitArgs,
     client::{Actor, Client, Poll, Receipt, Request, situation::Situation, spec_size},
     exit::{CommandError, ExitCode},
 };
 
 /// The client for one EtcdCluster.
-pub(in crate::cli) struct KubernetesClient {
+pub(in crate::commands) struct KubernetesClient {
     server: Server,
     /// The name of the cluster. If the command does not give it, the first read determines it.
     name: Option<String>,
     /// The UID from the first read.
     uid: Option<String>,
-    /// The run of each member's container before a restart was requested.
-    runs: BTreeMap<MemberName, Option<ContainerRun>>,
+    restarts: Restarts,
+    operator: OperatorWatch,
 }
 
 #[async_trait(?Send)]
 impl Client for KubernetesClient {
     fn actor(&self) -> Actor {
-        // Polls less often than the other clients, because each poll makes several API calls.
-        Actor { name: "the operator", poll_interval: Duration::from_millis(500) }
+        Actor { name: "the operator", poll_interval: POLL_INTERVAL }
+    }
+
+    async fn check_actor(&mut self, waits: bool) -> Result<(), CommandError> {
+        self.operator.before_request(&self.server, waits).await
+    }
+
+    async fn watch_actor(&mut self, status: &ClusterStatus) -> Result<(), CommandError> {
+        let is_picked_up =
+            status.reason(ConditionType::Progressing).is_some_and(|reason| reason != Reason::Settled);
+        self.operator.while_waiting(&self.server, is_picked_up || status.operation.is_some()).await
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        let status = shown(&self.cluster().await?)?.clone();
-        let stopped = self.server.stopped_operator().await;
-        Ok(stopped.map(|namespace| unmanaged(&status, &namespace)).unwrap_or(status))
+        let mut status = shown(&self.cluster().await?)?.clone();
+        with_operator(&self.server, [&mut status]).await;
+        Ok(status)
     }
 
     async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
@@ -69,14 +82,14 @@ impl Client for KubernetesClient {
             Request::Restart(Some(name)) => {
                 let member = self.member(name).await?;
                 receipt.members = vec![name.clone()];
-                self.remember_runs(&receipt.members, wait).await?;
+                self.watch_restarts(&receipt.members, wait).await?;
                 self.server.request_on_member(&member, labels::RESTART).await?;
             }
             Request::Restart(None) => {
                 let cluster = self.cluster().await?;
                 let members = self.server.members(&cluster).await?;
                 receipt.members = members.iter().map(|member| MemberName(member.name_any())).collect();
-                self.remember_runs(&receipt.members, wait).await?;
+                self.watch_restarts(&receipt.members, wait).await?;
                 self.server.request_on_cluster(&cluster, labels::RESTART_ALL).await?;
             }
             Request::RotateCertificates => {
@@ -92,16 +105,11 @@ impl Client for KubernetesClient {
     }
 
     async fn poll(&mut self, request: &Request, _: &Receipt) -> Result<Poll, CommandError> {
-        let mut pending = match request {
+        let member_remains = match request {
             Request::Replace(name) => self.server.member_opt(&name.0).await?.is_some(),
             _ => false,
         };
-        for (name, before) in &self.runs {
-            pending |= match self.server.pod(&name.0).await? {
-                Some(pod) => before.as_ref() == Some(&ContainerRun::of(&pod)) || !serves(&pod),
-                None => self.server.member_opt(&name.0).await?.is_some(),
-            };
-        }
+        let pending = member_remains || self.restarts.are_pending(&self.server).await?;
         let cluster = self.cluster().await?;
         let status = cluster.status.unwrap_or_default();
         Ok(Poll { current: status.observed_generation >= cluster.metadata.generation, status, pending })
@@ -110,9 +118,10 @@ impl Client for KubernetesClient {
 
 impl KubernetesClient {
     /// Returns a client for the cluster called `name`. Makes no API call.
-    pub(in crate::cli) async fn of(target: &Target, name: Option<&str>) -> Result<Self, CommandError> {
-        let server = Server::of(target).await?;
-        Ok(Self { server, name: name.map(str::to_owned), uid: None, runs: BTreeMap::new() })
+    pub(in crate::commands) async fn of(target: &Target, name: Option<&str>) -> Result<Self, CommandError> {
+        let server = target.server().await?;
+        let (restarts, operator) = (Restarts::default(), OperatorWatch::new());
+        Ok(Self { server, name: name.map(str::to_owned), uid: None, restarts, operator })
     }
 
     /// Reads the cluster. Fails if it was recreated under the same name since the first read.
@@ -142,70 +151,10 @@ impl KubernetesClient {
     }
 
     /// Reads Pods only with `--wait`, because a user may request a restart without that permission.
-    async fn remember_runs(&mut self, members: &[MemberName], args: &WaitArgs) -> Result<(), CommandError> {
-        for name in members.iter().filter(|_| args.wait) {
-            let run = self.server.pod(&name.0).await?.as_ref().map(ContainerRun::of);
-            self.runs.insert(name.clone(), run);
+    async fn watch_restarts(&mut self, members: &[MemberName], args: &WaitArgs) -> Result<(), CommandError> {
+        if args.wait {
+            self.restarts = Restarts::watch(&self.server, members).await?;
         }
         Ok(())
-    }
-}
-
-/// Identifies one run of a Pod's etcd container, so that a restart can be detected.
-#[derive(Debug, PartialEq, Eq)]
-struct ContainerRun {
-    pod: Option<String>,
-    restarts: i32,
-}
-
-impl ContainerRun {
-    fn of(pod: &Pod) -> Self {
-        Self { pod: pod.uid(), restarts: etcd(pod).map(|one| one.restart_count).unwrap_or_default() }
-    }
-}
-
-fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
-    let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
-    statuses.iter().find(|one| one.name == labels::CONTAINER)
-}
-
-/// Returns whether the Pod receives client traffic. The cluster status may still describe the member before
-/// its restart, so the Pod's own readiness is checked.
-fn serves(pod: &Pod) -> bool {
-    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    pod.metadata.deletion_timestamp.is_none()
-        && conditions.filter(|one| one.type_ == "Ready").any(|one| one.status == "True")
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn pod(uid: &str, restarts: i32, ready: &str) -> Pod {
-        serde_json::from_value(json!({
-            "metadata": {"name": "demo-a", "uid": uid},
-            "status": {
-                "conditions": [{"type": "Ready", "status": ready}],
-                "containerStatuses": [
-                    {"name": "sidecar", "restartCount": 9, "ready": true, "image": "", "imageID": ""},
-                    {"name": "etcd", "restartCount": restarts, "ready": true, "image": "", "imageID": ""},
-                ],
-            },
-        }))
-        .unwrap()
-    }
-
-    #[test]
-    fn a_restart_is_another_pod_or_another_container() {
-        let before = ContainerRun::of(&pod("a", 1, "True"));
-        assert_eq!(before, ContainerRun::of(&pod("a", 1, "False")));
-        assert_ne!(before, ContainerRun::of(&pod("a", 2, "True")));
-        assert_ne!(before, ContainerRun::of(&pod("b", 1, "True")));
-        assert!(serves(&pod("b", 0, "True")) && !serves(&pod("b", 0, "False")));
-        let mut ending = pod("b", 0, "True");
-        ending.metadata.deletion_timestamp = serde_json::from_value(json!("2026-11-22T15:00:00Z")).unwrap();
-        assert!(!serves(&ending));
     }
 }

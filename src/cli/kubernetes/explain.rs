@@ -1,43 +1,34 @@
 //! `quorate explain` on Kubernetes: the operator's last published decision and each member's etcd flags.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
-use quorate_kubernetes::{cache::cached::MemberView, platform::incarnation, render};
-use quorate_member::{
-    Addresses,
-    guard::{
-        self,
-        protocol::{CERTIFICATES, VOLUME},
-    },
-};
+use quorate_kubernetes::admin::{self, Cluster, Server, flags};
 use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
-use super::{
-    server::{Cluster, Server},
-    status::shown,
-};
-use crate::cli::{
+use super::status::shown;
+use crate::commands::{
     ExplainOutput, Target,
     exit::{self, CommandError},
-    explain::{Explanation, Member},
+    explain::{DecidingRule, Explanation, Member, Planned},
 };
 
 /// Runs `quorate explain`.
-pub(in crate::cli) async fn explain(
+pub(in crate::commands) async fn explain(
     target: &Target,
     name: Option<&str>,
     output: ExplainOutput,
 ) -> Result<(), CommandError> {
-    let server = Server::of(target).await?;
+    let server = target.server().await?;
     let cluster = server.cluster(name).await?;
+    server.operator().await.warning().iter().for_each(|warning| exit::warn(warning));
     exit::print(&explained(&server, &cluster).await?.text(output))
 }
 
-/// Reads the members of a cluster and explains the decision in its status.
-pub(in crate::cli) async fn explained(
+/// Reads the members of a cluster and explains the operator's last decision.
+pub(in crate::commands) async fn explained(
     server: &Server,
     cluster: &Cluster,
 ) -> Result<Explanation, CommandError> {
@@ -73,18 +64,25 @@ fn explanation(
         (None, None) => ("Wait", "the operator has not reported a decision yet".to_owned()),
     };
     let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
-    let mut members: Vec<_> =
-        members.iter().map(|one| member(one, status, pods.get(&one.name_any()))).collect();
+    let published = admin::decision(cluster);
+    let steps = published.iter().flat_map(|published| published.steps.clone());
+    let member = |one: &EtcdMember| Member {
+        name: one.name_any(),
+        version: one.spec.version.to_string(),
+        flags: flags::of_member(one, status, pods.get(&one.name_any())),
+    };
+    let mut members: Vec<_> = members.iter().map(member).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     Explanation {
         cluster: cluster.name_any(),
         as_of: Some(as_of(cluster)),
-        decision,
+        decision: published
+            .as_ref()
+            .map_or(decision, |one| if one.steps.is_empty() { "Wait" } else { "Act" }),
         operation: status.operation.as_ref().map(|operation| operation.kind.clone()),
         reason,
-        rule: None,
-        // The status contains the reason for the decision, but not its steps.
-        steps: Vec::new(),
+        rule: published.as_ref().map(|published| DecidingRule::named(&published.rule)),
+        steps: steps.map(|one| Planned { step: one.step, member: one.member }).collect(),
         not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
         members,
     }
@@ -107,39 +105,6 @@ fn as_of(cluster: &Cluster) -> String {
         Some(at) => format!("as reported by the operator at {at:.0} (updated only when the status changes)"),
         None => "as last reported by the operator".to_owned(),
     }
-}
-
-/// Returns a member with the flags that its guard would pass to etcd at the next start.
-pub(super) fn member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Member {
-    let name = object.name_any();
-    let admitted = object.spec.admission.as_ref().filter(|_| !object.spec.discarded);
-    let flags = domain(object, status).zip(admitted).map(|(domain, admission)| {
-        let started =
-            incarnation::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
-        let assignment = render::assignment(object, started, domain);
-        let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
-        let usual = guard::addresses(&assignment, pod_ip);
-        let told = render::told_client_listen(object, pod);
-        let addresses = Addresses { listen_client_url: told.unwrap_or(usual.listen_client_url), ..usual };
-        // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
-        let check = !started || status.holds(ConditionType::Available);
-        let data = Path::new(VOLUME).join("data");
-        let certificates = Path::new(CERTIFICATES);
-        guard::flags(&assignment, Some(admission.clone()), &addresses, &data, certificates, !started, check)
-    });
-    Member { name, version: object.spec.version.to_string(), flags }
-}
-
-/// Extracts the members' DNS domain from their peer URLs, since only the operator knows the cluster domain.
-fn domain(object: &EtcdMember, status: &ClusterStatus) -> Option<String> {
-    let listed = status.members.iter().map(|one| (&one.name, &one.peer_url));
-    let told = object.spec.admission.iter().flat_map(|told| &told.initial_cluster);
-    let mut urls = listed.chain(told.map(|peer| (&peer.name, &peer.url)));
-    urls.find_map(|(name, url)| {
-        let (_, host) = url.split_once("://")?;
-        let host = host.strip_prefix(name.as_str())?.strip_prefix('.')?;
-        Some(host.rsplit_once(':')?.0.to_owned())
-    })
 }
 
 #[cfg(test)]
@@ -241,6 +206,27 @@ mod tests {
         assert_eq!(value["members"][1]["flags"], Value::Null);
         let flags = value["members"][0]["flags"].as_array().unwrap();
         assert!(flags.contains(&json!("--listen-peer-urls=http://[::]:2380")), "{flags:?}");
+    }
+
+    #[test]
+    fn a_published_decision_is_shown_only_with_its_own_operation() {
+        let explain = |operation: &str| {
+            let steps = json!([{"step": "Promote", "member": "demo-b"}]);
+            let decision = json!({"rule": "promote-learner", "operation": operation, "steps": steps});
+            let mut cluster = cluster();
+            cluster
+                .annotations_mut()
+                .insert(quorate_kubernetes::labels::DECISION.into(), decision.to_string());
+            explanation(&cluster, cluster.status.as_ref().unwrap(), &[], &BTreeMap::new())
+        };
+        let (current, stale) = (explain("ScaleOut"), explain("Roll"));
+        let text = current.text(ExplainOutput::Text);
+        assert!(
+            text.contains("\nrule promote-learner: etcd allows") && text.contains("\n  1. Promote demo-b\n"),
+            "{text}"
+        );
+        assert_eq!((current.decision, stale.decision), ("Act", "InProgress"));
+        assert!(stale.rule.is_none() && stale.steps.is_empty());
     }
 
     #[test]

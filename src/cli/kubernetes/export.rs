@@ -1,29 +1,27 @@
-//! `quorate export` on Kubernetes: turns each member into a Deployment of plain etcd that keeps the member's
-//! host name, PVC and Secret.
+//! `quorate export` on Kubernetes: the steps that turn each member into a Deployment of plain etcd.
 
-use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::util::intstr::IntOrString};
 use kube::ResourceExt;
-use quorate_api::EtcdMember;
-use quorate_kubernetes::{labels, render};
-use quorate_member::guard::protocol::{ASSIGNMENT, GUARD_PORT, METRICS_PORT};
+use quorate_kubernetes::{
+    admin::{export::deployment, has_empty_dirs},
+    labels,
+};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{Side, Sides};
 use quorate_util::{programs::quoted, yaml};
-use serde_json::{Value, json};
 
-use super::{explain, server::Server, status::shown};
-use crate::cli::{
+use super::status::shown;
+use crate::commands::{
     Target,
     exit::{CommandError, ExitCode},
     export::Export,
 };
 
 /// Builds the export of a cluster on Kubernetes.
-pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Result<Export, CommandError> {
-    let server = Server::of(target).await?;
+pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> Result<Export, CommandError> {
+    let server = target.server().await?;
     let cluster = server.cluster(name).await?;
     let (name, status, members) = (cluster.name_any(), shown(&cluster)?, server.members(&cluster).await?);
-    if cluster.spec.pointer("/storage/emptyDir").is_some_and(Value::is_object) {
+    if has_empty_dirs(&cluster) {
         return Err(CommandError::new(
             ExitCode::Refused,
             format!(
@@ -62,9 +60,7 @@ pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Resul
     );
     for name in export.order.clone() {
         let (member, pod) = (members.iter().find(|one| one.name_any() == name), server.pod(&name).await?);
-        let made = member.zip(pod).and_then(|(member, pod)| {
-            deployment(member, &explain::member(member, status, Some(&pod)).flags?, pod)
-        });
+        let made = member.zip(pod).and_then(|(member, pod)| deployment(member, status, pod));
         let made = made.ok_or_else(|| {
             CommandError::failed(format!("member {name} changed during the export; try again"))
         })?;
@@ -80,34 +76,4 @@ pub(in crate::cli) async fn export(target: &Target, name: Option<&str>) -> Resul
         );
     }
     Ok(export)
-}
-
-/// Builds a Deployment from the member's Pod, without the guard and without the fields that the API server
-/// and the scheduler added.
-fn deployment(member: &EtcdMember, flags: &[String], pod: Pod) -> Option<Value> {
-    let (name, mut spec) = (member.name_any(), pod.spec?);
-    (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);
-    spec.init_containers.as_mut()?.retain(|one| one.name != labels::INIT_CONTAINER);
-    let etcd = spec.containers.iter_mut().find(|one| one.name == labels::CONTAINER)?;
-    etcd.command = Some(vec![render::program(member).unwrap_or("etcd").to_owned()]);
-    etcd.args = Some(flags.iter().map(|flag| render::literal(flag)).collect());
-    etcd.env.as_mut()?.retain(|one| one.name != ASSIGNMENT);
-    etcd.ports.as_mut()?.retain(|one| one.container_port != i32::from(GUARD_PORT));
-    etcd.liveness_probe = None;
-    let ready = etcd.readiness_probe.as_mut()?.http_get.as_mut()?;
-    (ready.path, ready.port) = (Some("/readyz".into()), IntOrString::Int(METRICS_PORT.into()));
-    let mut kept = pod.metadata.labels?;
-    kept.retain(|label, _| ![labels::APP_MANAGED_BY, labels::CLUSTER_UID].contains(&label.as_str()));
-    Some(json!({
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": {"name": name},
-        "spec": {
-            "replicas": 1,
-            "minReadySeconds": 3,
-            "strategy": {"type": "Recreate"},
-            "selector": {"matchLabels": {labels::MEMBER: name}},
-            "template": {"metadata": {"labels": kept}, "spec": spec},
-        },
-    }))
 }

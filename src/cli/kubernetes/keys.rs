@@ -1,17 +1,19 @@
 //! Access to the keys of an EtcdCluster from a workstation. Members are reached by port forwarding, and a past state is
 //! read by a Pod that has the backup store's Secret or PVC.
 
-use std::{cell::RefCell, io, os::unix::ffi::OsStringExt, path::PathBuf, sync::Arc, time::Duration};
+use std::{cell::RefCell, io, os::unix::ffi::OsStringExt, path::PathBuf, time::Duration};
 
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
 use quorate_api::{BackupStore, validate};
 use quorate_backup::pod::VOLUME;
-use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config};
 use quorate_keys::transfer::{self, Failed, Message, Token};
-use quorate_kubernetes::{controllers::backup::PodProgress, labels, render::StoreTask};
-use quorate_pki::{Password, SecretKey};
-use quorate_plan::{EtcdOptions, Scheme, maintenance::quota};
+use quorate_kubernetes::{
+    admin::{self, Forwarder, Server, StorePod, backup_policy},
+    controllers::backup::PodProgress,
+    render::StoreTask,
+};
+use quorate_plan::{EtcdOptions, maintenance::quota};
 use serde_json::Value;
 use tokio::{
     io::DuplexStream,
@@ -20,19 +22,17 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    forward::Forwarder,
-    server::{self, Server, backup_policy},
-    store_pod::{StorePod, failure},
-};
-use crate::cli::{
+use super::store::failure;
+use crate::commands::{
     ClusterArgs, Target,
-    exit::CommandError,
+    backup::identity::check_for_pod,
+    exit::{self, CommandError},
     keys::{
         access::{Cluster, KeyAccess},
         pod::{CONNECT_TIMEOUT, PORT},
         stored::{Messages, Query},
     },
+    progress::Progress,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -40,10 +40,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The [`KeyAccess`] for an EtcdCluster.
-pub(in crate::cli) struct KubernetesKeys<'s> {
+pub(in crate::commands) struct KubernetesKeys<'s> {
     server: &'s Server,
     target: &'s Target,
-    cluster: server::Cluster,
+    cluster: admin::Cluster,
     forwarder: Forwarder,
     listeners: RefCell<JoinSet<()>>,
     pods: Mutex<Vec<StorePod<'s>>>,
@@ -55,45 +55,6 @@ impl<'s> KubernetesKeys<'s> {
         let forwarder = Forwarder::new(server);
         let (listeners, pods) = Default::default();
         Ok(Self { server, target: &which.target, cluster, forwarder, listeners, pods })
-    }
-
-    /// Returns both the client certificate and the password, because either may be what identifies the administrator.
-    async fn credentials(&self) -> Result<Credentials, CommandError> {
-        let name = self.cluster.name_any();
-        let tls = self.server.secret(&labels::client_secret(&name)).await?;
-        let login = self.server.secret(&labels::login_secret(&name)).await?;
-        let own = tls.get("tls.crt").zip(tls.get("tls.key").map(SecretKey::new));
-        let own = own.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
-        let client = tls.get("ca.crt").map(|authorities| tls_config(authorities, own)).transpose()?;
-        let password = Password::of_login(login.get("username"), login.get("password"));
-        Ok(Credentials { client: client.map(Arc::new), ..Credentials::default() }.with_password(password))
-    }
-
-    /// Returns a client for each voter. Member certificates are valid for the loopback address.
-    async fn clients(&self) -> Result<Vec<MemberClient>, CommandError> {
-        let status = self.cluster.status.clone().unwrap_or_default();
-        let mut voters: Vec<_> = status.members.iter().filter(|member| member.role != "learner").collect();
-        // The status can be out of date, so a member that is not ready is only tried last.
-        voters.sort_by_key(|member| (!member.ready, status.leader.as_ref() != Some(&member.name)));
-        let (http, mut listeners) = (Http::with(self.credentials().await?), JoinSet::new());
-        let (mut clients, mut problem) = (Vec::new(), None);
-        for member in voters {
-            let Some(port) = member.client_url.rsplit(':').next().and_then(|port| port.parse().ok()) else {
-                continue;
-            };
-            // The etcd client could not tell why forwarding fails, so it is tried until it has worked once.
-            if clients.is_empty()
-                && let Err(error) = self.forwarder.connect(&member.name, port).await
-            {
-                problem = Some(error);
-                continue;
-            }
-            let address = self.forwarder.listen(&member.name, port, &mut listeners).await?;
-            let url = format!("{}://{address}", Scheme::of(&member.client_url).name());
-            clients.push(MemberClient::new(Endpoint::at(&url), http.clone(), None));
-        }
-        self.listeners.replace(listeners);
-        problem.filter(|_| clients.is_empty()).map_or(Ok(clients), Err)
     }
 
     fn restore_command(&self) -> Result<Vec<Vec<u8>>, CommandError> {
@@ -148,11 +109,14 @@ impl KeyAccess for KubernetesKeys<'_> {
     async fn describe(&self) -> Result<Cluster, CommandError> {
         let quota_backend_bytes =
             self.cluster.spec.pointer("/etcd/quotaBackendBytes").and_then(Value::as_i64);
+        let mut listeners = JoinSet::new();
+        let clients = self.server.member_clients(&self.cluster, &mut listeners).await?;
+        self.listeners.replace(listeners);
         Ok(Cluster {
             owner: format!("{}/{}", self.server.namespace, self.cluster.name_any()),
             policy: backup_policy(&self.cluster),
             quota: quota(&EtcdOptions { quota_backend_bytes, ..EtcdOptions::default() }),
-            clients: self.clients().await?,
+            clients,
             restore_command: self.restore_command()?,
         })
     }
@@ -164,6 +128,7 @@ impl KeyAccess for KubernetesKeys<'_> {
         if !problems.is_empty() {
             return Err(CommandError::refused(&problems));
         }
+        check_for_pod(identity.as_ref())?;
         let mounted = BackupStore { url: Some(query.source.store.address(VOLUME)), ..BackupStore::default() };
         let (store, token) = (std::mem::replace(&mut query.source.store, mounted), Token::generate()?);
         let arguments = &[
@@ -176,7 +141,10 @@ impl KeyAccess for KubernetesKeys<'_> {
         let template = backup_policy(&self.cluster).and_then(|policy| policy.pod_template);
         let mut pods = self.pods.lock().await;
         let pod = pods.push_mut(StorePod::new(self.server));
-        let name = pod.start(&self.cluster, task, &store, template.as_ref()).await?;
+        let progress = Progress::new();
+        let name =
+            pod.start(&self.cluster, task, &store, template.as_ref(), &|text| progress.say(text)).await?;
+        drop(progress);
         let connection = self.connect(pod, &name, &token).await?;
         let messages = stream::try_unfold((connection, name), async |(mut connection, name)| match receive(
             &mut connection,
@@ -196,7 +164,7 @@ impl KeyAccess for KubernetesKeys<'_> {
     async fn clean_up(&self) {
         let pods = std::mem::take(&mut *self.pods.lock().await);
         for pod in pods {
-            pod.delete().await;
+            pod.delete(&exit::warn).await;
         }
     }
 }

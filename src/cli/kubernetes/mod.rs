@@ -1,19 +1,16 @@
-//! The commands for clusters on Kubernetes. They read the status that the operator publishes, and write
-//! requests into the custom resources.
-//!
-//! They only talk to the API server, because the Pod network is usually not reachable from a workstation.
+//! The commands for clusters on Kubernetes. They call [`quorate_kubernetes::admin`] and print its results.
 
-mod api_error;
 mod backup;
 mod client;
-pub(in crate::cli) mod explain;
+pub(in crate::commands) mod explain;
 mod export;
-mod forward;
 mod keys;
+mod operator;
 mod replace_data;
-pub(in crate::cli) mod server;
 mod status;
-mod store_pod;
+mod store;
+
+use std::time::Duration;
 
 pub(super) use backup::backup;
 pub(super) use client::KubernetesClient;
@@ -22,4 +19,7 @@ pub(super) use export::export;
 pub(super) use keys::KubernetesKeys;
 pub(super) use replace_data::KubernetesRestorer;
 pub(super) use status::status_of_all;
-pub(super) use store_pod::list_backups;
+pub(super) use store::{list_backups, verify_backups};
+
+/// Longer than on the other platforms, because each poll makes several API calls.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);

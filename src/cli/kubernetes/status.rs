@@ -2,26 +2,22 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use quorate_kubernetes::admin::{Cluster, Server};
 use quorate_plan::status::{ClusterStatus, ConditionType, blind};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
-use super::server::{Cluster, Server};
-use crate::cli::{
+use crate::commands::{
     Output, Target,
     exit::{self, CommandError},
     table,
 };
 
 /// Runs `quorate status -A`.
-pub(in crate::cli) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
-    let server = Server::of(target).await?;
+pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
+    let server = target.server().await?;
     let mut all = server.all().await?;
-    if let Some(namespace) = server.stopped_operator().await {
-        all.iter_mut()
-            .flat_map(|cluster| &mut cluster.status)
-            .for_each(|status| *status = unmanaged(status, &namespace));
-    }
+    with_operator(&server, all.iter_mut().flat_map(|cluster| &mut cluster.status)).await;
     all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
     let text = match output {
         Output::Json => serde_json::to_string_pretty(&list(&all))? + "\n",
@@ -52,10 +48,15 @@ pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
     Ok(status)
 }
 
-/// Returns the status to show while the operator in `namespace` is down. The stored status may still be healthy.
-pub(super) fn unmanaged(last: &ClusterStatus, namespace: &str) -> ClusterStatus {
-    let why = format!("no operator is running; check its Pods with `kubectl get pods -n {namespace}`");
-    blind(Some(last), &why, Timestamp::now())
+/// Marks statuses as unobserved if the operator is down, because the stored status may still be healthy.
+pub(super) async fn with_operator(server: &Server, statuses: impl IntoIterator<Item = &mut ClusterStatus>) {
+    let operator = server.operator().await;
+    match operator.outage() {
+        Some(why) => {
+            statuses.into_iter().for_each(|status| *status = blind(Some(status), &why, Timestamp::now()))
+        }
+        None => operator.warning().iter().for_each(|warning| exit::warn(warning)),
+    }
 }
 
 /// Returns a warning if the operator has not observed the latest spec.

@@ -11,7 +11,7 @@ use flate2::{Compression, write::GzEncoder};
 use jiff::Timestamp;
 use quorate_util::files::FileError;
 
-use crate::cli::exit::{CommandError, ExitCode};
+use crate::commands::exit::{CommandError, ExitCode};
 
 /// The directory that holds all files of the archive.
 const ROOT: &str = "quorate-report";

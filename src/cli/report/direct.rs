@@ -18,7 +18,7 @@ use quorate_plan::MemberName;
 use quorate_util::files;
 
 use super::part::{Content, DEADLINE, Part, in_time};
-use crate::cli::{
+use crate::commands::{
     client::{Client, direct::Direct},
     exit::CommandError,
     explain,
@@ -50,7 +50,7 @@ pub(super) async fn of_hosts(folder: HostFolder) -> Vec<Part> {
         Err(error) => return vec![Part::new("hosts", Err(error.into()))],
     };
     let mut parts = state(&mut admin).await;
-    let (name, register, current) = match in_time(async { Ok(admin.survey().await?) }).await {
+    let (name, register, current) = match in_time(admin.survey()).await {
         Ok(survey) => ("cluster-state.yaml", Some(survey.replica.register), true),
         // The hosts can still be reached over SSH.
         Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),

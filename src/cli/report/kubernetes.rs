@@ -5,19 +5,19 @@ use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use quorate_api::{EtcdBackup, EtcdMember, EtcdUser};
 use quorate_hosts::hosts::logs::LIMIT;
-use quorate_kubernetes::labels;
+use quorate_kubernetes::{
+    admin::{Server, is_name},
+    labels,
+};
 use quorate_member::guard::protocol::METRICS_PORT;
 use quorate_plan::MemberName;
 use serde_json::{Value, json};
 
 use super::part::{Content, Part, in_time};
-use crate::cli::{
+use crate::commands::{
     ClusterArgs,
     exit::{CommandError, ExitCode},
-    kubernetes::{
-        explain::explained,
-        server::{Server, is_name},
-    },
+    kubernetes::explain::explained,
 };
 
 /// How many of the newest Events are kept.
@@ -27,7 +27,7 @@ type Listed = Result<Vec<Value>, CommandError>;
 
 /// Collects a report. Fails only if the cluster does not exist or its name cannot be determined.
 pub(super) async fn collect(which: &ClusterArgs) -> Result<Vec<Part>, CommandError> {
-    let server = &Server::of(&which.target).await?;
+    let server = &which.target.server().await?;
     let given = which.cluster.as_deref();
     let (name, cluster) = match (in_time(server.cluster(given)).await, given.filter(|name| is_name(name))) {
         (Ok(cluster), _) => (cluster.name_any(), Ok(cluster)),
@@ -52,8 +52,10 @@ pub(super) async fn collect(which: &ClusterArgs) -> Result<Vec<Part>, CommandErr
         Part::collect("pvcs.yaml", async {
             Content::object(server.list::<PersistentVolumeClaim>(here, &own).await?)
         }),
-        Part::collect("etcdusers.yaml", async { server.list::<EtcdUser>(here, "").await.map(with_spec) }),
-        Part::collect("etcdbackups.yaml", async { server.list::<EtcdBackup>(here, "").await.map(with_spec) }),
+        Part::collect("etcdusers.yaml", async { Ok(with_spec(server.list::<EtcdUser>(here, "").await?)) }),
+        Part::collect("etcdbackups.yaml", async {
+            Ok(with_spec(server.list::<EtcdBackup>(here, "").await?))
+        }),
         Part::collect("events.yaml", async { Ok(events(server.list::<Event>(here, "").await?, name)) }),
         async { of_members(server, in_time(server.list::<Pod>(here, &own)).await).await },
         Box::pin(of_operator(server)),
@@ -67,7 +69,7 @@ async fn of_members(server: &Server, pods: Listed) -> Vec<Part> {
     let Ok(pods) = pods else { return vec![Part::new("pods.yaml", pods.and_then(Content::object))] };
     let of_pod = async |pod: &Value| {
         let name = text(pod, "/metadata/name");
-        let scraped = async { server.metrics(name, METRICS_PORT).await.map(Content::Verbatim) };
+        let scraped = async { Ok(Content::Verbatim(server.metrics(name, METRICS_PORT).await?)) };
         let (mut parts, scraped) = tokio::join!(
             logs(server, pod, labels::CONTAINER, format!("members/{name}/etcd")),
             Part::collect(format!("members/{name}/metrics.txt"), scraped),
@@ -104,7 +106,7 @@ async fn logs(server: &Server, pod: &Value, container: &str, name: String) -> Ve
     let runs = [(false, "log")].into_iter().chain(restarted.then_some((true, "previous.log")));
     let place = (text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
     let collect = |(previous, suffix): (bool, &str)| {
-        let log = async move { server.log_tail(place, container, previous, LIMIT).await.map(Content::Log) };
+        let log = async move { Ok(Content::Log(server.log_tail(place, container, previous, LIMIT).await?)) };
         Part::collect(format!("{name}.{suffix}"), log)
     };
     join_all(runs.map(collect)).await

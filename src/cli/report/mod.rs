@@ -7,7 +7,6 @@ mod archive;
 mod direct;
 mod kubernetes;
 mod part;
-mod redact;
 
 use std::path::PathBuf;
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use quorate_hosts::hosts::logs::LIMIT;
+use quorate_telemetry::redact;
 use quorate_util::yaml;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::redact;
-use crate::cli::{ExplainOutput, exit::CommandError, explain::Explanation};
+use crate::commands::{ExplainOutput, exit::CommandError, explain::Explanation};
 
 /// How long one part may take. A host that is down takes 10 s: 5 s for its agent, and then 5 s for SSH.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
@@ -66,10 +66,12 @@ impl Part {
 
 /// Fails if `work` takes longer than [`DEADLINE`].
 pub(super) async fn in_time<T>(
-    work: impl Future<Output = Result<T, CommandError>>,
+    work: impl Future<Output = Result<T, impl Into<CommandError>>>,
 ) -> Result<T, CommandError> {
     let late = |_| Err(CommandError::failed(format!("no response within {} s", DEADLINE.as_secs())));
-    tokio::time::timeout(DEADLINE, Box::pin(work)).await.unwrap_or_else(late)
+    tokio::time::timeout(DEADLINE, Box::pin(work))
+        .await
+        .map_or_else(late, |result| result.map_err(Into::into))
 }
 
 fn redacted(mut explanation: Explanation) -> Explanation {

@@ -9,8 +9,8 @@ use quorate_engine::{Observed, Platform};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, World, auth::AuthStore, join::Join,
-    restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
+    Admission, ClusterId, MemberName, Recipe, Ruling, Side, Step, Transport, World, auth::AuthStore,
+    join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
 use tracing::warn;
@@ -297,6 +297,12 @@ impl Platform for KubernetesPlatform {
         self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
         if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();
+        }
+    }
+
+    async fn publish_ruling(&self, world: &World, ruling: &Ruling) {
+        if let Err(error) = Box::pin(self.publish_decision(world, ruling)).await {
+            warn!(%error, "failed to annotate the EtcdCluster with the decision; retrying in the next reconcile pass");
         }
     }
 

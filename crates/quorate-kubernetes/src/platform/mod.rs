@@ -2,6 +2,7 @@
 
 pub(crate) mod act;
 pub mod cluster;
+pub mod decision;
 pub(crate) mod desired;
 pub(crate) mod effective;
 pub(crate) mod ensure;

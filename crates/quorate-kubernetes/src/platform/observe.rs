@@ -170,7 +170,7 @@ fn successor(
 }
 
 /// Returns the successor's member and its message if its restore cannot succeed as requested.
-fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
+pub(super) fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
     let member = successor.member.as_ref()?;
     let Some(Blocker::RestoreRefused(why)) = &member.blocker else { return None };
     Some((member.name.clone(), why.clone()))

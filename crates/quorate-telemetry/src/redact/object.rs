@@ -144,7 +144,7 @@ const FREE_FORM_FIELDS: &[&str] = &[
 const TERMINATION_MESSAGE: usize = 2048;
 
 /// Redacts an object or a list of objects.
-pub(in crate::cli::report) fn object(value: &Value) -> Value {
+pub fn object(value: &Value) -> Value {
     field("", "", value)
 }
 

@@ -88,7 +88,7 @@ const FAILURES: &[&str] = &[
 const LEVELS: [&str; 3] = ["INFO", "WARN", "ERROR"];
 
 /// Redacts the complete lines among the last `limit` bytes of a log. Lines of an unknown format are only counted.
-pub(in crate::cli::report) fn log(text: &str, limit: usize) -> String {
+pub fn log(text: &str, limit: usize) -> String {
     let mut lines = text.lines();
     let mut kept = String::new();
     if let Some(excess) = text.len().checked_sub(limit) {

@@ -3,23 +3,21 @@
 use std::time::Duration;
 
 use kube::ResourceExt;
-use quorate_api::{BackupPolicy, BackupStore, EtcdMember};
+use quorate_api::{BackupStore, EtcdMember};
 use quorate_backup::timeline::TimelineId;
-use quorate_kubernetes::{
-    controllers::backup::{PodProgress, progress},
-    labels,
-    render::{self, StoreTask, Surroundings},
-};
 use quorate_plan::backups::{Backups, StoreCheck, VerifiedBackup};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::server::{Cluster, Server, backup_policy};
-use crate::cli::{
-    ClusterArgs,
-    backup::{identity::check_for_pod, verify::VerifyArgs},
-    exit::{self, CommandError, ExitCode},
-    progress::{Progress, stoppable},
+use super::{
+    cluster::{Cluster, backup_policy},
+    error::AdminError,
+    server::Server,
+};
+use crate::{
+    controllers::backup::{PodProgress, progress},
+    labels,
+    render::{self, StoreTask, Surroundings},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,90 +26,16 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a recovery waits for a check of the store. The cluster is down in the meantime.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The start of each line that the binary writes to standard error. A Pod's log has both streams.
-const NOTE: &str = "quorate: ";
-
-/// Runs `quorate backup list` in a Pod, and passes on its output and its exit code. `store` selects the store, given
-/// the cluster's `spec.backup`.
-pub(in crate::cli) async fn list_backups(
-    which: &ClusterArgs,
-    store: impl FnOnce(Option<&BackupPolicy>) -> Result<BackupStore, CommandError>,
-    of: Option<&str>,
-) -> Result<(), CommandError> {
-    let server = Server::of(&which.target).await?;
-    let cluster = server.cluster(which.cluster.as_deref()).await?;
-    let policy = backup_policy(&cluster);
-    let store = store(policy.as_ref())?;
-    let template = policy.and_then(|policy| policy.pod_template);
-    relay(&server, &cluster, StoreTask::List { of }, &store, template.as_ref()).await
-}
-
-/// Runs `quorate backup verify` in a Pod, and passes on its progress, its output and its exit code.
-pub(super) async fn verify_backups(args: &VerifyArgs) -> Result<(), CommandError> {
-    let identity = args.identity.spec();
-    check_for_pod(identity.as_ref())?;
-    let server = Server::of(&args.which.target).await?;
-    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
-    let policy = backup_policy(&cluster);
-    let store = args.store(policy.as_ref())?;
-    let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
-    let task = StoreTask::Run {
-        verb: "verify",
-        arguments,
-        identity: identity.as_ref(),
-        status: cluster.status.as_ref(),
-    };
-    relay(&server, &cluster, task, &store, policy.and_then(|policy| policy.pod_template).as_ref()).await
-}
-
-/// Runs a task in a Pod, and passes on its output and its exit code.
-async fn relay(
-    server: &Server,
-    cluster: &Cluster,
-    task: StoreTask<'_>,
-    store: &BackupStore,
-    template: Option<&Value>,
-) -> Result<(), CommandError> {
-    let mut pod = StorePod::new(server);
-    let ended = stoppable(async {
-        let name = pod.start(cluster, task, store, template).await?;
-        let ended = pod.ended().await?;
-        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, ended))
-    });
-    let ended = ended.await;
-    pod.delete().await;
-    let (log, (code, message)) = ended?;
-    let (output, mut notes) = split(&log);
-    exit::print(&output)?;
-    if matches!(task, StoreTask::Run { .. }) {
-        // All notes but an error were progress, which has been shown.
-        notes = notes.pop().filter(|_| (1..=5).contains(&code)).into_iter().collect();
-    }
-    if code == 0 {
-        notes.into_iter().for_each(exit::note);
-        return Ok(());
-    }
-    Err(failure(code, if notes.is_empty() { message } else { notes.join("\n") }))
-}
-
-/// Returns the error of a command that has exited in a Pod with this code.
-pub(in crate::cli) fn failure(code: i32, message: String) -> CommandError {
-    let code = match code {
-        3 => ExitCode::Refused,
-        4 => ExitCode::NotFound,
-        _ => ExitCode::Failed,
-    };
-    CommandError::new(code, message)
-}
-
-/// Splits a log into the standard output and the lines of standard error.
-fn split(log: &str) -> (String, Vec<&str>) {
-    let output = log.split_inclusive('\n').filter(|line| !line.starts_with(NOTE)).collect();
-    (output, log.lines().filter_map(|line| line.strip_prefix(NOTE)).collect())
-}
+pub const NOTE: &str = "quorate: ";
 
 /// Returns the cluster's newest backup with what the store can restore now. Falls back to the status, whose range
 /// may end minutes before the change log does.
-pub(super) async fn newest_backup(server: &Server, cluster: &Cluster) -> Option<VerifiedBackup> {
+pub async fn newest_backup(
+    server: &Server,
+    cluster: &Cluster,
+    on_progress: &dyn Fn(String),
+    warn: &dyn Fn(&str),
+) -> Option<VerifiedBackup> {
     let status = cluster.status.as_ref()?;
     let shown = status.backup.clone();
     let id = status.cluster_id.as_ref().and_then(|id| id.parse::<TimelineId>().ok());
@@ -122,11 +46,11 @@ pub(super) async fn newest_backup(server: &Server, cluster: &Cluster) -> Option<
     // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
     let mut pod = StorePod::new(server);
     let ended = timeout(CHECK_TIMEOUT, async {
-        pod.start(cluster, task, &policy.store, policy.pod_template.as_ref()).await?;
-        pod.ended().await
+        pod.start(cluster, task, &policy.store, policy.pod_template.as_ref(), on_progress).await?;
+        pod.ended(on_progress).await
     });
     let ended = ended.await;
-    pod.delete().await;
+    pod.delete(warn).await;
     let check = match ended {
         Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
         Ok(Err(error)) => Err(error.to_string()),
@@ -136,29 +60,35 @@ pub(super) async fn newest_backup(server: &Server, cluster: &Cluster) -> Option<
         Ok(check) => {
             let checked =
                 Backups { newest: shown, ..Backups::default() }.checked(Some(cluster_id), Some(&check));
-            checked.failure.iter().for_each(|problem| exit::note(&format!("warning: {problem}")));
+            checked.failure.iter().for_each(|problem| warn(problem));
             checked.newest
         }
         Err(why) => {
-            exit::note(&format!(
-                "warning: cannot check the backup store, which may have more than is shown: {why}"
-            ));
+            warn(&format!("cannot check the backup store, which may have more than is shown: {why}"));
             shown
         }
     }
 }
 
 /// A Pod that reads a store. Its name outlives a canceled call, so that the Pod can still be deleted.
-pub(in crate::cli) struct StorePod<'s> {
+pub struct StorePod<'s> {
     server: &'s Server,
     name: Option<String>,
     /// Whether the Pod's log shows its progress.
     logs_progress: bool,
+    /// Arguments to add to those of the task.
+    extra_arguments: Vec<String>,
 }
 
 impl<'s> StorePod<'s> {
+    /// Prepares a Pod, without creating it.
     pub fn new(server: &'s Server) -> Self {
-        Self { server, name: None, logs_progress: false }
+        Self { server, name: None, logs_progress: false, extra_arguments: Vec::new() }
+    }
+
+    /// Adds an argument to the command line of the task.
+    pub fn add_argument(&mut self, argument: &str) {
+        self.extra_arguments.push(render::literal(argument));
     }
 
     /// Creates the Pod, and waits until its container runs or has exited. Returns the Pod's name.
@@ -168,15 +98,13 @@ impl<'s> StorePod<'s> {
         task: StoreTask<'_>,
         store: &BackupStore,
         template: Option<&Value>,
-    ) -> Result<String, CommandError> {
-        if let StoreTask::Run { identity, .. } = task {
-            check_for_pod(identity)?;
-            self.logs_progress = true;
-        }
+        on_progress: &dyn Fn(String),
+    ) -> Result<String, AdminError> {
+        self.logs_progress = matches!(task, StoreTask::Run { .. });
         let (namespace, writer) = (&self.server.namespace, self.server.writer());
         let members = self.server.members(cluster).await?;
         let unknown = || {
-            CommandError::failed(format!(
+            AdminError::Failed(format!(
                 "cannot create a Pod that reads the backup store: EtcdCluster {} has no member from which to take \
                  the images; run the command without the Kubernetes options to read the store directly",
                 cluster.name_any()
@@ -188,22 +116,25 @@ impl<'s> StorePod<'s> {
             Surroundings { namespace: namespace.clone(), cluster_domain: String::new(), member_image };
         let members: Vec<_> = members.iter().collect();
         let pod = render::store_pod(task, store, template, &members, &around).ok_or_else(unknown)?;
-        let pod = pod.map_err(|error| CommandError::refused(&[error]))?;
+        let mut pod = pod.map_err(|error| AdminError::Refused(error.to_string()))?;
+        let containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
+        for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
+            container.command.get_or_insert_default().extend_from_slice(&self.extra_arguments);
+        }
         let name = self.name.insert(writer.make_backup_pod(&pod).await?.name_any()).clone();
-        let (shown, began) = (Progress::new(), Instant::now());
-        shown.say(format!("reading the backup store in Pod {name}"));
+        let began = Instant::now();
+        on_progress(format!("reading the backup store in Pod {name}"));
         while let PodProgress::Starts(why) = self.progress().await? {
             if began.elapsed() > START_TIMEOUT {
-                return Err(self.error(ExitCode::TimedOut, &why));
+                return Err(AdminError::TimedOut(self.describe_failure(&why)));
             }
             sleep(POLL_INTERVAL).await;
         }
         Ok(name)
     }
 
-    /// Shows the Pod's progress until it exits. Returns its exit code and termination message.
-    pub async fn ended(&self) -> Result<(i32, String), CommandError> {
-        let shown = Progress::new();
+    /// Reports the Pod's progress until it exits. Returns its exit code and termination message.
+    pub async fn ended(&self, on_progress: &dyn Fn(String)) -> Result<(i32, String), AdminError> {
         loop {
             if let PodProgress::Exited { code, message } = self.progress().await? {
                 return Ok((code, message));
@@ -212,29 +143,29 @@ impl<'s> StorePod<'s> {
                 && let Some(line) = self.server.last_line(name, labels::BACKUP_CONTAINER).await
                 && let Some(note) = line.strip_prefix(NOTE)
             {
-                shown.say(note.to_owned());
+                on_progress(note.to_owned());
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns the progress of the Pod. Fails if it was deleted or has ended without a result.
-    pub async fn progress(&self) -> Result<PodProgress, CommandError> {
+    pub async fn progress(&self) -> Result<PodProgress, AdminError> {
         let pod = self
             .server
             .writer()
             .pod(&self.server.namespace, self.name.as_deref().unwrap_or_default())
             .await?;
         match pod.as_ref().map(progress) {
-            Some(PodProgress::Lost(why)) => Err(self.error(ExitCode::Failed, &why)),
+            Some(PodProgress::Lost(why)) => Err(AdminError::Failed(self.describe_failure(&why))),
             Some(progress) => Ok(progress),
-            None => Err(self.error(ExitCode::Failed, "it was deleted")),
+            None => Err(AdminError::Failed(self.describe_failure("it was deleted"))),
         }
     }
 
-    fn error(&self, code: ExitCode, why: &str) -> CommandError {
+    fn describe_failure(&self, why: &str) -> String {
         let name = self.name.as_deref().unwrap_or_default();
-        CommandError::new(code, format!("Pod {name} cannot read the backup store: {why}"))
+        format!("Pod {name} cannot read the backup store: {why}")
     }
 
     /// Returns the image that has the binary: the one that the operator names, or else that of the newest member Pod.
@@ -242,7 +173,7 @@ impl<'s> StorePod<'s> {
         &self,
         cluster: &Cluster,
         members: &[EtcdMember],
-    ) -> Result<Option<String>, CommandError> {
+    ) -> Result<Option<String>, AdminError> {
         if let Some(image) = cluster.annotations().get(labels::OPERATOR_IMAGE) {
             return Ok(Some(image.clone()));
         }
@@ -256,23 +187,12 @@ impl<'s> StorePod<'s> {
     }
 
     /// Deletes the Pod. A failure is only reported, because the operator deletes the Pod later.
-    pub async fn delete(self) {
+    pub async fn delete(self, warn: &dyn Fn(&str)) {
         let Some(name) = self.name else { return };
         let mut pod = k8s_openapi::api::core::v1::Pod::default();
         (pod.metadata.name, pod.metadata.namespace) = (Some(name), Some(self.server.namespace.clone()));
         if let Err(error) = self.server.writer().delete_of_backups(&pod).await {
-            exit::note(&format!("warning: {error}"));
+            warn(&error.to_string());
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn notes_in_a_log_do_not_reach_standard_output() {
-        let (output, notes) = split("quorate: a is damaged\nTIMELINE\n\nBACKUP\nquorate: b\n");
-        assert_eq!((output.as_str(), notes), ("TIMELINE\n\nBACKUP\n", vec!["a is damaged", "b"]));
     }
 }

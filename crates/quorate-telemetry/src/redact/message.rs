@@ -66,7 +66,7 @@ const UID: &[u8] = b"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
 
 /// Removes quoted text other than names, quoted log lines, key prefixes, credentials in URLs, password fingerprints
 /// and UIDs. The result is one line without control characters.
-pub(in crate::cli::report) fn message(text: &str) -> String {
+pub fn message(text: &str) -> String {
     let text = without_quotations(text).replace(char::is_control, " ");
     let words: Vec<_> = text.split(' ').map(|word| without_uids(&without_credentials(word))).collect();
     words.join(" ")

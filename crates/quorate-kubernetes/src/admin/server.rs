@@ -1,73 +1,44 @@
 //! Reads and updates the objects of a cluster through the Kubernetes API server.
 
-use std::{fmt::Debug, sync::Arc};
+use std::sync::Arc;
 
 use futures::AsyncReadExt;
-use hyper::Uri;
 use jiff::Timestamp;
 use k8s_openapi::{
     NamespaceResourceScope,
     api::core::v1::{Namespace, Pod, Secret},
 };
 use kube::{
-    Api, Client, Config, Resource, ResourceExt,
+    Api, Client, Resource, ResourceExt,
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
-    config::{KubeConfigOptions, Kubeconfig},
-    core::{ApiResource, DynamicObject, GroupVersionKind, Object},
+    core::{ApiResource, DynamicObject},
 };
-use quorate_api::{BackupPolicy, DataRequest, EtcdBackup, EtcdCluster, EtcdMember};
-use quorate_etcd::chain;
-use quorate_kubernetes::{
-    api_server::{client, writes::ApiWriter},
-    certificates::SecretView,
-    labels,
-    render::Held,
-};
-use quorate_plan::{join::JoinRequest, status::ClusterStatus};
-use quorate_telemetry::metrics::Metrics;
-use serde::de::DeserializeOwned;
+use quorate_api::{DataRequest, EtcdBackup, EtcdCluster, EtcdMember};
+use quorate_plan::join::JoinRequest;
 use serde_json::{Value, json};
 
-use super::api_error;
-use crate::cli::{
-    Target,
-    exit::{CommandError, ExitCode},
+use super::{
+    cluster::Cluster,
+    error::{AdminError, of_call},
 };
+use crate::{api_server::writes::ApiWriter, certificates::SecretView, labels, render::Held};
 
 /// How many lines [`Server::log_tail`] requests.
 const TAIL_LINES: i64 = 10_000;
 
-/// An EtcdCluster with an untyped spec, so that its status is readable even if the spec is invalid.
-pub(in crate::cli) type Cluster = Object<Value, ClusterStatus>;
-
-/// Returns the cluster's `spec.backup`, if it is present and valid.
-pub(super) fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {
-    serde_json::from_value(cluster.spec.get("backup")?.clone()).ok()
-}
-
 /// A client for the selected API server and namespace.
-pub(in crate::cli) struct Server {
-    client: Client,
+///
+/// It shares the operator's connection layer, but has no caches, and its errors are addressed to a user. Every method
+/// fails if the API server rejects the request or does not respond.
+pub struct Server {
+    pub(super) client: Client,
     /// The server's URL and its proxy, if any, for error messages.
-    url: String,
+    pub(super) url: String,
+    /// The namespace of the cluster.
     pub namespace: String,
 }
 
 impl Server {
-    /// Loads the kubeconfig, or the service account when running in a Pod. Makes no API call.
-    pub(in crate::cli) async fn of(target: &Target) -> Result<Self, CommandError> {
-        let config = config(target).await?;
-        let mut url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-        if let Some(proxy) = config.proxy_url.as_ref().and_then(Uri::authority) {
-            // Strip the proxy credentials.
-            let address = proxy.as_str().rsplit('@').next().unwrap_or_default();
-            url = format!("{url} through the proxy {address}");
-        }
-        let namespace = target.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = client::client(config, Arc::new(Metrics::of_operator()))?;
-        Ok(Self { client, url, namespace })
-    }
-
     pub(super) fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope>,
@@ -81,19 +52,19 @@ impl Server {
         Api::namespaced_with(self.client.clone(), &self.namespace, &kind)
     }
 
-    fn failed(&self, what: &str) -> impl Fn(kube::Error) -> CommandError {
-        move |error| api_error::of_call(&self.url, what, &error)
+    fn failed(&self, what: &str) -> impl Fn(kube::Error) -> AdminError {
+        move |error| of_call(&self.url, what, &error)
     }
 
     /// Lists the clusters in all namespaces.
-    pub(super) async fn all(&self) -> Result<Vec<Cluster>, CommandError> {
+    pub async fn all(&self) -> Result<Vec<Cluster>, AdminError> {
         let api = Api::all_with(self.client.clone(), &ApiResource::erase::<EtcdCluster>(&()));
         let list = api.list(&ListParams::default()).await;
         Ok(list.map_err(self.failed("cannot list EtcdClusters in all namespaces"))?.items)
     }
 
     /// Returns the cluster called `name`, or else the only cluster in the namespace.
-    pub(in crate::cli) async fn cluster(&self, name: Option<&str>) -> Result<Cluster, CommandError> {
+    pub async fn cluster(&self, name: Option<&str>) -> Result<Cluster, AdminError> {
         let namespace = &self.namespace;
         if let Some(name) = name.filter(|name| is_name(name)) {
             let what = format!("cannot read EtcdCluster {name} in namespace {namespace}");
@@ -104,27 +75,14 @@ impl Server {
         let what = format!("cannot list EtcdClusters in namespace {namespace}");
         let mut found = self.clusters().list(&ListParams::default()).await.map_err(self.failed(&what))?.items;
         match (name, found.len()) {
-            (None, 1) => found.pop().ok_or_else(|| CommandError::failed(what)),
+            (None, 1) => found.pop().ok_or_else(|| AdminError::Failed(what)),
             (_, 0) => Err(self.nothing(name).await),
-            (name, _) => Err(CommandError::new(ExitCode::NotFound, choice(namespace, name, &found))),
+            (name, _) => Err(AdminError::NotFound(choice(namespace, name, &found))),
         }
     }
 
-    /// Returns the namespace of the operator if it is installed and none of its replicas is ready. Returns `None`
-    /// if the user may not list Deployments.
-    pub(super) async fn stopped_operator(&self) -> Option<String> {
-        let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", "Deployment"));
-        let api = Api::<Object<Value, Value>>::all_with(self.client.clone(), &kind);
-        let own = ListParams::default().labels(&format!("{}=quorate", labels::APP_NAME));
-        let found = api.list(&own).await.ok()?.items;
-        let ready = |one: &Object<Value, Value>| {
-            one.status.as_ref().and_then(|status| status.get("readyReplicas")?.as_i64())
-        };
-        found.first().filter(|_| found.iter().all(|one| ready(one).unwrap_or_default() == 0))?.namespace()
-    }
-
     /// Returns the error for a namespace that has no clusters or does not exist.
-    async fn nothing(&self, name: Option<&str>) -> CommandError {
+    async fn nothing(&self, name: Option<&str>) -> AdminError {
         let namespace = &self.namespace;
         let known = Api::<Namespace>::all(self.client.clone()).get_metadata_opt(namespace).await;
         let message = match (known, name) {
@@ -145,11 +103,11 @@ impl Server {
                 )
             }
         };
-        CommandError::new(ExitCode::NotFound, message)
+        AdminError::NotFound(message)
     }
 
     /// Lists the members of a cluster, sorted by name.
-    pub(super) async fn members(&self, cluster: &Cluster) -> Result<Vec<EtcdMember>, CommandError> {
+    pub async fn members(&self, cluster: &Cluster) -> Result<Vec<EtcdMember>, AdminError> {
         let (name, uid) = (cluster.name_any(), cluster.uid());
         let what = format!("cannot list the EtcdMembers of cluster {name} in namespace {}", self.namespace);
         let only = ListParams::default().labels(&format!("{}={name}", labels::CLUSTER));
@@ -161,7 +119,7 @@ impl Server {
     }
 
     /// Returns the member called `name`, or an error that lists the existing members.
-    pub(super) async fn member(&self, name: &str) -> Result<EtcdMember, CommandError> {
+    pub async fn member(&self, name: &str) -> Result<EtcdMember, AdminError> {
         let namespace = &self.namespace;
         if let Some(found) = self.member_opt(name).await? {
             return Ok(found);
@@ -174,14 +132,11 @@ impl Server {
             true => "the namespace has no members, so select another with -n".to_owned(),
             false => format!("the members are {}", names.join(", ")),
         };
-        Err(CommandError::new(
-            ExitCode::NotFound,
-            format!("member {name} not found in namespace {namespace}; {others}"),
-        ))
+        Err(AdminError::NotFound(format!("member {name} not found in namespace {namespace}; {others}")))
     }
 
     /// Returns the member called `name`, if it exists.
-    pub(super) async fn member_opt(&self, name: &str) -> Result<Option<EtcdMember>, CommandError> {
+    pub async fn member_opt(&self, name: &str) -> Result<Option<EtcdMember>, AdminError> {
         if !is_name(name) {
             return Ok(None);
         }
@@ -190,40 +145,40 @@ impl Server {
     }
 
     /// Returns the Pod called `name`, if it exists.
-    pub(super) async fn pod(&self, name: &str) -> Result<Option<Pod>, CommandError> {
+    pub async fn pod(&self, name: &str) -> Result<Option<Pod>, AdminError> {
         let what = format!("cannot read Pod {name} in namespace {}", self.namespace);
         self.api::<Pod>().get_opt(name).await.map_err(self.failed(&what))
     }
 
     /// Returns a container's last log line, or `None` if it has not started or the user cannot read logs.
-    pub(super) async fn last_line(&self, pod: &str, container: &str) -> Option<String> {
+    pub async fn last_line(&self, pod: &str, container: &str) -> Option<String> {
         let last =
             LogParams { container: Some(container.to_owned()), tail_lines: Some(1), ..LogParams::default() };
         self.api::<Pod>().logs(pod, &last).await.ok()?.lines().next().map(str::to_owned)
     }
 
     /// Returns a container's whole log.
-    pub(super) async fn log(&self, pod: &str, container: &str) -> Result<String, CommandError> {
+    pub async fn log(&self, pod: &str, container: &str) -> Result<String, AdminError> {
         let what = format!("cannot read the log of Pod {pod} in namespace {}", self.namespace);
         let all = LogParams { container: Some(container.to_owned()), ..LogParams::default() };
         self.api::<Pod>().logs(pod, &all).await.map_err(self.failed(&what))
     }
 
     /// Returns the end of the log of a container's current or `previous` run: all of it, or at least `limit` bytes.
-    pub(in crate::cli) async fn log_tail(
+    pub async fn log_tail(
         &self,
         (namespace, pod): (&str, &str),
         container: &str,
         previous: bool,
         limit: usize,
-    ) -> Result<String, CommandError> {
+    ) -> Result<String, AdminError> {
         let what = format!("cannot read the log of Pod {pod} in namespace {namespace}");
         // `limit_bytes` would drop the newest lines.
         let (container, tail_lines) = (Some(container.to_owned()), Some(TAIL_LINES));
         let end = LogParams { container, previous, tail_lines, ..LogParams::default() };
         let api = Api::<Pod>::namespaced(self.client.clone(), namespace);
         let mut stream = Box::pin(api.log_stream(pod, &end).await.map_err(self.failed(&what))?);
-        let (mut bytes, broken) = (Vec::new(), |error| CommandError::failed(format!("{what}: {error}")));
+        let (mut bytes, broken) = (Vec::new(), |error| AdminError::Failed(format!("{what}: {error}")));
         while (&mut stream).take(limit as u64).read_to_end(&mut bytes).await.map_err(broken)? > 0 {
             bytes.drain(..bytes.len().saturating_sub(limit));
         }
@@ -231,7 +186,7 @@ impl Server {
     }
 
     /// Returns `/metrics` of a Pod, through the API server's proxy.
-    pub(in crate::cli) async fn metrics(&self, pod: &str, port: u16) -> Result<String, CommandError> {
+    pub async fn metrics(&self, pod: &str, port: u16) -> Result<String, AdminError> {
         let namespace = &self.namespace;
         let what = format!("cannot read the metrics of Pod {pod} in namespace {namespace}");
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
@@ -243,11 +198,11 @@ impl Server {
 
     /// Lists the objects that match a label selector, in one namespace or in all. They are untyped, so that invalid
     /// objects are readable too.
-    pub(in crate::cli) async fn list<K: Resource<DynamicType = ()>>(
+    pub async fn list<K: Resource<DynamicType = ()>>(
         &self,
         namespace: Option<&str>,
         selector: &str,
-    ) -> Result<Vec<Value>, CommandError> {
+    ) -> Result<Vec<Value>, AdminError> {
         let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
         let (api, place): (Api<DynamicObject>, _) = match namespace {
             Some(name) => (Api::namespaced_with(client, name, &kind), format!("namespace {name}")),
@@ -264,19 +219,19 @@ impl Server {
     }
 
     /// Creates an EtcdBackup.
-    pub(super) async fn create_backup(&self, backup: &EtcdBackup) -> Result<(), CommandError> {
+    pub async fn create_backup(&self, backup: &EtcdBackup) -> Result<(), AdminError> {
         let what = format!("cannot create EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
         self.api().create(&PostParams::default(), backup).await.map(drop).map_err(self.failed(&what))
     }
 
     /// Returns the EtcdBackup called `name`.
-    pub(super) async fn backup(&self, name: &str) -> Result<EtcdBackup, CommandError> {
+    pub async fn backup(&self, name: &str) -> Result<EtcdBackup, AdminError> {
         let what = format!("cannot read EtcdBackup {name} in namespace {}", self.namespace);
         self.api().get(name).await.map_err(self.failed(&what))
     }
 
     /// Sets `spec.size`.
-    pub(super) async fn resize(&self, cluster: &Cluster, size: i64) -> Result<(), CommandError> {
+    pub async fn resize(&self, cluster: &Cluster, size: i64) -> Result<(), AdminError> {
         let name = cluster.name_any();
         let what = format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
         // The UID is a precondition, so that a cluster that was recreated in the meantime is not changed.
@@ -288,123 +243,51 @@ impl Server {
     /// Sets the annotation `request` on a cluster to the current time.
     ///
     /// The time has sub-second precision, because the request may refer to an event in the same second.
-    pub(super) async fn request_on_cluster(
-        &self,
-        cluster: &Cluster,
-        request: &str,
-    ) -> Result<(), CommandError> {
-        self.ask(self.clusters(), "EtcdCluster", cluster, request).await
+    pub async fn request_on_cluster(&self, cluster: &Cluster, request: &str) -> Result<(), AdminError> {
+        self.annotate::<EtcdCluster>(cluster, json!({ request: Timestamp::now().to_string() })).await
     }
 
     /// Sets the annotation `request` on a member to the current time.
-    pub(super) async fn request_on_member(
-        &self,
-        member: &EtcdMember,
-        request: &str,
-    ) -> Result<(), CommandError> {
-        self.ask(self.api(), "EtcdMember", member, request).await
+    pub async fn request_on_member(&self, member: &EtcdMember, request: &str) -> Result<(), AdminError> {
+        self.annotate::<EtcdMember>(member, json!({ request: Timestamp::now().to_string() })).await
     }
 
     /// Annotates a cluster with a request to replace its data.
-    pub(super) async fn request_data(
-        &self,
-        cluster: &Cluster,
-        request: &DataRequest,
-    ) -> Result<(), CommandError> {
+    pub async fn request_data(&self, cluster: &Cluster, request: &DataRequest) -> Result<(), AdminError> {
         let annotations = json!({ labels::REPLACE_DATA: serde_json::to_string(request)?, labels::REPLACE_DATA_REFUSED: null });
-        self.patch_annotations(self.clusters(), "EtcdCluster", cluster, annotations).await
+        self.annotate::<EtcdCluster>(cluster, annotations).await
     }
 
     /// Annotates a cluster with a request to finish or abandon its migration.
-    pub(super) async fn request_join_end(
-        &self,
-        cluster: &Cluster,
-        request: JoinRequest,
-    ) -> Result<(), CommandError> {
+    pub async fn request_join_end(&self, cluster: &Cluster, request: JoinRequest) -> Result<(), AdminError> {
         let text = format!("{}/{}", cluster.uid().unwrap_or_default(), json!(request));
-        self.annotate(self.clusters(), "EtcdCluster", cluster, labels::JOIN_REQUEST, &text).await
+        self.annotate::<EtcdCluster>(cluster, json!({ labels::JOIN_REQUEST: text })).await
     }
 
     /// Returns the contents of a Secret, which are empty if the Secret does not exist.
-    pub(super) async fn secret(&self, name: &str) -> Result<Held, CommandError> {
+    pub async fn secret(&self, name: &str) -> Result<Held, AdminError> {
         let what = format!("cannot read Secret {name} in namespace {}", self.namespace);
         let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&what))?;
         Ok(found.map(|secret| SecretView::of(secret).held).unwrap_or_default())
     }
 
-    async fn ask<K>(&self, api: Api<K>, kind: &str, object: &K, request: &str) -> Result<(), CommandError>
-    where
-        K: ResourceExt + Clone + DeserializeOwned + Debug,
-    {
-        self.annotate(api, kind, object, request, &Timestamp::now().to_string()).await
-    }
-
-    async fn annotate<K>(
+    async fn annotate<K: Resource<DynamicType = ()>>(
         &self,
-        api: Api<K>,
-        kind: &str,
-        object: &K,
-        annotation: &str,
-        text: &str,
-    ) -> Result<(), CommandError>
-    where
-        K: ResourceExt + Clone + DeserializeOwned + Debug,
-    {
-        self.patch_annotations(api, kind, object, json!({ annotation: text })).await
-    }
-
-    async fn patch_annotations<K>(
-        &self,
-        api: Api<K>,
-        kind: &str,
-        object: &K,
+        object: &impl ResourceExt,
         annotations: Value,
-    ) -> Result<(), CommandError>
-    where
-        K: ResourceExt + Clone + DeserializeOwned + Debug,
-    {
-        let name = object.name_any();
-        let what = format!("cannot annotate {kind} {name} in namespace {}", self.namespace);
+    ) -> Result<(), AdminError> {
+        let (name, kind) = (object.name_any(), ApiResource::erase::<K>(&()));
+        let what = format!("cannot annotate {} {name} in namespace {}", kind.kind, self.namespace);
         let change = json!({ "metadata": { "uid": object.uid(), "annotations": annotations } });
+        let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
         let patched = api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
         patched.map(drop).map_err(self.failed(&what))
     }
 }
 
-async fn config(target: &Target) -> Result<Config, CommandError> {
-    let options = KubeConfigOptions { context: target.context.clone(), ..KubeConfigOptions::default() };
-    let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let config = match &target.kubeconfig {
-        Some(file) => {
-            let read = async { client::config(Kubeconfig::read_from(file)?, &options).await };
-            let describe = |why| format!("cannot load --kubeconfig {}: {why}", file.display());
-            read.await.map_err(|error| describe(chain(&error)))
-        }
-        None if target.context.is_none() && !set("KUBECONFIG") && set("KUBERNETES_SERVICE_HOST") => {
-            let describe = |why| {
-                format!(
-                    "cannot use this Pod's service account: {why}; specify a kubeconfig with --kubeconfig"
-                )
-            };
-            Config::incluster().map_err(|error| describe(chain(&error)))
-        }
-        None => {
-            let describe = |why| {
-                format!(
-                    "cannot load a kubeconfig: {why}; specify a file with --kubeconfig or KUBECONFIG, and a context \
-                     with --context"
-                )
-            };
-            let read = async { client::config(Kubeconfig::read()?, &options).await };
-            read.await.map_err(|error| describe(chain(&error)))
-        }
-    };
-    config.map_err(CommandError::failed)
-}
-
 /// Returns whether `text` can be an object name. Other input must not reach the request URL, where it could
 /// address a different resource.
-pub(in crate::cli) fn is_name(text: &str) -> bool {
+pub fn is_name(text: &str) -> bool {
     let allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-' || one == '.';
     text.starts_with(|one: char| one.is_ascii_alphanumeric()) && text.chars().all(allowed)
 }

@@ -42,7 +42,7 @@ const AMOUNTS: &[&str] = &[
 ];
 
 /// Redacts an argument of the form `--name=value`.
-pub(in crate::cli::report) fn flag(argument: &str) -> String {
+pub fn flag(argument: &str) -> String {
     match argument.strip_prefix("--").and_then(|flag| flag.split_once('=')) {
         Some((name, value)) => format!("--{name}={}", flag_value(name, value)),
         None => REDACTED.to_owned(),

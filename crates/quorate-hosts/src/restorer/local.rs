@@ -1,0 +1,209 @@
+//! Restore and recovery in local mode. The data is loaded next to the cluster. The process that holds the lock on the
+//! cluster directory, which is the command or the running `up`, then switches to that data.
+
+use std::{fs, path::PathBuf, sync::Arc};
+
+use quorate_backup::{
+    OnProgress, Origin, Restored, Salvaged, salvage,
+    survivors::{Candidate, Survivors, narrow},
+};
+use quorate_engine::{Clients, look};
+use quorate_plan::{MemberName, Policy, World, restore::losses, status::ClusterStatus};
+use quorate_util::files::{self, FileError};
+
+use super::{RestorerError, Result, load_until_switch, newest_backup, programs};
+use crate::process::{
+    Members, ProcessPlatform, binaries::Binaries, folder::Folder, restore, state::RecordFile, work::Work,
+};
+
+/// The first port to try if neither the user nor an existing member determines it.
+pub const DEFAULT_PORT: u16 = 2379;
+
+/// A cluster whose data is to be replaced. Its methods fail if a binary is missing, a file operation fails, or the
+/// planner refuses a recovery.
+#[derive(Debug, Clone, Copy)]
+pub struct Cluster<'a> {
+    /// The cluster directory.
+    pub dir: &'a Folder,
+    /// The cluster record, with the spec that the new member gets.
+    pub record: &'a RecordFile,
+    /// The etcd binaries from `--etcd`.
+    pub etcd: &'a [PathBuf],
+    /// The value of `--port`.
+    pub port: Option<u16>,
+}
+
+/// The new data of a cluster.
+#[derive(Debug)]
+pub enum Data {
+    /// Data that is ready to be loaded.
+    Ready(Origin),
+    /// The data of a member that is still running, and is stopped only after the user has confirmed.
+    Running(MemberName),
+}
+
+/// Data that has been loaded into a new member. It is deleted on drop.
+#[derive(Debug)]
+pub struct Loaded {
+    work: Work,
+    /// The result of the restore.
+    pub restored: Restored,
+}
+
+impl Cluster<'_> {
+    /// Returns the first port to try for the new member.
+    pub fn first_port(&self) -> u16 {
+        self.port.or_else(|| restore::first_port(self.dir, self.record)).unwrap_or(DEFAULT_PORT)
+    }
+
+    /// Returns the members that a recovery can start from, or only the member `named`. Their snapshots are in `work`.
+    /// `on_unusable` receives each survivor whose data cannot be read.
+    pub async fn survivors(
+        &self,
+        named: Option<&str>,
+        work: &Work,
+        on_progress: OnProgress<'_>,
+        on_unusable: &dyn Fn(&MemberName, &RestorerError),
+    ) -> Result<Survivors<Data>> {
+        let world = observe(self.dir).await?;
+        let losses = narrow(losses(&world)?, named)?;
+        let mut candidates = Vec::new();
+        for name in losses.survivors {
+            // A killed `quorate up` leaves its members running.
+            let (revision, data) =
+                match world.incarnations.iter().find(|one| one.name == name && one.running()) {
+                    Some(member) => {
+                        (member.report.as_ref().map(|report| report.revision), Data::Running(name.clone()))
+                    }
+                    None => match self.snapshot(&name, work, on_progress).await {
+                        Ok(Salvaged { file, revision }) => {
+                            (Some(revision), Data::Ready(Origin::Survivor(name.clone(), file)))
+                        }
+                        Err(error @ RestorerError::Salvage(_)) => {
+                            on_unusable(&name, &error);
+                            continue;
+                        }
+                        Err(error) => return Err(error),
+                    },
+                };
+            candidates.push(Candidate { name, revision, raft_index: None, data });
+        }
+        let backup = newest_backup(self.dir, world).await;
+        Ok(Survivors { candidates, lost: losses.lost, revision: last_revision(self.dir), backup })
+    }
+
+    /// Stops all members, and creates a snapshot of the member `name` in `work`.
+    pub async fn stop_survivor(
+        &self,
+        name: MemberName,
+        work: &Work,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Origin> {
+        members(self.dir).stop_all().await?;
+        let Salvaged { file, .. } = self.snapshot(&name, work, on_progress).await?;
+        Ok(Origin::Survivor(name, file))
+    }
+
+    async fn snapshot(
+        &self,
+        name: &MemberName,
+        work: &Work,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Salvaged> {
+        let programs = programs(self.record, &Binaries::find(self.etcd).await?)?;
+        let copy = work.folder().join(&name.0);
+        fs::create_dir_all(&copy).map_err(|error| FileError::io("creating", &copy, error))?;
+        Ok(salvage(&programs, &self.dir.member(name).data(), &copy, on_progress).await?)
+    }
+
+    /// Loads the data into a work directory. The cluster is not affected.
+    pub async fn load(&self, origin: &Origin, on_progress: OnProgress<'_>) -> Result<Loaded> {
+        let recovered = async || match origin {
+            Origin::Survivor(..) => observe(self.dir).await.map(Some),
+            _ => Ok(None),
+        };
+        let load = async || {
+            let binaries = Binaries::find(self.etcd).await?;
+            let request = restore::Request {
+                origin,
+                programs: programs(self.record, &binaries)?,
+                binaries,
+                first_port: self.first_port(),
+                seen: last_revision(self.dir),
+            };
+            let (work, restored) = restore::load(self.dir, self.record, request, on_progress).await?;
+            Ok(Loaded { work, restored })
+        };
+        load_until_switch(recovered, load).await
+    }
+}
+
+impl Loaded {
+    /// Switches the cluster to this data, and returns the new location of the previous data if there was any. The
+    /// caller must hold the lock on the cluster directory.
+    ///
+    /// # Errors
+    /// See [`restore::switch`].
+    pub async fn switch(self, dir: &Folder) -> Result<(Restored, Option<PathBuf>)> {
+        // The directory stays locked until it is renamed, or another command would take it for abandoned.
+        let former = restore::switch(&members(dir), self.work.folder()).await?;
+        self.work.keep();
+        Ok((self.restored, former))
+    }
+
+    /// Asks the running `up` to switch to this data.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster directory is not writable.
+    pub fn hand_over(self, dir: &Folder) -> Result<(Restored, Handover<'_>)> {
+        files::rename(self.work.folder(), &dir.restore_request())?;
+        self.work.keep();
+        Ok((self.restored, Handover(dir)))
+    }
+}
+
+/// A request to the running `up` to switch to loaded data.
+#[derive(Debug)]
+pub struct Handover<'a>(&'a Folder);
+
+impl Handover<'_> {
+    /// Returns whether `up` has switched.
+    pub fn is_complete(&self) -> bool {
+        !self.0.restore_request().exists() && !self.0.restored().exists()
+    }
+
+    /// Deletes the request, so that a later `up` does not carry it out. Returns `false` if `up` has already taken it.
+    ///
+    /// # Errors
+    /// Returns an error if the withdrawn data cannot be deleted.
+    pub fn withdraw(&self) -> Result<bool> {
+        if files::rename(&self.0.restore_request(), &self.0.restoring()).is_err() {
+            return Ok(false);
+        }
+        files::remove_folder(&self.0.restoring())?;
+        Ok(true)
+    }
+
+    /// Returns the new location of the previous data, if there was any.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster directory cannot be read.
+    pub fn former_data(&self) -> Result<Option<PathBuf>> {
+        let replaced = self.0.replaced();
+        Ok(files::names(&replaced)?.into_iter().max().map(|name| replaced.join(name)))
+    }
+}
+
+/// Returns the highest revision in the last status that `up` wrote.
+pub fn last_revision(dir: &Folder) -> Option<i64> {
+    files::read_yaml::<ClusterStatus>(&dir.status()).ok()??.revision
+}
+
+fn members(dir: &Folder) -> Members {
+    Members::new(dir.clone(), Binaries::default())
+}
+
+async fn observe(dir: &Folder) -> Result<World> {
+    let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
+    Ok(look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
+}

@@ -1,0 +1,119 @@
+//! Restore and recovery in local mode and on hosts. They run in the command, because no reconciler may be running.
+//!
+//! Each has two stages. Loading the data does not affect the cluster, so it can be canceled at any time. The switch to
+//! the loaded data is one atomic operation.
+
+pub mod local;
+pub mod on_hosts;
+
+use futures::future::OptionFuture;
+use quorate_api::validate;
+use quorate_backup::{
+    Programs, RestoreError, SalvageError, ToolError, store::StoreError, survivors::NoSuchSurvivor,
+};
+use quorate_plan::{
+    EtcdVersion, World,
+    backups::VerifiedBackup,
+    restore::{self, Next, Refusal},
+};
+use quorate_util::files::FileError;
+
+use crate::{
+    hosts::{HostsError, access::ClusterAccess, backups::check},
+    process::{
+        ProcessError,
+        binaries::{Binaries, BinaryError},
+        restore::LoadError,
+        state::RecordFile,
+    },
+};
+
+type Result<T> = std::result::Result<T, RestorerError>;
+
+/// An error from a restore or a recovery.
+#[derive(Debug, thiserror::Error)]
+pub enum RestorerError {
+    /// The planner refuses the recovery.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The spec is invalid.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
+    InvalidSpec(Vec<validate::Problem>),
+    /// The named member is not a survivor.
+    #[error(transparent)]
+    NoSuchSurvivor(#[from] NoSuchSurvivor),
+    /// No etcd binary has the cluster's version.
+    #[error("{0}")]
+    MissingBinary(String),
+    /// An etcd binary cannot be run.
+    #[error(transparent)]
+    Binary(#[from] BinaryError),
+    /// etcdutl is missing.
+    #[error(transparent)]
+    Tool(#[from] ToolError),
+    /// An agent failed, or refused a request.
+    #[error(transparent)]
+    Hosts(#[from] HostsError),
+    /// The cluster directory or a member's process cannot be changed.
+    #[error(transparent)]
+    Process(#[from] ProcessError),
+    /// A file operation failed.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The backup store cannot be read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The backup cannot be fetched.
+    #[error(transparent)]
+    Fetch(#[from] RestoreError),
+    /// A survivor's data is unusable.
+    #[error(transparent)]
+    Salvage(#[from] SalvageError),
+    /// The new member cannot be created.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+}
+
+/// Returns the cluster's desired etcd version.
+///
+/// # Errors
+/// Returns an error if the spec is invalid.
+pub fn desired_version(cluster: &RecordFile) -> Result<EtcdVersion> {
+    Ok(validate::check(&cluster.name, &cluster.spec).map_err(RestorerError::InvalidSpec)?.version)
+}
+
+/// Returns the etcd and etcdutl binaries of the cluster's desired version.
+///
+/// # Errors
+/// Returns an error if the spec is invalid or a binary is missing.
+pub fn programs(cluster: &RecordFile, binaries: &Binaries) -> Result<Programs> {
+    let version = desired_version(cluster)?;
+    let etcd =
+        binaries.get(version).ok_or_else(|| RestorerError::MissingBinary(binaries.missing(version)))?;
+    Ok(Programs::beside(etcd)?)
+}
+
+/// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.
+async fn newest_backup(cluster: &impl ClusterAccess, world: World) -> Option<VerifiedBackup> {
+    let store =
+        cluster.read_record().await.ok().and_then(|record| record.spec.backup).map(|policy| policy.store);
+    let checked = OptionFuture::from(store.as_ref().map(|store| check(cluster, store)))
+        .await
+        .and_then(|checked| checked.ok());
+    world.backups?.checked(world.record.cluster_id, checked.as_ref()).newest
+}
+
+/// Runs `load` when the planner asks for it, and returns the loaded data once the planner allows the switch.
+/// `recovered` observes the cluster for a recovery, and returns `None` for a restore.
+async fn load_until_switch<T>(
+    recovered: impl AsyncFn() -> Result<Option<World>>,
+    mut load: impl AsyncFnMut() -> Result<T>,
+) -> Result<T> {
+    let mut loaded = None;
+    loop {
+        match (restore::next(recovered().await?.as_ref(), loaded.is_some())?, loaded) {
+            (Next::Switch, Some(data)) => return Ok(data),
+            _ => loaded = Some(load().await?),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Restore and recovery on hosts. One host loads the data into a new member next to its current member, and a cluster
+//! state that supersedes all others then switches to that member.
+//!
+//! The backup store is read on the machine that runs the command, with the settings in its environment.
+
+use std::{cell::Cell, path::PathBuf};
+
+use futures::future::join_all;
+use quorate_backup::{
+    Fetched, OnProgress, Origin, Restored,
+    survivors::{Candidate, Survivors, narrow},
+};
+use quorate_plan::{MemberName, World, restore};
+
+use super::{RestorerError, Result, load_until_switch, newest_backup, programs};
+use crate::{
+    hosts::{
+        admin::{Admin, losses},
+        register::{HostEntry, Replica},
+    },
+    process::{binaries::Binaries, work::Work},
+};
+
+/// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner
+/// refuses a recovery.
+#[derive(Debug)]
+pub struct Cluster<'a> {
+    /// The client for the agents.
+    pub admin: &'a Admin,
+    /// The cluster state before the restore.
+    pub replica: Replica,
+    etcd: &'a [PathBuf],
+    has_uploaded: Cell<bool>,
+}
+
+/// The new data of a cluster.
+#[derive(Debug)]
+pub enum Data {
+    /// Data that this machine fetches and sends to a host.
+    Backup(Origin),
+    /// The snapshot that a host has taken of its member.
+    Survivor(MemberName, HostEntry),
+}
+
+/// Data that a host has loaded into a new member.
+#[derive(Debug)]
+pub struct Loaded {
+    host: HostEntry,
+    replica: Replica,
+    restored: Restored,
+}
+
+impl<'a> Cluster<'a> {
+    /// Creates a handle without contacting any agent. `etcd` holds the binaries from `--etcd`.
+    pub fn new(admin: &'a Admin, replica: Replica, etcd: &'a [PathBuf]) -> Self {
+        Self { admin, replica, etcd, has_uploaded: Cell::new(false) }
+    }
+
+    /// Returns the highest revision that a member reports.
+    pub async fn revision(&self) -> Result<Option<i64>> {
+        Ok(highest_revision(&self.admin.observe(&self.replica).await?))
+    }
+
+    /// Returns the hosts of members whose agents do not respond. They do not learn about the new data, and could still
+    /// form a quorum with the old data.
+    pub async fn unreachable_hosts(&self) -> Result<Vec<String>> {
+        let members = self.admin.observe(&self.replica).await?.incarnations;
+        Ok(members
+            .into_iter()
+            .filter(|member| !member.supervisor_responded)
+            .map(|member| member.node)
+            .collect())
+    }
+
+    /// Returns the members that a recovery can start from, or only the member `named`. `on_unusable` receives each
+    /// survivor whose data cannot be read.
+    pub async fn survivors(
+        &self,
+        named: Option<&str>,
+        on_unusable: &dyn Fn(&MemberName, &RestorerError),
+    ) -> Result<Survivors<Data>> {
+        let world = self.admin.observe(&self.replica).await?;
+        let losses = narrow(losses(&world)?, named)?;
+        let placed =
+            self.replica.register.placed().filter(|(member, _)| losses.survivors.contains(&member.name));
+        let salvaged = join_all(placed.map(async |(member, host)| {
+            let name = member.name.clone();
+            let revision = self.admin.salvage(host, &name).await;
+            let revision = revision.map_err(|error| on_unusable(&name, &error.into())).ok()?;
+            let data = Data::Survivor(name.clone(), host.clone());
+            Some(Candidate { name, revision: Some(revision), raft_index: None, data })
+        }));
+        let candidates = salvaged.await.into_iter().flatten().collect();
+        let backup = newest_backup(self.admin, world).await;
+        Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
+    }
+
+    /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
+    /// [`Self::discard_upload`].
+    pub async fn load(&self, data: &Data, on_progress: OnProgress<'_>) -> Result<Loaded> {
+        let recovered = async || match data {
+            // The planner knows only lost members as a reason to recover, and not a change of addresses.
+            Data::Survivor(..) => {
+                let world = self.admin.observe(&self.replica).await?;
+                losses(&world)?;
+                Ok(Some(world).filter(|world| restore::losses(world).is_ok()))
+            }
+            Data::Backup(_) => Ok(None),
+        };
+        load_until_switch(recovered, async || self.create_member(data, on_progress).await).await
+    }
+
+    async fn create_member(&self, data: &Data, on_progress: OnProgress<'_>) -> Result<Loaded> {
+        let admin = self.admin;
+        let mut replica = self.replica.clone();
+        admin.renew_agents(&mut replica).await;
+        let (host, seen, notes) = match data {
+            Data::Survivor(name, host) => {
+                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))])
+            }
+            Data::Backup(origin) => {
+                let programs = programs(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
+                let work = Work::begin(admin.folder.scratch())?;
+                let Fetched { file, mut notes, newest } =
+                    origin.fetch(&programs, work.folder(), on_progress).await?;
+                if replica.register.cluster.record.cluster_id.is_none()
+                    && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
+                {
+                    notes.push(admin.import(&mut replica, credentials)?.note());
+                }
+                self.has_uploaded.set(true);
+                let host = admin.send(&replica, &file, on_progress).await?;
+                (host, highest_revision(&admin.observe(&replica).await?).max(newest), notes)
+            }
+        };
+        on_progress("restoring", 0, 0);
+        let (replica, restored) = admin.seed(replica, &host, seen, notes).await?;
+        Ok(Loaded { host, replica, restored })
+    }
+
+    /// Deletes what an unfinished [`Self::load`] has uploaded.
+    pub async fn discard_upload(&self) {
+        if self.has_uploaded.get() {
+            self.admin.discard_upload(&self.replica).await;
+        }
+    }
+
+    /// Switches the cluster to the loaded data.
+    pub async fn switch(&self, Loaded { host, replica, restored }: Loaded) -> Result<Restored> {
+        self.admin.found(&replica, &host).await?;
+        // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
+        let _ = self.admin.down(&replica.register, false).await;
+        Ok(restored)
+    }
+}
+
+fn highest_revision(world: &World) -> Option<i64> {
+    world.incarnations.iter().filter_map(|member| Some(member.report.as_ref()?.revision)).max()
+}
+
+/// Returns the etcd binaries from `--etcd`, from the cluster directory and from `PATH`.
+///
+/// # Errors
+/// Returns an error if a named binary cannot be run.
+pub async fn binaries(admin: &Admin, named: &[PathBuf]) -> Result<Binaries> {
+    let (found, known) = (Binaries::find(named).await, admin.folder.binaries());
+    Ok(if named.is_empty() { known.or(found.unwrap_or_default()) } else { found?.or(known) })
+}

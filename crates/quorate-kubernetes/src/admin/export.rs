@@ -1,0 +1,42 @@
+//! Turns a member into a Deployment of plain etcd that keeps the member's host name, PVC and Secret.
+
+use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::util::intstr::IntOrString};
+use kube::ResourceExt;
+use quorate_api::EtcdMember;
+use quorate_member::guard::protocol::{ASSIGNMENT, GUARD_PORT, METRICS_PORT};
+use quorate_plan::status::ClusterStatus;
+use serde_json::{Value, json};
+
+use super::flags;
+use crate::{labels, render};
+
+/// Builds a Deployment from the member's Pod, without the guard and without the fields that the API server
+/// and the scheduler added.
+pub fn deployment(member: &EtcdMember, status: &ClusterStatus, pod: Pod) -> Option<Value> {
+    let flags = flags::of_member(member, status, Some(&pod))?;
+    let (name, mut spec) = (member.name_any(), pod.spec?);
+    (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);
+    spec.init_containers.as_mut()?.retain(|one| one.name != labels::INIT_CONTAINER);
+    let etcd = spec.containers.iter_mut().find(|one| one.name == labels::CONTAINER)?;
+    etcd.command = Some(vec![render::program(member).unwrap_or("etcd").to_owned()]);
+    etcd.args = Some(flags.iter().map(|flag| render::literal(flag)).collect());
+    etcd.env.as_mut()?.retain(|one| one.name != ASSIGNMENT);
+    etcd.ports.as_mut()?.retain(|one| one.container_port != i32::from(GUARD_PORT));
+    etcd.liveness_probe = None;
+    let ready = etcd.readiness_probe.as_mut()?.http_get.as_mut()?;
+    (ready.path, ready.port) = (Some("/readyz".into()), IntOrString::Int(METRICS_PORT.into()));
+    let mut kept = pod.metadata.labels?;
+    kept.retain(|label, _| ![labels::APP_MANAGED_BY, labels::CLUSTER_UID].contains(&label.as_str()));
+    Some(json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": name},
+        "spec": {
+            "replicas": 1,
+            "minReadySeconds": 3,
+            "strategy": {"type": "Recreate"},
+            "selector": {"matchLabels": {labels::MEMBER: name}},
+            "template": {"metadata": {"labels": kept}, "spec": spec},
+        },
+    }))
+}

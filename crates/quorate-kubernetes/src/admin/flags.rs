@@ -1,0 +1,48 @@
+//! Reconstructs the etcd flags of a member from its EtcdMember and its Pod.
+
+use std::path::Path;
+
+use k8s_openapi::api::core::v1::Pod;
+use quorate_api::EtcdMember;
+use quorate_member::{
+    Addresses,
+    guard::{
+        self,
+        protocol::{CERTIFICATES, VOLUME},
+    },
+};
+use quorate_plan::status::{ClusterStatus, ConditionType};
+
+use crate::{cache::cached::MemberView, platform::incarnation, render};
+
+/// Returns the flags that a member's guard would pass to etcd at the next start, or `None` if the member is not
+/// admitted.
+pub fn of_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Option<Vec<String>> {
+    let admitted = object.spec.admission.as_ref().filter(|_| !object.spec.discarded);
+    domain(object, status).zip(admitted).map(|(domain, admission)| {
+        let started =
+            incarnation::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
+        let assignment = render::assignment(object, started, domain);
+        let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
+        let usual = guard::addresses(&assignment, pod_ip);
+        let known = render::told_client_listen(object, pod);
+        let addresses = Addresses { listen_client_url: known.unwrap_or(usual.listen_client_url), ..usual };
+        // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
+        let check = !started || status.holds(ConditionType::Available);
+        let data = Path::new(VOLUME).join("data");
+        let certificates = Path::new(CERTIFICATES);
+        guard::flags(&assignment, Some(admission.clone()), &addresses, &data, certificates, !started, check)
+    })
+}
+
+/// Extracts the members' DNS domain from their peer URLs, since only the operator knows the cluster domain.
+fn domain(object: &EtcdMember, status: &ClusterStatus) -> Option<String> {
+    let listed = status.members.iter().map(|one| (&one.name, &one.peer_url));
+    let known = object.spec.admission.iter().flat_map(|known| &known.initial_cluster);
+    let mut urls = listed.chain(known.map(|peer| (&peer.name, &peer.url)));
+    urls.find_map(|(name, url)| {
+        let (_, host) = url.split_once("://")?;
+        let host = host.strip_prefix(name.as_str())?.strip_prefix('.')?;
+        Some(host.rsplit_once(':')?.0.to_owned())
+    })
+}

@@ -1,0 +1,185 @@
+//! Restore and recovery. A command annotates the EtcdCluster with the source of the new data, and the operator
+//! carries the request out or refuses it.
+
+use kube::ResourceExt;
+use quorate_api::{BackupSource, BackupStore};
+use quorate_backup::survivors::{Candidate, Survivors, narrow};
+use quorate_plan::{
+    MemberName,
+    restore::{Losses, Refusal},
+    status::{ClusterStatus, ConditionType, Reason},
+};
+
+use super::{
+    cluster::{Cluster, decision, has_empty_dirs},
+    compat,
+    error::AdminError,
+};
+use crate::{labels, platform::decision::PublishedLosses};
+
+/// Returns the members that the planner counts as survivors, or only the member `named`. The backup is the one in
+/// the status.
+///
+/// # Errors
+/// Returns an error if the cluster must not be recovered, or if no survivor can be chosen.
+pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<BackupSource>, AdminError> {
+    let status = cluster.status.clone().unwrap_or_default();
+    check_recovery(cluster, &status)?;
+    let PublishedLosses { survivors: revisions, lost } = decision(cluster)
+        .and_then(|decision| decision.losses)
+        .unwrap_or_else(|| compat::losses(&status, named));
+    let Losses { survivors, lost } =
+        narrow(Losses { survivors: revisions.keys().cloned().collect(), lost }, named)?;
+    let candidate = |name: MemberName| {
+        let store = BackupStore { claim_name: Some(name.0.clone()), ..BackupStore::default() };
+        Candidate {
+            revision: revisions.get(&name).copied().flatten(),
+            raft_index: status
+                .members
+                .iter()
+                .find(|member| member.name == name.0)
+                .and_then(|one| one.raft_index),
+            data: BackupSource { store, ..BackupSource::default() },
+            name,
+        }
+    };
+    let candidates: Vec<_> = survivors.into_iter().map(candidate).collect();
+    if candidates.len() != 1 && candidates.iter().all(|one| one.revision.or(one.raft_index).is_none()) {
+        let is_offered =
+            |name: &&str| revisions.is_empty() || revisions.keys().any(|survivor| survivor.0 == *name);
+        let names: Vec<_> =
+            status.members.iter().map(|member| member.name.as_str()).filter(is_offered).collect();
+        return Err(AdminError::NotFound(format!(
+            "cannot choose a member to recover from: no member reports its revision; use --member with one of {}",
+            names.join(", ")
+        )));
+    }
+    Ok(Survivors { candidates, lost, revision: status.revision, backup: status.backup })
+}
+
+/// Refuses a recovery that the status already shows to be wrong. The status can be out of date, so the operator makes
+/// the final decision.
+fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<(), AdminError> {
+    let name = cluster.name_any();
+    let why = if status.holds(ConditionType::Available) {
+        return Err(Refusal::Serving(name).into());
+    } else if status.joining().is_some() {
+        return Err(Refusal::Migrating.into());
+    } else if status.holds(ConditionType::Asleep) {
+        "it is asleep, so it is unknown whether a quorum has its data; remove spec.asleep first".to_owned()
+    } else if has_empty_dirs(cluster) {
+        "its data is in emptyDir volumes, which other Pods cannot read; run `etcdctl snapshot save` against a \
+         running member, or restore a backup"
+            .to_owned()
+    } else if status.reason(ConditionType::QuorumLost) != Some(Reason::MajorityDataLost) {
+        let shown = status.get(ConditionType::QuorumLost).map_or("no status yet", |lost| &lost.message);
+        format!(
+            "a quorum may still have its data ({shown}); if nodes or volumes are permanently lost, delete those Nodes \
+             or PVCs first"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(AdminError::Refused(format!("cannot recover EtcdCluster {name}: {why}")))
+}
+
+/// The progress of a request to replace the data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Stage {
+    /// The cluster does not serve the new data yet.
+    InProgress,
+    /// The restore cannot succeed, for this reason. The operator withdraws the request unless the previous members
+    /// are gone.
+    Refused(String),
+    /// The cluster has the new data, and is ready or asleep.
+    Done,
+}
+
+/// Returns the progress of a request, from the cluster `before` the request and `now`.
+///
+/// # Errors
+/// Returns an error if the request was withdrawn or canceled.
+pub fn stage(before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
+    let (name, annotations) = (now.name_any(), now.annotations());
+    if let Some(why) = annotations.get(labels::REPLACE_DATA_REFUSED) {
+        let message =
+            format!("{why}\nthe operator withdrew the request, and did not change EtcdCluster {name}");
+        return Err(AdminError::Refused(message));
+    }
+    let status = now.status.clone().unwrap_or_default();
+    if annotations.contains_key(labels::REPLACE_DATA) {
+        let refused =
+            decision(now).map_or_else(|| compat::restore_refused(&status), |one| one.restore_refused);
+        return Ok(refused.map_or(Stage::InProgress, Stage::Refused));
+    }
+    // The operator removes the request in the same write that records the new cluster ID.
+    if annotations.get(labels::FORMED) == before.annotations().get(labels::FORMED) {
+        return Err(AdminError::Failed(format!("the request was canceled; check `quorate status {name}`")));
+    }
+    let previous_id = before.status.as_ref().and_then(|status| status.cluster_id.as_ref());
+    let has_new_id = status.cluster_id.is_some() && status.cluster_id.as_ref() != previous_id;
+    let is_settled = status.members_are_ready() || status.holds(ConditionType::Asleep);
+    Ok(if has_new_id && is_settled { Stage::Done } else { Stage::InProgress })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns a cluster without quorum and with a restore request, in which only the member `a` responds.
+    fn cluster(reason: &str, decision: Option<Value>) -> Cluster {
+        let mut annotations = json!({ labels::REPLACE_DATA: "{}" });
+        if let Some(decision) = decision {
+            annotations[labels::DECISION] = decision.to_string().into();
+        }
+        let lost = json!({
+            "type": "QuorumLost", "status": "True", "reason": "MajorityDataLost", "message": "", "lastTransitionTime": "",
+        });
+        serde_json::from_value(json!({
+            "metadata": {"name": "demo", "annotations": annotations},
+            "spec": {"size": 3},
+            "status": {
+                "members": [{"name": "a", "raftIndex": 20}, {"name": "b"}, {"name": "c"}],
+                "operation": {"kind": "Restore", "reason": reason},
+                "conditions": [lost],
+            },
+        }))
+        .unwrap()
+    }
+
+    fn candidates(cluster: &Cluster, named: Option<&str>) -> Result<Vec<String>, String> {
+        let found = survivors(cluster, named).map_err(|error| error.to_string())?;
+        Ok(found.candidates.iter().map(ToString::to_string).collect())
+    }
+
+    #[test]
+    fn survivors_and_revisions_come_from_the_published_decision() {
+        let with = |survivors| {
+            cluster("", Some(json!({"operation": "Restore", "losses": {"survivors": survivors}})))
+        };
+        let both = with(json!({"a": 7, "b": null}));
+        assert_eq!(candidates(&both, None).unwrap(), ["a (revision 7)", "b"]);
+        assert_eq!(candidates(&both, Some("b")).unwrap(), ["b"]);
+        assert!(candidates(&both, Some("c")).unwrap_err().contains("no member with that name"));
+        assert_eq!(candidates(&with(json!({"b": null})), None).unwrap(), ["b"]);
+        assert!(candidates(&with(json!({"b": null, "c": null})), None).unwrap_err().ends_with("one of b, c"));
+    }
+
+    #[test]
+    fn an_older_operator_is_understood_through_its_status() {
+        let old = cluster("demo-d cannot start: the restore is refused: no backup", None);
+        assert_eq!(candidates(&old, None).unwrap(), ["a (raft index 20)"]);
+        assert_eq!(candidates(&old, Some("c")).unwrap(), ["c"]);
+        assert!(matches!(stage(&old, &old).unwrap(), Stage::Refused(_)));
+    }
+
+    #[test]
+    fn a_refusal_does_not_depend_on_the_text_of_the_status() {
+        let refused = cluster("x", Some(json!({"operation": "Restore", "restoreRefused": "y"})));
+        assert_eq!(stage(&refused, &refused).unwrap(), Stage::Refused("y".into()));
+        let running = cluster("the restore is refused: ", Some(json!({"operation": "Restore"})));
+        assert_eq!(stage(&running, &running).unwrap(), Stage::InProgress);
+    }
+}

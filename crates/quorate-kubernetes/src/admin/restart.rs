@@ -1,0 +1,96 @@
+//! Follows requested restarts through the members' Pods.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use kube::ResourceExt;
+use quorate_plan::MemberName;
+
+use super::{error::AdminError, server::Server};
+use crate::labels;
+
+/// The run of each member's container before a restart was requested.
+#[derive(Debug, Default)]
+pub struct Restarts(BTreeMap<MemberName, Option<ContainerRun>>);
+
+impl Restarts {
+    /// Reads the Pods of `members`. Call this before the request is sent.
+    pub async fn watch(server: &Server, members: &[MemberName]) -> Result<Self, AdminError> {
+        let mut runs = BTreeMap::new();
+        for name in members {
+            runs.insert(name.clone(), server.pod(&name.0).await?.as_ref().map(ContainerRun::of));
+        }
+        Ok(Self(runs))
+    }
+
+    /// Returns whether a member that still exists has not restarted, or does not serve yet.
+    pub async fn are_pending(&self, server: &Server) -> Result<bool, AdminError> {
+        let mut pending = false;
+        for (name, before) in &self.0 {
+            pending |= match server.pod(&name.0).await? {
+                Some(pod) => before.as_ref() == Some(&ContainerRun::of(&pod)) || !serves(&pod),
+                None => server.member_opt(&name.0).await?.is_some(),
+            };
+        }
+        Ok(pending)
+    }
+}
+
+/// Identifies one run of a Pod's etcd container, so that a restart can be detected.
+#[derive(Debug, PartialEq, Eq)]
+struct ContainerRun {
+    pod: Option<String>,
+    restarts: i32,
+}
+
+impl ContainerRun {
+    fn of(pod: &Pod) -> Self {
+        Self { pod: pod.uid(), restarts: etcd(pod).map(|one| one.restart_count).unwrap_or_default() }
+    }
+}
+
+fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
+    let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
+    statuses.iter().find(|one| one.name == labels::CONTAINER)
+}
+
+/// Returns whether the Pod receives client traffic. The cluster status may still describe the member before
+/// its restart, so the Pod's own readiness is checked.
+fn serves(pod: &Pod) -> bool {
+    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    pod.metadata.deletion_timestamp.is_none()
+        && conditions.filter(|one| one.type_ == "Ready").any(|one| one.status == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn pod(uid: &str, restarts: i32, ready: &str) -> Pod {
+        serde_json::from_value(json!({
+            "metadata": {"name": "demo-a", "uid": uid},
+            "status": {
+                "conditions": [{"type": "Ready", "status": ready}],
+                "containerStatuses": [
+                    {"name": "sidecar", "restartCount": 9, "ready": true, "image": "", "imageID": ""},
+                    {"name": "etcd", "restartCount": restarts, "ready": true, "image": "", "imageID": ""},
+                ],
+            },
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn a_restart_is_another_pod_or_another_container() {
+        let before = ContainerRun::of(&pod("a", 1, "True"));
+        assert_eq!(before, ContainerRun::of(&pod("a", 1, "False")));
+        assert_ne!(before, ContainerRun::of(&pod("a", 2, "True")));
+        assert_ne!(before, ContainerRun::of(&pod("b", 1, "True")));
+        assert!(serves(&pod("b", 0, "True")) && !serves(&pod("b", 0, "False")));
+        let mut ending = pod("b", 0, "True");
+        ending.metadata.deletion_timestamp = serde_json::from_value(json!("2026-11-22T15:00:00Z")).unwrap();
+        assert!(!serves(&ending));
+    }
+}

@@ -1,0 +1,107 @@
+//! Tells the user when no operator is running to carry out a request.
+
+use std::time::Duration;
+
+use quorate_kubernetes::admin::{OperatorState, Server};
+use tokio::time::Instant;
+
+use crate::commands::exit::{self, CommandError, ExitCode};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a waiting command tolerates a missing operator, which may be restarting or being upgraded.
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
+
+/// Checks on the operator before a request, and while a command waits for it.
+pub(super) struct OperatorWatch {
+    /// `None` until the wait begins.
+    checked: Option<Instant>,
+    /// When there was last no reason to doubt that the operator works on the request.
+    trusted: Instant,
+    is_picked_up: bool,
+    has_warned: bool,
+}
+
+impl OperatorWatch {
+    pub fn new() -> Self {
+        Self { checked: None, trusted: Instant::now(), is_picked_up: false, has_warned: false }
+    }
+
+    /// Warns if no operator is running. A command that `waits` fails if the operator cannot start by itself, so that
+    /// no request is left behind to take effect at an unexpected time.
+    pub async fn before_request(&mut self, server: &Server, waits: bool) -> Result<(), CommandError> {
+        let state = server.operator().await;
+        let Some(problem) = state.warning() else { return Ok(()) };
+        if waits && matches!(state, OperatorState::ScaledToZero(_)) {
+            return Err(CommandError::new(ExitCode::NotFound, format!("{problem}\nnothing was changed")));
+        }
+        self.warn(&format!("{problem}\nthe request takes effect when an operator starts"));
+        Ok(())
+    }
+
+    /// Fails once no operator has been running for [`GRACE_PERIOD`]. `is_picked_up` is whether the status shows the
+    /// request.
+    pub async fn while_waiting(&mut self, server: &Server, is_picked_up: bool) -> Result<(), CommandError> {
+        self.is_picked_up |= is_picked_up;
+        if self.checked.is_none() {
+            (self.checked, self.trusted) = (Some(Instant::now()), Instant::now());
+        }
+        if self.checked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+            return Ok(());
+        }
+        self.checked = Some(Instant::now());
+        self.judge(&server.operator().await)
+    }
+
+    fn judge(&mut self, state: &OperatorState) -> Result<(), CommandError> {
+        let is_overdue = self.trusted.elapsed() >= GRACE_PERIOD;
+        // An operator that picks up a request without a Deployment runs outside Kubernetes.
+        match if self.is_picked_up { state.outage() } else { state.warning() } {
+            Some(problem) if is_overdue => {
+                let message = format!("{problem}\nstopped waiting; the request takes effect when an operator starts");
+                return Err(CommandError::new(ExitCode::NotFound, message));
+            }
+            Some(problem) => self.warn(&problem),
+            None if self.is_picked_up => self.trusted = Instant::now(),
+            None if is_overdue => self.warn(
+                "the operator has not picked up the request; check that it is running and watches this namespace",
+            ),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, text: &str) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            text.lines().for_each(exit::warn);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{OperatorState::*, *};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_ends_only_after_a_lasting_outage() {
+        let down = || NotReady("system".into());
+        for (states, is_picked_up, fails, warns) in [
+            ([Running, Running, Running], true, false, false),
+            ([down(), Running, down()], true, false, true),
+            ([Running, down(), down()], true, true, true),
+            ([NotInstalled, NotInstalled, NotInstalled], false, true, true),
+            ([NotInstalled, NotInstalled, NotInstalled], true, false, false),
+            ([Unknown, Unknown, Unknown], false, false, true),
+        ] {
+            let (mut watch, mut failure) = (OperatorWatch { is_picked_up, ..OperatorWatch::new() }, None);
+            for state in &states {
+                tokio::time::sleep(GRACE_PERIOD / 2).await;
+                failure = failure.or(watch.judge(state).err().map(|error| error.code));
+            }
+            assert_eq!(
+                (failure, watch.has_warned),
+                (fails.then_some(ExitCode::NotFound), warns),
+                "{states:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! `quorate backup list` and `quorate backup verify` on Kubernetes. A short-lived Pod runs the same command, and this
+//! one passes on its progress, its output and its exit code.
+
+use kube::ResourceExt;
+use quorate_api::BackupStore;
+use quorate_kubernetes::{
+    admin::{Cluster, NOTE, Server, StorePod, backup_policy},
+    labels,
+    render::StoreTask,
+};
+
+use crate::commands::{
+    backup::{identity::check_for_pod, list::ListArgs, verify::VerifyArgs},
+    exit::{self, CommandError, ExitCode},
+    output::Format,
+    progress::{Progress, stoppable_until},
+    timeout::Deadline,
+};
+
+/// The exit code for an invalid command line.
+const USAGE_ERROR: i32 = 2;
+
+/// Runs `quorate backup list`.
+pub(in crate::commands) async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
+    let server = args.which.target.server().await?;
+    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
+    let store = args.store(backup_policy(&cluster).as_ref())?;
+    let task = StoreTask::List { of: args.of.as_deref() };
+    relay(&server, &cluster, task, &store, args.output, Deadline::after(None)).await
+}
+
+/// Runs `quorate backup verify`.
+pub(in crate::commands) async fn verify_backups(args: &VerifyArgs) -> Result<(), CommandError> {
+    let (deadline, identity) = (Deadline::after(args.timeout), args.identity.spec());
+    check_for_pod(identity.as_ref())?;
+    let server = args.which.target.server().await?;
+    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
+    let store = args.store(backup_policy(&cluster).as_ref())?;
+    let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
+    let task = StoreTask::Run {
+        verb: "verify",
+        arguments,
+        identity: identity.as_ref(),
+        status: cluster.status.as_ref(),
+    };
+    relay(&server, &cluster, task, &store, args.output, deadline).await
+}
+
+async fn relay(
+    server: &Server,
+    cluster: &Cluster,
+    task: StoreTask<'_>,
+    store: &BackupStore,
+    format: Format,
+    deadline: Deadline,
+) -> Result<(), CommandError> {
+    let (mut pod, template) =
+        (StorePod::new(server), backup_policy(cluster).and_then(|policy| policy.pod_template));
+    if format == Format::Json {
+        pod.add_argument("--output=json");
+    }
+    let ended = stoppable_until(deadline, async {
+        let progress = Progress::new();
+        let on_progress = |text| progress.say(text);
+        let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
+        let ended = pod.ended(&on_progress).await?;
+        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, ended))
+    });
+    let ended = ended.await;
+    pod.delete(&exit::warn).await;
+    let (log, (code, message)) = ended?;
+    if code == USAGE_ERROR && format == Format::Json {
+        return Err(CommandError::failed(
+            "the operator's image is too old for -o json; upgrade the operator",
+        ));
+    }
+    let (output, mut notes) = split(&log);
+    exit::print(&output)?;
+    if matches!(task, StoreTask::Run { .. }) {
+        // All notes but an error were progress, which has been shown.
+        notes = notes.pop().filter(|_| (1..=5).contains(&code)).into_iter().collect();
+    }
+    if code == 0 {
+        notes.into_iter().for_each(exit::note);
+        return Ok(());
+    }
+    Err(failure(code, if notes.is_empty() { message } else { notes.join("\n") }))
+}
+
+/// Returns the error of a command that has exited in a Pod with this code.
+pub(super) fn failure(code: i32, message: String) -> CommandError {
+    let code = match code {
+        3 => ExitCode::Refused,
+        4 => ExitCode::NotFound,
+        _ => ExitCode::Failed,
+    };
+    CommandError::new(code, message)
+}
+
+/// Splits a log into the standard output and the lines of standard error.
+fn split(log: &str) -> (String, Vec<&str>) {
+    let output = log.split_inclusive('\n').filter(|line| !line.starts_with(NOTE)).collect();
+    (output, log.lines().filter_map(|line| line.strip_prefix(NOTE)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_in_a_log_do_not_reach_standard_output() {
+        let (output, notes) = split("quorate: a is damaged\nTIMELINE\n\nBACKUP\nquorate: b\n");
+        assert_eq!((output.as_str(), notes), ("TIMELINE\n\nBACKUP\n", vec!["a is damaged", "b"]));
+    }
+}
