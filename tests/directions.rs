@@ -10,6 +10,7 @@ use crate::common::{source, tree};
 
 /// The layers of `quorate-kubernetes`, from the top down. A module may use those of any lower layer.
 const KUBERNETES: &[&[&str]] = &[
+    &["compat"],
     &["controllers"],
     &["events", "leader_election", "platform"],
     &["resources"],

@@ -6,6 +6,7 @@ use std::{
 };
 
 use quorate_api::{
+    added,
     manifest::{
         self, Manifest,
         hosts::{HostSettings, HostSpec},
@@ -57,6 +58,7 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
     warnings.extend(manifest::warnings(&text, &manifest));
     check_new(&text, &manifest, file)?;
     if let Some((hosts, settings)) = hosts(&text, file)? {
+        added_fields(&text, file)?;
         manifest::hosts::check_size(manifest.spec.size, hosts.len())
             .and(changes::check_manifest(&manifest, &settings, None))
             .map_err(|why| CommandError::refused(&[why]))?;
@@ -109,6 +111,12 @@ pub(super) fn parse(text: &str, file: &Path) -> Result<Manifest, CommandError> {
 pub(super) fn hosts(text: &str, file: &Path) -> Result<Option<(Vec<HostSpec>, HostSettings)>, CommandError> {
     manifest::hosts::read_settings(text)
         .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display())))
+}
+
+/// Returns the added fields of all documents of the manifest.
+pub(super) fn added_fields(text: &str, file: &Path) -> Result<added::Manifest, CommandError> {
+    let refused = |error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display()));
+    Ok(manifest::read_extended(text).map_err(refused)?.1)
 }
 
 /// Rejects settings that an existing cluster may keep but a new cluster may not use.

@@ -9,8 +9,10 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_plan::version::Minor;
-use quorate_util::yaml;
+use quorate_backup::timeline::Lineage;
+use quorate_plan::{ClusterState, version::Minor};
+use quorate_util::{files, yaml};
+use serde_json::{Value, json};
 
 use super::{
     ask,
@@ -19,7 +21,11 @@ use super::{
 };
 use crate::{
     bad_input::{ends, says, wait_for},
-    common::{etcd::binary, up::Up},
+    common::{
+        etcd::{binary, wait_until},
+        guard::{Guard, admission},
+        up::Up,
+    },
     formats::keys,
 };
 
@@ -38,6 +44,27 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     let (mut production, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
     let branch = put(&production, "/config");
     wait_recorded(store.path(), branch);
+
+    // The guard of a member on Kubernetes reports the same lineage as data.
+    let dir = tempfile::tempdir().unwrap();
+    let mut guard = Guard::prepare(&production.binary, "a", dir.path());
+    guard.assignment.restores = serde_json::from_value(json!({ "own": "_/demo", "url": url })).unwrap();
+    guard.start();
+    assert_eq!(guard.request("GET /lineage", &[], "").unwrap().0, 404);
+    assert_eq!(guard.tell(&admission(ClusterState::New, std::slice::from_ref(&guard))).0, 200);
+    guard.wait_ready();
+    let lineage: Lineage = serde_json::from_str(&guard.request("GET /lineage", &[], "").unwrap().1).unwrap();
+    assert_eq!(lineage.flags(), [format!("--parent={}@{branch}", id(&production))]);
+    guard.stop();
+
+    // An added field is accepted from the manifest, and outlasts the restore below.
+    let path = production.dir().join("record.yaml");
+    let record = || yaml::from_str::<Value>(&fs::read_to_string(&path).unwrap()).unwrap();
+    let has_added_field = || record().pointer("/added/spec/tls/peer/testOnly") == Some(&json!("nested"));
+    let manifest = fs::read_to_string(production.dir().join("cluster.yaml")).unwrap();
+    let edited = manifest.replace("peer: {", "peer: {testOnly: nested, ");
+    files::write(&production.dir().join("cluster.yaml"), &edited).unwrap();
+    wait_until("the added field is accepted", has_added_field);
 
     let mut drill = Up::prepare(&production.binary, 3);
     with(&drill, &policy(store.path()));
@@ -72,8 +99,8 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
     says(&said, &[&format!("replaces  timeline {own}"), &format!(" --port {}", production.port)]);
     // No decision depends on the message, so the first backup still records what the restore did.
-    let path = production.dir().join("record.yaml");
-    let mut record: serde_json::Value = yaml::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
+    assert!(has_added_field());
+    let mut record = record();
     let random = format!("{:x}", RandomState::new().hash_one(0));
     *record.pointer_mut("/restored/message").unwrap() = random.clone().into();
     fs::write(&path, yaml::to_string(&record).unwrap()).unwrap();

@@ -95,7 +95,11 @@ fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
 #[test]
 fn the_writes_just_before_a_shutdown_are_restored() {
     let hosts = Hosts::prepare(3);
-    hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
+    let spec = |added: &str| {
+        let store = "store: {url: 'file:///var/lib/quorate/store'}";
+        format!("size: 3, backup: {{{store}, schedule: 0 0 29 2 *, continuous: true, testOnly: {added}}}")
+    };
+    hosts.up(&spec("first"), 3);
     hosts.wait("the store has been checked", |status| {
         status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
     });
@@ -111,6 +115,14 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     assert!(hosts.sh(engine, "quorate restore --yes").contains(&format!("replaces  timeline {former}")));
     hosts.wait_well();
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
+
+    // The cluster state keeps the lineage and an added field, which `up` can change.
+    let said = hosts.up(&spec("second"), 3);
+    assert!(said.contains("spec.backup.testOnly: first → second"), "{said}");
+    let state = hosts.sh(hosts.engine(), "cat /var/lib/quorate/register.json");
+    let extras = &serde_json::from_str::<serde_json::Value>(&state).unwrap()["register"]["extras"];
+    assert_eq!(extras["added"]["spec"]["backup"]["testOnly"], "second");
+    assert_eq!([&extras["lineage"]["parent"]["timeline"], &extras["lineage"]["replaces"]], [&former; 2]);
 }
 
 #[test]

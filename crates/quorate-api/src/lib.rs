@@ -14,6 +14,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+pub mod added;
 mod backup;
 mod backup_rules;
 pub mod cluster;

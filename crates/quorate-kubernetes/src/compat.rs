@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdUserStatus, Tls};
+use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdMember, EtcdUserStatus, Tls};
 
 use crate::{
     api_server::writes::ApiWriter,
@@ -14,6 +14,14 @@ use crate::{
 
 #[doc(hidden)]
 impl ApiWriter {
+    pub async fn make_member(&self, member: &EtcdMember) -> Result<(), CallError> {
+        self.create_member(&member.clone().into()).await
+    }
+
+    pub async fn make_backup(&self, backup: &EtcdBackup) -> Result<(), CallError> {
+        self.create_backup(&backup.clone().into()).await
+    }
+
     pub async fn show_backup(&self, backup: &EtcdBackup, status: &EtcdBackupStatus) -> Result<(), CallError> {
         self.write_backup_status(backup, status).await.map(drop)
     }

@@ -1,5 +1,7 @@
 //! Tests of races and failures that need the operator and a mock API server together.
 
+mod added_fields;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},

@@ -98,7 +98,7 @@ pub struct PodArgs {
 
 /// Takes a backup and writes the outcome to the container's termination message.
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
-    let (work, progress) = (args.of.work()?, Progress::new());
+    let (work, progress) = (args.of.work().inspect_err(report)?, Progress::new());
     let on_progress = |what, done, total| progress.show(what, done, total);
     let backup = work.back_up(!args.skip_verification, args.keep.as_deref(), &on_progress);
     let outcome = stoppable(async { Ok(backup.await?) }).await;
@@ -124,6 +124,11 @@ pub async fn check(CheckArgs { of, to, cluster_id, expected }: &CheckArgs) -> Re
         Err(error) => StoreCheck::failed(expected.clone(), &error),
     };
     Ok(write_termination_message(&serde_json::to_string(&checked)?)?)
+}
+
+/// Passes an error to the operator through the container's termination message. Outside a Pod, this does nothing.
+pub fn report(error: &impl ToString) {
+    let _ = write_termination_message(&error.to_string());
 }
 
 impl MemberArgs {

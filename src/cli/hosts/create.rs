@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_api::{
-    BackupSource, Kept,
+    BackupSource, Kept, added,
     manifest::{
         Manifest,
         hosts::{self, HostSettings, HostSpec},
@@ -40,6 +40,7 @@ use crate::commands::{
 pub(super) struct Creation<'a> {
     pub inspected: &'a Inspected,
     pub manifest: &'a Manifest,
+    pub added: added::Manifest,
     pub logins: Logins<Password>,
     /// The etcd binaries from `--etcd`.
     pub etcd: &'a [PathBuf],
@@ -153,6 +154,7 @@ impl Creation<'_> {
     /// Completes the initial cluster state, and tests the ports between its hosts.
     async fn prepare(&self, Replica { register, .. }: &mut Replica) -> Result<(), CommandError> {
         register.apply_settings(&self.settings())?;
+        register.set_added_fields(self.added.clone());
         register.set_logins(self.logins.sealed(Some(&ensure_password(&self.admin().folder)?)));
         Ok(self.admin().check_ports(register, &register.hosts).await?)
     }

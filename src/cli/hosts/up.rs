@@ -57,8 +57,15 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
             manifest::check_new(text, manifest, file)?;
             let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
             let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
-            let creation =
-                Creation { inspected: &inspected, manifest, logins, etcd: &args.etcd, dry_run: args.dry_run };
+            let added = manifest::added_fields(text, file)?;
+            let creation = Creation {
+                inspected: &inspected,
+                manifest,
+                added,
+                logins,
+                etcd: &args.etcd,
+                dry_run: args.dry_run,
+            };
             Box::pin(creation.run(from, Deadline::after(None))).await?;
         }
         wanted => Box::pin(update(&inspected, wanted.as_ref(), file, args)).await?,
@@ -177,7 +184,8 @@ pub async fn restore_new(
     }
     let from = args.source(&manifest.name, manifest.spec.backup.as_ref())?;
     let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
+    let added = manifest::added_fields(text, file)?;
     let creation =
-        Creation { inspected: &inspected, manifest, logins, etcd: &args.place.etcd, dry_run: false };
+        Creation { inspected: &inspected, manifest, added, logins, etcd: &args.place.etcd, dry_run: false };
     Box::pin(creation.run(Some(&from), Deadline::after(args.timeout))).await
 }

@@ -56,8 +56,13 @@ pub(super) async fn update(
         None => register.logins().clone(),
     };
     let hosts = checked_hosts(inspected, &register, leads, file).await?;
+    let added = match wanted {
+        Some((text, _)) => register.complete_added_fields(manifest::added_fields(text, file)?, &hosts),
+        None => register.added_fields().clone(),
+    };
     if wanted.is_some() {
         let mut changes = changes::of_spec(&register.cluster, &cluster.spec, &cluster.users);
+        changes.extend(changes::of_added(register.added_fields(), &added));
         changes.extend(settings.iter().flat_map(|settings| changes::of_hosts(&register, &hosts, settings)));
         changes.extend(changes::of_logins(register.logins(), &logins));
         manifest::show_changes(&cluster.name, &changes)?;
@@ -105,7 +110,10 @@ pub(super) async fn update(
     if cluster.users != register.cluster.users && wanted.is_some() {
         admin.wish(Wish::Users(cluster.users)).await?;
     }
-    admin.wish(Wish::Apply(wanted.map(|_| Box::new(cluster.spec)), entries)).await?;
+    match wanted {
+        Some(_) => admin.apply_spec(&register, cluster.spec, added, entries).await?,
+        None => admin.wish(Wish::Apply(None, entries)).await?,
+    };
     Ok(())
 }
 

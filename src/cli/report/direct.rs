@@ -66,8 +66,10 @@ pub(super) async fn of_hosts(folder: HostFolder) -> Vec<Part> {
 /// so nothing else runs at the same time.
 async fn state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
     vec![
-        Part::collect("spec.yaml", async { Content::object(ClusterAccess::read_record(cluster).await?) })
-            .await,
+        Part::collect("spec.yaml", async {
+            Content::object(ClusterAccess::read_stored_record(cluster).await?)
+        })
+        .await,
         Part::collect("status.yaml", async { Content::object(cluster.status().await?) }).await,
         Part::collect("explain.txt", async { explain::of(cluster).await.map(Content::Explanation) }).await,
     ]

@@ -10,7 +10,7 @@ use super::{ManifestError, read_document};
 /// Returns an error if the text is not a manifest, or if the size is not a plain number that can change on
 /// its own, for example because it is an alias, comes from a merge key or is referenced by another field.
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
-    let (_, document) = read_document(text)?;
+    let (.., document) = read_document(text)?;
     let refuse = |why: &str| ManifestError::SizeNotEditable { why: why.to_owned() };
     let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error.into(), &document))?;
     let node = nodes
@@ -36,6 +36,6 @@ fn differs_only_in_size(document: &str, edited: &str, size: i64) -> bool {
     let Ok(mut expected) = yaml::from_str::<serde_json::Value>(document) else { return false };
     let Some(old) = expected.pointer_mut("/spec/size") else { return false };
     *old = size.into();
-    let Ok((_, document)) = read_document(edited) else { return false };
+    let Ok((.., document)) = read_document(edited) else { return false };
     yaml::from_str::<serde_json::Value>(&document).is_ok_and(|found| found == expected)
 }

@@ -14,6 +14,7 @@ use std::{
 use quorate_plan::Side;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::document::read_added;
 pub use self::document::{HostSettings, read, read_settings};
 
 /// etcd's standard client port.

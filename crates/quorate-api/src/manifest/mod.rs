@@ -1,5 +1,6 @@
 //! Reads manifests: the same YAML or JSON that `kubectl apply` accepts.
 
+mod added;
 mod edit;
 mod error;
 pub mod hosts;
@@ -14,7 +15,11 @@ pub use users::{UserSpecs, read_users};
 
 use quorate_util::yaml::{self, Node};
 
-use super::{API_VERSION, EtcdClusterSpec, KIND, crds};
+use super::{
+    API_VERSION, EtcdClusterSpec, KIND,
+    added::{Manifest as AddedFields, is_default},
+    crds, validate,
+};
 
 /// The parsed content of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,8 +41,29 @@ pub struct Manifest {
 /// type, has an unknown or duplicate field, has an invalid EtcdUser, or has a Quorate document of an unknown
 /// kind. Positions are relative to `text`.
 pub fn read(text: &str) -> Result<Manifest, ManifestError> {
-    let (manifest, _) = read_document(text)?;
+    let (manifest, added, _) = read_document(text)?;
+    check_added(text, &manifest, &added)?;
     Ok(manifest)
+}
+
+/// Like [`read`], but also returns the [added fields](crate::added) of all documents.
+///
+/// # Errors
+/// Fails like [`read`], and also if an EtcdHosts document is malformed or an added field is invalid.
+pub fn read_extended(text: &str) -> Result<(Manifest, AddedFields), ManifestError> {
+    let (manifest, mut added, _) = read_document(text)?;
+    (added.host_settings, added.hosts) = hosts::read_added(text)?;
+    check_added(text, &manifest, &added)?;
+    Ok((manifest, added))
+}
+
+fn check_added(text: &str, manifest: &Manifest, added: &AddedFields) -> Result<(), ManifestError> {
+    match validate::added::check_manifest(&manifest.spec, added, None).into_iter().next() {
+        Some(validate::Problem { field, message }) => {
+            Err(ManifestError::Invalid { at: position(text, &field), field, message })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns the position of a field such as `spec.size`, or of its closest ancestor if the field is not in the
@@ -69,13 +95,15 @@ pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
     nodes.iter().filter(|node| node.dotted() == AT).map(warning).collect()
 }
 
-/// Like [`read`], but also returns the EtcdCluster document.
-fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
+/// Like [`read`], but also returns the added fields of the cluster and its users, and the EtcdCluster document.
+fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), ManifestError> {
     let document = cluster_document(text)?;
-    let (whole, ignored) = match yaml::parse_with_ignored::<Document>(&document) {
+    let (whole, mut ignored) = match yaml::parse_with_ignored::<Document>(&document) {
         Ok(read) => read,
         Err(error) => return Err(error::from_yaml(error, &document)),
     };
+    let mut added =
+        AddedFields { spec: added::read_spec(&document, &mut ignored)?, ..AddedFields::default() };
     // Metadata and status may contain anything that Kubernetes allows, so only the API server checks them.
     let unknown: Vec<_> = ignored
         .iter()
@@ -88,9 +116,13 @@ fn read_document(text: &str) -> Result<(Manifest, String), ManifestError> {
     let metadata = whole.metadata.unwrap_or_default();
     let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
     let spec = whole.spec.ok_or(ManifestError::NoSpec)?;
-    let users = read_users(text, &name)?.into_iter().map(|(name, spec)| (name, spec.access)).collect();
+    let mut users = UserSpecs::new();
+    for (name, user) in users::read_extended(text, &name)? {
+        added.users.extend((!is_default(&user.added)).then(|| (name.clone(), user.added)));
+        users.insert(name, user.released.access);
+    }
     kinds::check(text)?;
-    Ok((Manifest { name, namespace: metadata.namespace, spec, users }, document))
+    Ok((Manifest { name, namespace: metadata.namespace, spec, users }, added, document))
 }
 
 /// The top-level fields of an EtcdCluster document.

@@ -9,8 +9,13 @@ use quorate_plan::MemberName;
 use quorate_util::yaml;
 use serde::{Deserialize, de::IgnoredAny};
 
-use super::{API_VERSION, ManifestError, Metadata, error, kind_of};
-use crate::{Access, EtcdUserSpec, rules::NAME_LENGTH, user_rules as rules};
+use super::{API_VERSION, ManifestError, Metadata, added, error, kind_of};
+use crate::{
+    Access, EtcdUserSpec,
+    added::{Extended, UserSpec},
+    rules::NAME_LENGTH,
+    user_rules as rules,
+};
 
 const KIND: &str = "EtcdUser";
 
@@ -34,15 +39,25 @@ struct Document {
 /// # Errors
 /// Returns an error if an EtcdUser is invalid.
 pub fn read_users(text: &str, cluster: &str) -> Result<BTreeMap<String, EtcdUserSpec>, ManifestError> {
+    Ok(read_extended(text, cluster)?.into_iter().map(|(name, user)| (name, user.released)).collect())
+}
+
+/// Like [`read_users`], with the added fields.
+pub(super) fn read_extended(
+    text: &str,
+    cluster: &str,
+) -> Result<BTreeMap<String, Extended<EtcdUserSpec, UserSpec>>, ManifestError> {
     let mut users = BTreeMap::new();
     for document in yaml::split(text) {
         let kind = kind_of(document);
         if !kind.trim_end_matches('s').eq_ignore_ascii_case(KIND) {
             continue;
         }
-        let (read, ignored) = yaml::parse_with_ignored::<Document>(document.alone())
+        let (read, mut ignored) = yaml::parse_with_ignored::<Document>(document.alone())
             .or_else(|_| yaml::parse_with_ignored(&document.in_place()))
             .map_err(|why| error::from_yaml(why, &document.in_place()))?;
+        let added = added::read_spec(document.alone(), &mut ignored)
+            .or_else(|_| added::read_spec(&document.in_place(), &mut ignored))?;
         let name = read.metadata.name.unwrap_or_default();
         let unknown =
             ignored.iter().find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
@@ -62,7 +77,7 @@ pub fn read_users(text: &str, cluster: &str) -> Result<BTreeMap<String, EtcdUser
         if let Some(message) = problem {
             return Err(ManifestError::Invalid { at: None, field: format!("{KIND} {name:?}"), message });
         }
-        users.insert(name, read.spec);
+        users.insert(name, Extended { released: read.spec, added });
     }
     Ok(users)
 }

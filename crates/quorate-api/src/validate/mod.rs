@@ -1,5 +1,6 @@
 //! Validates an EtcdCluster without an API server. Accepts and rejects the same specs as the CRD's CEL rules.
 
+pub mod added;
 mod backup;
 mod etcd;
 mod pods;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_api::{
-    EtcdClusterSpec, Tls,
+    EtcdClusterSpec, Tls, added,
     manifest::{
         Manifest, UserSpecs,
         hosts::{HostSettings, HostSpec},
@@ -45,15 +45,7 @@ pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -
         flatten("spec", serde_json::to_value(spec).unwrap_or_default(), &mut fields);
         fields
     });
-    let mut changes: Vec<_> = differences(&old, &new)
-        .map(|(path, old, new)| {
-            let text = match HIDDEN.iter().any(|hidden| path.starts_with(hidden)) {
-                true => format!("{path}: changed"),
-                false => format!("{path}: {} → {}", or_unset(old), or_unset(new)),
-            };
-            Change { text, risk: risk(path, &or_unset(old), &or_unset(new)) }
-        })
-        .collect();
+    let mut changes = of_fields(&old, &new);
     changes.extend(differences(&before.users, users).map(|(name, old, new)| {
         let (what, risk) = match (old, new) {
             (None, _) => ("added", None),
@@ -63,6 +55,32 @@ pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -
         Change { text: format!("user {name}: {what}"), risk }
     }));
     changes
+}
+
+/// Returns the changes to the added fields.
+pub fn of_added(before: &added::Manifest, added: &added::Manifest) -> Vec<Change> {
+    of_fields(&added_fields(before), &added_fields(added))
+}
+
+/// Returns the added fields that are set, by dotted path.
+pub(super) fn added_fields(added: &added::Manifest) -> BTreeMap<String, String> {
+    let mut fields = BTreeMap::new();
+    if let Ok(Value::Object(parts)) = serde_json::to_value(added) {
+        parts.into_iter().for_each(|(name, part)| flatten(&name, part, &mut fields));
+    }
+    fields
+}
+
+fn of_fields(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Vec<Change> {
+    differences(old, new)
+        .map(|(path, old, new)| {
+            let text = match HIDDEN.iter().any(|hidden| path.starts_with(hidden)) {
+                true => format!("{path}: changed"),
+                false => format!("{path}: {} → {}", or_unset(old), or_unset(new)),
+            };
+            Change { text, risk: risk(path, &or_unset(old), &or_unset(new)) }
+        })
+        .collect()
 }
 
 /// Returns the changes to the users' passwords and file names. No password is shown.

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use quorate_api::manifest::hosts::HostSettings;
+use quorate_api::{
+    EtcdClusterSpec, added,
+    manifest::hosts::{HostSettings, HostSpec},
+};
 use quorate_join::Access;
 use quorate_pki::Authorities;
 use quorate_plan::{
@@ -16,7 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::{HostsError, Result},
-    register::{Register, Replica},
+    register::{HostEntry, Register, Replica},
+    wish,
 };
 use crate::process::{logins::Logins, state::StoredRecord};
 
@@ -31,6 +35,8 @@ pub(super) enum Amendment {
     Settings { require_client_certificates: bool, credential_groups: BTreeMap<String, String> },
     /// Replaces the passwords and file names of the users.
     Logins(Logins),
+    /// Like [`Wish::Apply`](wish::Wish::Apply), but also replaces the added fields.
+    Apply { spec: Box<EtcdClusterSpec>, hosts: Vec<HostEntry>, added: Box<added::Manifest> },
 }
 
 impl Amendment {
@@ -62,6 +68,9 @@ impl Amendment {
                 register.extras.credential_groups = credential_groups;
             }
             Self::Logins(logins) => register.set_logins(logins),
+            Self::Apply { spec, hosts, added } => {
+                wish::apply_manifest(register, Some((*spec, *added)), hosts)?
+            }
         }
         // Commands wait until the status reflects the latest generation.
         register.cluster.generation += i64::from(register.extras != before);
@@ -117,7 +126,29 @@ pub(super) fn drain_notice(host: &str) -> String {
 impl Register {
     /// Returns the cluster record with all its fields.
     pub(super) fn stored_record(&self) -> StoredRecord {
-        StoredRecord { file: self.cluster.clone(), lineage: self.extras.lineage }
+        StoredRecord {
+            file: self.cluster.clone(),
+            added: self.extras.added.clone(),
+            lineage: self.extras.lineage,
+        }
+    }
+
+    /// Returns the added fields that were accepted with the spec.
+    pub fn added_fields(&self) -> &added::Manifest {
+        &self.extras.added
+    }
+
+    /// Sets the added fields of a cluster that does not exist yet.
+    pub fn set_added_fields(&mut self, added: added::Manifest) {
+        self.extras.added = added;
+    }
+
+    /// Completes the added fields of a manifest with those of the hosts that it does not list, which are kept.
+    pub fn complete_added_fields(&self, mut added: added::Manifest, listed: &[HostSpec]) -> added::Manifest {
+        let mut kept = self.extras.added.hosts.clone();
+        kept.retain(|name, _| listed.iter().all(|host| host.name != *name));
+        added.hosts.extend(kept);
+        added
     }
 
     /// Returns whether `quorate host drain` keeps the member on this host stopped.

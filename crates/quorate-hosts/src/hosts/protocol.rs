@@ -3,6 +3,7 @@
 use std::{ops::Deref, time::Duration};
 
 use jiff::Timestamp;
+use quorate_api::added;
 use quorate_plan::{
     Data, EtcdVersion, MemberName, Process, Recipe, Sides, Snapshot,
     certificates::Leaf,
@@ -40,6 +41,9 @@ pub(super) enum Request {
     Wish(Wish),
     /// Like [`Self::Wish`], for changes that the first release does not know.
     Amend(Amendment),
+    /// Returns the added fields as the agent would store them, which shows whether it knows them all. An agent up to
+    /// 08effe3 does not know this request.
+    EchoFields(Box<added::Manifest>),
     /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
     RotatePassword(String),
     /// Returns the etcd flags of the agent's member, if it has been admitted.
@@ -93,6 +97,7 @@ impl Request {
             // Every observation waits this long for a host that is down.
             Self::Report | Self::Known | Self::Order(.., Order::Follow) => Duration::from_millis(800),
             Self::Flags(_)
+            | Self::EchoFields(_)
             | Self::Log(_)
             | Self::Listen(_)
             | Self::Dial(_)

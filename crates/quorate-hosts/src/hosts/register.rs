@@ -7,7 +7,10 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
+use quorate_api::{
+    added,
+    manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name},
+};
 use quorate_backup::timeline::Lineage;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
@@ -144,6 +147,9 @@ pub(crate) struct Extras {
     /// Where the restored data came from. An agent up to 08effe3 drops this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
+    /// The added fields that were accepted with the spec.
+    #[serde(skip_serializing_if = "added::is_default")]
+    pub added: added::Manifest,
 }
 
 impl Extras {
@@ -325,6 +331,7 @@ impl Register {
         };
         for HostEntry { spec, .. } in self.hosts.extract_if(.., has_left) {
             self.extras.drained.remove(&spec.name);
+            self.extras.added.hosts.remove(&spec.name);
             self.extras.removed.insert(spec.name);
         }
     }

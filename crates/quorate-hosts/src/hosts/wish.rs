@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec,
+    EtcdClusterSpec, added,
     manifest::{Manifest, UserSpecs, hosts},
 };
 use quorate_plan::{MemberName, join::JoinRequest};
@@ -13,12 +13,12 @@ use super::{
     error::{HostsError, Result},
     register::{HostEntry, Register},
 };
-use crate::process::{backups::BackupsFile, manifest::follow};
+use crate::process::{backups::BackupsFile, manifest::follow_extended};
 
 /// A request to change the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Wish {
-    /// Sets the spec, and adds or updates hosts. Hosts that are not listed are kept.
+    /// Sets the spec, and adds or updates hosts. Hosts that are not listed are kept, and so are the added fields.
     Apply(Option<Box<EtcdClusterSpec>>, Vec<HostEntry>),
     /// Replaces the set of users.
     Users(UserSpecs),
@@ -46,16 +46,17 @@ impl Wish {
         let hosts_before = register.hosts.clone();
         match self {
             Self::Apply(spec, hosts) => {
-                hosts.into_iter().try_for_each(|host| put_host(register, host))?;
-                let all: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
-                hosts::check(&all).map_err(HostsError::Refused)?;
-                spec.map_or(Ok(()), |spec| accept(register, *spec))?;
+                let spec = spec.map(|spec| (*spec, register.extras.added.clone()));
+                return apply_manifest(register, spec, hosts);
             }
             Self::Users(users) => {
                 register.cluster.generation += i64::from(users != register.cluster.users);
                 register.cluster.users = users;
             }
-            Self::Scale(size) => accept(register, EtcdClusterSpec { size, ..register.cluster.spec.clone() })?,
+            Self::Scale(size) => {
+                let spec = EtcdClusterSpec { size, ..register.cluster.spec.clone() };
+                accept(register, spec, register.extras.added.clone())?;
+            }
             Self::RemoveHost(name) => {
                 leave(register, &name, false)?;
                 enough_hosts(register)?;
@@ -84,11 +85,28 @@ impl Wish {
     }
 }
 
-fn accept(register: &mut Register, spec: EtcdClusterSpec) -> Result<()> {
-    let before = &register.cluster;
-    let spec = follow(
+/// Adds or updates hosts, and sets the spec and the added fields.
+pub(super) fn apply_manifest(
+    register: &mut Register,
+    spec: Option<(EtcdClusterSpec, added::Manifest)>,
+    hosts: Vec<HostEntry>,
+) -> Result<()> {
+    let hosts_before = register.hosts.clone();
+    hosts.into_iter().try_for_each(|host| put_host(register, host))?;
+    let all: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
+    hosts::check(&all).map_err(HostsError::Refused)?;
+    spec.map_or(Ok(()), |(spec, added)| accept(register, spec, added))?;
+    register.drop_left_hosts();
+    register.cluster.generation += i64::from(register.hosts != hosts_before);
+    Ok(())
+}
+
+fn accept(register: &mut Register, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
+    let before = &register.stored_record();
+    let spec = follow_extended(
         before,
         &Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() },
+        &added,
     )
     .map_err(|problems| {
         HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
@@ -100,7 +118,7 @@ fn accept(register: &mut Register, spec: EtcdClusterSpec) -> Result<()> {
     }
     let grows = spec.size > before.spec.size;
     register.cluster.generation += i64::from(spec != before.spec);
-    register.cluster.spec = spec;
+    (register.cluster.spec, register.extras.added) = (spec, added);
     if grows { enough_hosts(register) } else { Ok(()) }
 }
 

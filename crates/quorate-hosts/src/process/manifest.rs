@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_api::{
-    EtcdClusterSpec, EtcdUserSpec, Kept, Tls,
+    EtcdClusterSpec, EtcdUserSpec, Kept, Tls, added,
     manifest::{self, Manifest, ManifestError},
     permissions,
     validate::{self, Problem},
@@ -44,6 +44,7 @@ pub(super) struct Accepted {
 #[derive(Debug)]
 struct Parsed {
     manifest: Manifest,
+    added: added::Manifest,
     users: BTreeMap<String, EtcdUserSpec>,
 }
 
@@ -58,8 +59,8 @@ impl ParseCache {
         if let Some((_, parsed)) = last.as_ref().filter(|(cached, _)| cached == text) {
             return Ok(Arc::clone(parsed));
         }
-        let manifest = manifest::read(text)?;
-        let parsed = Arc::new(Parsed { users: manifest::read_users(text, &manifest.name)?, manifest });
+        let (manifest, added) = manifest::read_extended(text)?;
+        let parsed = Arc::new(Parsed { users: manifest::read_users(text, &manifest.name)?, manifest, added });
         *last = Some((text.to_owned(), Arc::clone(&parsed)));
         Ok(parsed)
     }
@@ -113,6 +114,12 @@ fn asks_for_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &Par
 pub(crate) fn for_backups(folder: &Folder, record: StoredRecord) -> Result<StoredRecord, String> {
     let Accepted { renewed, stops_backups, .. } = accept(folder, &record, &ParseCache::default());
     stops_backups.map_or(Ok(renewed.unwrap_or(record)), Err)
+}
+
+/// Returns the added fields of the manifest, which `up` may not have accepted yet, or else the accepted ones.
+pub(super) fn added_fields(folder: &Folder) -> Result<added::Manifest, FileError> {
+    let Some(record) = files::read_yaml(&folder.record())? else { return Ok(added::Manifest::default()) };
+    Ok(accept(folder, &record, &ParseCache::default()).renewed.unwrap_or(record).added)
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
@@ -169,14 +176,16 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
 
 fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Result<Accepted, Vec<String>> {
     let parsed = cache.parse(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
-    let Parsed { manifest, users } = &*parsed;
-    let spec = follow(record, manifest)
+    let Parsed { manifest, added, users } = &*parsed;
+    let spec = follow_extended(record, manifest, added)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
     let (logins, unreadable) = Logins::of_users(users);
-    let renewed = (spec != record.spec || manifest.users != record.users).then(|| {
-        let (users, generation) = (manifest.users.clone(), record.generation + 1);
-        StoredRecord { file: RecordFile { spec, users, generation, ..record.file.clone() }, ..record.clone() }
-    });
+    let renewed =
+        (spec != record.spec || manifest.users != record.users || *added != record.added).then(|| {
+            let (users, generation) = (manifest.users.clone(), record.generation + 1);
+            let file = RecordFile { spec, users, generation, ..record.file.clone() };
+            StoredRecord { file, added: added.clone(), lineage: record.lineage }
+        });
     let problems = unreadable.iter().map(|why| format!("cluster.yaml: {why}")).collect();
     Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })
 }
@@ -207,6 +216,18 @@ pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpe
     if let Err(more) = validate::check(&manifest.name, &spec) {
         problems.extend(more);
     }
+    if problems.is_empty() { Ok(spec) } else { Err(problems) }
+}
+
+/// Like [`follow`], but also validates the added fields of the manifest.
+pub(crate) fn follow_extended(
+    record: &StoredRecord,
+    manifest: &Manifest,
+    added: &added::Manifest,
+) -> Result<EtcdClusterSpec, Vec<Problem>> {
+    let spec = follow(record, manifest)?;
+    let problems =
+        validate::added::check_manifest(&spec, added, record.record.cluster_id.map(|_| &record.added));
     if problems.is_empty() { Ok(spec) } else { Err(problems) }
 }
 

@@ -30,6 +30,7 @@ use super::{
     Members, ProcessError, ProcessPlatform,
     binaries::Binaries,
     folder::Folder,
+    manifest::added_fields,
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore, StoredRecord},
@@ -195,6 +196,7 @@ pub fn prepare(folder: &Folder, record: &RecordFile) -> Result<(Work, Folder), P
         let tls = first.spec.tls.get_or_insert_default();
         tls.client.get_or_insert_default().mode.get_or_insert_with(disabled);
     }
+    let first = StoredRecord { added: added_fields(folder)?, ..first.into() };
     files::write_yaml(&fresh.record(), &first)?;
     Ok((work, fresh))
 }
@@ -236,7 +238,7 @@ impl ProcessPlatform {
             record: Record { cluster_id: Some(restored.cluster_id), ..stored.record.clone() },
             ..accepted.clone()
         };
-        Ok(files::write_yaml(&self.folder.record(), &StoredRecord { file, lineage })?)
+        Ok(files::write_yaml(&self.folder.record(), &StoredRecord { file, added: stored.added, lineage })?)
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec, Kept,
+    EtcdClusterSpec, Kept, added,
     manifest::{Manifest, UserSpecs},
 };
 use quorate_backup::{compat::lineage_in_message, timeline::Lineage};
@@ -28,6 +28,9 @@ pub struct StoredRecord {
     /// The fields that 08effe3 has.
     #[serde(flatten)]
     pub file: RecordFile,
+    /// The added fields that were accepted with the spec.
+    #[serde(default, skip_serializing_if = "added::is_default")]
+    pub added: added::Manifest,
     /// Where the restored data came from. Use [`Self::lineage`] to read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<Lineage>,
@@ -43,7 +46,7 @@ impl StoredRecord {
 
 impl From<RecordFile> for StoredRecord {
     fn from(file: RecordFile) -> Self {
-        Self { file, lineage: None }
+        Self { file, added: added::Manifest::default(), lineage: None }
     }
 }
 

@@ -114,15 +114,15 @@ impl<'a> Cluster<'a> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
-        let (host, seen, notes) = match data {
+        let (host, seen, notes, parent) = match data {
             Data::Survivor(name, host) => {
-                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))])
+                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))], None)
             }
             Data::Backup(origin) => {
                 let programs = programs(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
                 let work = Work::begin(admin.folder.scratch())?;
-                let Fetched { file, mut notes, newest } =
-                    origin.fetch(&programs, work.folder(), on_progress).await?;
+                let (Fetched { file, mut notes, newest }, parent) =
+                    origin.fetch_with_parent(&programs, work.folder(), on_progress).await?;
                 if replica.register.cluster.record.cluster_id.is_none()
                     && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
                 {
@@ -130,11 +130,11 @@ impl<'a> Cluster<'a> {
                 }
                 self.has_uploaded.set(true);
                 let host = admin.send(&replica, &file, on_progress).await?;
-                (host, highest_revision(&admin.observe(&replica).await?).max(newest), notes)
+                (host, highest_revision(&admin.observe(&replica).await?).max(newest), notes, parent)
             }
         };
         on_progress("restoring", 0, 0);
-        let (replica, restored) = admin.seed(replica, &host, seen, notes).await?;
+        let (replica, restored) = admin.seed_with_parent(replica, &host, seen, notes, parent).await?;
         Ok(Loaded { host, replica, restored })
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, KIND};
+use quorate_api::{EtcdCluster, KIND, added};
 use quorate_plan::{MemberName, status::ClusterStatus};
 
 use super::writes::ApiWriter;
@@ -70,6 +70,11 @@ impl ClusterObjects {
             }
         }
         Ok(Arc::clone(object))
+    }
+
+    /// Returns the added fields of the EtcdCluster.
+    pub(crate) fn added(&self) -> added::Cluster {
+        self.writer.stores.clusters.added(&Key::new(&self.namespace, &self.name))
     }
 
     /// Returns the members that were created for this cluster UID and are not being deleted.

@@ -2,13 +2,16 @@
 //! operator's last write.
 
 use std::{
+    any::Any,
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     fmt,
+    panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use quorate_api::added::Extended;
 
 /// How long a deleted object's UID is remembered, so that a late response to a write cannot bring the object
 /// back. Longer than the request deadline.
@@ -84,6 +87,49 @@ pub trait View: Send + Sync + 'static {
     }
 }
 
+/// The [added fields](quorate_api::added) of an object, if it sets any. The type is erased because the library has
+/// released the views and the type of each cache.
+pub(crate) type AddedFields = Option<Arc<dyn Any + Send + Sync>>;
+
+/// Converts added fields to the form in which they are cached.
+pub(crate) fn erase<A: Any + Send + Sync + Default + PartialEq>(added: A) -> AddedFields {
+    (added != A::default()).then(|| Arc::new(added) as _)
+}
+
+/// One state of an object: its view and its added fields.
+#[derive(Debug, Clone)]
+pub(crate) struct Entry<V> {
+    pub view: V,
+    pub added: AddedFields,
+}
+
+impl<V> From<V> for Entry<V> {
+    fn from(view: V) -> Self {
+        Self { view, added: None }
+    }
+}
+
+impl<V> Entry<V> {
+    /// Builds the entry of an object, with `view` for its released fields.
+    pub fn of<K, A>(object: Extended<K, A>, view: impl FnOnce(K) -> V) -> Self
+    where
+        A: Any + Send + Sync + Default + PartialEq,
+    {
+        Self { view: view(object.released), added: erase(object.added) }
+    }
+
+    /// Like [`Self::of`], for a view that can also hold a parse error.
+    pub fn of_parsed<K, A, E>(object: Result<Extended<K, A>, E>, view: fn(Result<K, E>) -> V) -> Self
+    where
+        A: Any + Send + Sync + Default + PartialEq,
+    {
+        object.map_or_else(
+            |error| view(Err(error)).into(),
+            |object| Self::of(object, |object| view(Ok(object))),
+        )
+    }
+}
+
 /// A cache of the objects of one kind. Readers get a shared, immutable snapshot of each object.
 ///
 /// The mutex is synchronous. It guards only map operations and is never held across an await.
@@ -95,6 +141,8 @@ pub struct Store<V> {
 #[derive(Debug)]
 struct Inner<V> {
     objects: BTreeMap<Key, Arc<V>>,
+    /// The added fields of the objects that set any. They are plain data, so the store stays unwind safe.
+    added: AssertUnwindSafe<HashMap<Key, Arc<dyn Any + Send + Sync>>>,
     /// An index by namespace and cluster, sorted by object name. A reconcile pass needs only a few of
     /// thousands of objects.
     by_cluster: BTreeMap<Key, Vec<Arc<V>>>,
@@ -118,6 +166,7 @@ impl<V> Default for Store<V> {
         Self {
             inner: Mutex::new(Inner {
                 objects: BTreeMap::new(),
+                added: AssertUnwindSafe::default(),
                 by_cluster: BTreeMap::new(),
                 gone: HashMap::new(),
                 written: HashSet::new(),
@@ -128,9 +177,10 @@ impl<V> Default for Store<V> {
 
 impl<V: View> Inner<V> {
     /// Inserts an object, replacing any object with the same key.
-    fn insert(&mut self, view: V) {
+    fn insert(&mut self, Entry { view, added }: Entry<V>) {
         let key = view.identity().key();
         self.remove(&key);
+        self.added.extend(added.map(|added| (key.clone(), added)));
         let view = Arc::new(view);
         if let Some(cluster) = view.cluster_key() {
             let siblings = self.by_cluster.entry(cluster).or_default();
@@ -141,6 +191,7 @@ impl<V: View> Inner<V> {
     }
 
     fn remove(&mut self, key: &Key) {
+        self.added.remove(key);
         let Some(old) = self.objects.remove(key) else { return };
         let Some(cluster) = old.cluster_key() else { return };
         if let Some(siblings) = self.by_cluster.get_mut(&cluster) {
@@ -161,6 +212,11 @@ impl<V: View> Store<V> {
     /// Returns the object with this namespace and name.
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<V>> {
         self.lock().get(&Key::new(namespace, name)).cloned()
+    }
+
+    /// Returns the added fields of an object. They are never older than a view that was read before.
+    pub(crate) fn added<A: Any + Clone + Default>(&self, key: &Key) -> A {
+        self.inner.lock().added.get(key).and_then(|added| added.downcast_ref().cloned()).unwrap_or_default()
     }
 
     /// Returns the objects of a cluster, sorted by name.
@@ -190,16 +246,26 @@ impl<V: View> Store<V> {
 
     /// Records the response to one of the operator's own writes.
     pub fn wrote(&self, view: V) {
-        let key = view.identity().key();
+        self.wrote_entry(view.into());
+    }
+
+    /// Like [`Self::wrote`], with the added fields.
+    pub(crate) fn wrote_entry(&self, entry: Entry<V>) {
+        let key = entry.view.identity().key();
         self.inner.lock().written.insert(key);
-        self.learn(view);
+        self.learn_entry(entry);
     }
 
     /// Records a state of an object. Returns `false` and ignores the state if it is not newer than the cached
     /// state, or if the object is known to be deleted.
     pub fn learn(&self, view: V) -> bool {
+        self.learn_entry(view.into())
+    }
+
+    /// Like [`Self::learn`], with the added fields.
+    pub(crate) fn learn_entry(&self, entry: Entry<V>) -> bool {
         let mut inner = self.inner.lock();
-        let identity = view.identity();
+        let identity = entry.view.identity();
         match inner.gone.get(&identity.uid) {
             Some(Some(tombstone)) if identity.version >= tombstone.version => {
                 inner.gone.remove(&identity.uid);
@@ -213,7 +279,7 @@ impl<V: View> Store<V> {
         if inner.objects.get(&identity.key()).is_some_and(older) {
             return false;
         }
-        inner.insert(view);
+        inner.insert(entry);
         true
     }
 
@@ -246,9 +312,14 @@ impl<V: View> Store<V> {
     /// Records a complete list. Objects that are not in the list are removed, unless the operator wrote them
     /// after the list began. Returns the removed objects.
     pub fn replace(&self, namespace: Option<&str>, list: Vec<V>) -> Vec<Identity> {
-        let listed: BTreeSet<Key> = list.iter().map(|view| view.identity().key()).collect();
-        for view in list {
-            self.learn(view);
+        self.replace_entries(namespace, list.into_iter().map(Entry::from).collect())
+    }
+
+    /// Like [`Self::replace`], with the added fields.
+    pub(crate) fn replace_entries(&self, namespace: Option<&str>, list: Vec<Entry<V>>) -> Vec<Identity> {
+        let listed: BTreeSet<Key> = list.iter().map(|entry| entry.view.identity().key()).collect();
+        for entry in list {
+            self.learn_entry(entry);
         }
         let mut inner = self.inner.lock();
         let gone: Vec<Identity> = inner

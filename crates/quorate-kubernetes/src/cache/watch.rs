@@ -13,7 +13,10 @@ use kube::{
     core::DeserializeGuard,
     runtime::{WatchStreamExt, watcher},
 };
-use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_api::{
+    EtcdCluster, EtcdMember,
+    added::{self, Extended},
+};
 use quorate_telemetry::complaint::Complaint;
 use serde::de::DeserializeOwned;
 use tokio::{sync::mpsc, task::JoinSet};
@@ -21,7 +24,7 @@ use tracing::{debug, warn};
 
 use super::{
     cached::{ClaimView, ClusterView, MemberEntry, MemberView, ObjectView, PodView},
-    store::{Identity, Store, View},
+    store::{Entry, Identity, Store, View},
 };
 use crate::labels;
 
@@ -94,8 +97,12 @@ pub fn start(
         };
         let of_member = || scope(Watched::OfMember, &listed);
         let of_cluster = || scope(Watched::OfCluster, &listed);
-        let members = |object: DeserializeGuard<EtcdMember>| MemberEntry::of(object.0);
-        let clusters = |object: DeserializeGuard<EtcdCluster>| ClusterView::of(object.0);
+        let members = |object: DeserializeGuard<Extended<EtcdMember, added::Member>>| {
+            Entry::of_parsed(object.0, MemberEntry::of)
+        };
+        let clusters = |object: DeserializeGuard<Extended<EtcdCluster, added::Cluster>>| {
+            Entry::of_parsed(object.0, ClusterView::of)
+        };
         let (all, own) = (None, Some(labels::CLUSTER));
         tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
         tasks.spawn(of_member().follow("Pod", own, PodView::of, |stores| &stores.pods));
@@ -129,11 +136,11 @@ struct Scope {
 
 impl Scope {
     /// Feeds one of the [`Stores`]. Returns `kind` if the watch ends.
-    async fn follow<K, V: View + Clone>(
+    async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
         self,
         kind: &'static str,
         label: Option<&'static str>,
-        view: fn(K) -> V,
+        view: fn(K) -> E,
         store: fn(&Stores) -> &Store<V>,
     ) -> &'static str
     where
@@ -180,17 +187,18 @@ impl<V: View> Change<V> {
 
 /// Watches one kind indefinitely, optionally only the objects that have `label`, and calls `notify` after each
 /// update of `store`. A failed watch is restarted with backoff and lists again.
-pub(crate) async fn follow<K, V: View + Clone>(
+pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
     client: Client,
     namespace: Option<String>,
     label: Option<&'static str>,
-    view: impl Fn(K) -> V,
+    view: impl Fn(K) -> E,
     store: &Store<V>,
     mut notify: impl FnMut(Change<V>),
 ) where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     K: Clone + DeserializeOwned + Debug + Send + 'static,
 {
+    let entry = move |object| -> Entry<V> { view(object).into() };
     let (kind, namespace) = (K::kind(&()), namespace.as_deref());
     let api = match namespace {
         Some(namespace) => Api::<K>::namespaced(client, namespace),
@@ -206,20 +214,20 @@ pub(crate) async fn follow<K, V: View + Clone>(
                 store.begin_list(namespace);
                 list.clear();
             }
-            Ok(watcher::Event::InitApply(object)) => list.push(view(object)),
+            Ok(watcher::Event::InitApply(object)) => list.push(entry(object)),
             Ok(watcher::Event::InitDone) => {
-                let mut all: Vec<_> = list.iter().map(|object| object.identity().clone()).collect();
-                all.extend(store.replace(namespace, std::mem::take(&mut list)));
+                let mut all: Vec<_> = list.iter().map(|entry| entry.view.identity().clone()).collect();
+                all.extend(store.replace_entries(namespace, std::mem::take(&mut list)));
                 listed = true;
                 notify(Change::Listed(all));
             }
             Ok(watcher::Event::Apply(object)) => {
-                let view = view(object);
-                store.learn(view.clone());
-                notify(Change::Applied(view));
+                let entry = entry(object);
+                store.learn_entry(entry.clone());
+                notify(Change::Applied(entry.view));
             }
             Ok(watcher::Event::Delete(object)) => {
-                let view = view(object);
+                let view = entry(object).view;
                 store.deleted(view.identity());
                 notify(Change::Deleted(view));
             }
@@ -276,7 +284,7 @@ mod tests {
         }
         let namespace = if path.contains("/a/") { "a" } else { "b" };
         let cluster = json!({ "metadata": { "name": "demo", "namespace": namespace, "uid": namespace },
-            "spec": { "size": 3 } });
+            "spec": { "size": 3, "tls": { "testOnly": namespace } } });
         let member = json!({ "metadata": { "name": "demo-a", "namespace": namespace, "uid": "m" }, "spec": {
             "cluster": "demo", "clusterUid": namespace, "serial": 1, "version": "3.6.16", "image": "etcd" } });
         let items = match path {
@@ -312,6 +320,8 @@ mod tests {
         assert_eq!(seen.recv().await, Some(key("a")));
         assert_eq!(stores.clusters.keys(), [key("a")], "a partly listed namespace has no clusters");
         assert_eq!(stores.members_of("a", "demo").len(), 1, "a member whose label was removed is still seen");
+        #[cfg(debug_assertions)]
+        assert_eq!(json!(stores.clusters.added::<added::Cluster>(&key("a")))["spec"]["tls"]["testOnly"], "a");
         allowed.store(true, Ordering::Relaxed);
         assert_eq!(seen.recv().await, Some(key("b")));
     }

@@ -62,7 +62,8 @@ impl Platform for KubernetesPlatform {
         if let Some(id) = formed::formed(&cluster).filter(|_| member.spec.restores.is_some()) {
             member.annotations_mut().insert(labels::REPLACES.to_owned(), id.to_string());
         }
-        Ok(self.objects.writer.make_member(&member).await?)
+        let member = render::with_added_fields(member, &cluster, &self.objects.added().spec);
+        Ok(self.objects.writer.create_member(&member).await?)
     }
 
     async fn adopt(

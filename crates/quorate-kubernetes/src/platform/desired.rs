@@ -9,7 +9,7 @@ use quorate_member as member;
 use quorate_plan::{Admission, Desired, Sides, certificates::Source};
 
 use super::{
-    effective::{Effective, core_spec},
+    effective::{Effective, check_added_fields, core_spec},
     formed::{formed, own_json, record},
 };
 use crate::{
@@ -41,6 +41,7 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     desired.rotate = annotation(cluster, labels::ROTATE).filter(|requested| Some(*requested) >= created);
     desired.restores = render::first_data(cluster).is_some();
     desired.not_applied.clone_from(&effective.not_applied);
+    desired.not_applied.extend(check_added_fields(objects, cluster)?);
     if let Some(Err(why)) = render::data_request(cluster) {
         desired.not_applied.push(format!("annotation {} is not applied: {why}", labels::REPLACE_DATA));
     }

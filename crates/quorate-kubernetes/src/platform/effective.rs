@@ -85,6 +85,22 @@ pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> Etcd
     EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(kept) }
 }
 
+/// Returns the problems with added fields that do not affect the members, which the code for those fields must refuse.
+///
+/// # Errors
+/// Returns an error if any other added field is invalid.
+pub(super) fn check_added_fields(
+    objects: &ClusterObjects,
+    cluster: &EtcdCluster,
+) -> Result<Vec<String>, KubernetesError> {
+    let check = |problem: validate::Problem| match problem.field.split('.').nth(1) {
+        Some("backup" | "services") => Ok(problem.to_string()),
+        Some("bootstrap") if formed(cluster).is_some() => Ok(problem.to_string()),
+        _ => Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() }),
+    };
+    validate::added::check_cluster(&cluster.spec, &objects.added().spec).into_iter().map(check).collect()
+}
+
 /// Returns the members' current values for the settings that a spec may omit. The newest version is used,
 /// because only some members run it during an upgrade.
 fn kept(objects: &ClusterObjects) -> Option<Kept> {

@@ -1,11 +1,19 @@
 //! Renders EtcdMembers. Each holds a copy of the cluster settings from which its Pod and PVC are created.
 
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
+use quorate_api::{
+    EtcdCluster, EtcdMember, EtcdMemberSpec,
+    added::{self, Extended},
+};
 use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, Recipe};
 use serde_json::Value;
 
-use super::{in_place::fixed_part, meta, pull::REPOSITORY, restore::first_data};
+use super::{
+    in_place::fixed_part,
+    meta,
+    pull::REPOSITORY,
+    restore::{first_data, first_data_fields},
+};
 use crate::labels;
 
 /// The maximum number of differing Pod template paths that a message lists.
@@ -52,6 +60,20 @@ pub fn member_spec(
     let request = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| forms);
     metadata.annotations = request.map(|request| [(labels::REPLACE_DATA.to_owned(), request.clone())].into());
     EtcdMember { metadata, spec, status: None }
+}
+
+/// Completes a new EtcdMember with its copy of the cluster's added fields.
+pub fn with_added_fields(
+    member: EtcdMember,
+    cluster: &EtcdCluster,
+    of_cluster: &added::ClusterSpec,
+) -> Extended<EtcdMember, added::Member> {
+    let mut added = added::Member::default();
+    added.spec.storage = of_cluster.storage.clone();
+    if member.spec.restores.is_some() {
+        added.spec.restores = first_data_fields(cluster, of_cluster);
+    }
+    Extended { released: member, added }
 }
 
 /// Describes how a member's image and Pod template differ from the spec, or returns `None` if they match.

@@ -30,7 +30,7 @@ pub use budget::budget;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, names_of_all};
 pub use claim::{claim, claim_metadata, claims_go_with, transport_annotation};
 pub use in_place::{InPlaceFields, differ_in_place};
-pub use member::{difference, image, member_spec};
+pub use member::{difference, image, member_spec, with_added_fields};
 pub use meta::{fingerprint, owners_to_wait};
 pub(super) use meta::{owner, waiting_owner};
 pub use pod::{assignment, literal, pod, pod_fingerprint, program, told_client_listen, without_user};

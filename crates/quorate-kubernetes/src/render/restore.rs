@@ -4,7 +4,7 @@ use std::path::{Component, Path};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{BackupSource, BackupStore, DataRequest, EtcdCluster, EtcdMember};
+use quorate_api::{BackupSource, BackupStore, DataRequest, EtcdCluster, EtcdMember, added};
 use quorate_backup::{
     self as backup,
     layout::Until,
@@ -29,6 +29,14 @@ pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_j
 pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
     let requested = data_request(cluster).and_then(Result::ok).map(|request| request.from);
     requested.or_else(|| cluster.spec.bootstrap.as_ref()?.from.clone())
+}
+
+/// Returns the added fields of [`first_data`].
+pub(super) fn first_data_fields(cluster: &EtcdCluster, added: &added::ClusterSpec) -> added::BackupSource {
+    // A request has its source in the field `from`, as `spec.bootstrap` has.
+    let request = cluster.annotations().get(labels::REPLACE_DATA);
+    let requested = request.and_then(|text| serde_json::from_str::<added::Bootstrap>(text).ok());
+    requested.unwrap_or_else(|| added.bootstrap.clone()).from
 }
 
 /// Returns whether a member was created for the cluster's current request to replace its data.

@@ -91,7 +91,10 @@ async fn create_on_claim(
             .get_or_insert_default()
             .insert(labels::ALONE.to_owned(), "true".to_owned());
     }
-    Ok(objects.writer.make_member(&member).await?)
+    Ok(objects
+        .writer
+        .create_member(&render::with_added_fields(member, cluster, &objects.added().spec))
+        .await?)
 }
 
 /// Makes this cluster the owner of a running member. The Pod is not changed.

@@ -7,11 +7,17 @@ use std::{
 
 use quorate_util::yaml;
 use serde::{Deserialize, de::IgnoredAny};
+use serde_json::json;
 
 use super::{HostSpec, check, is_word};
 use crate::{
     API_VERSION, JoinSecret,
-    manifest::{ManifestError, error, kind_of},
+    added::{self, is_default, merge},
+    manifest::{
+        ManifestError,
+        added::{read as read_fields, read_spec},
+        error, kind_of,
+    },
 };
 
 const KIND: &str = "EtcdHosts";
@@ -49,6 +55,15 @@ struct Document {
     credential_groups: BTreeMap<String, String>,
     /// The fields are accepted below `spec` too, because Kubernetes users expect them there.
     spec: Option<Box<Document>>,
+    #[serde(skip)]
+    added: added::HostSettings,
+}
+
+/// The added fields of the hosts in a [`Document`].
+#[derive(Default, Deserialize)]
+struct AddedToHosts {
+    #[serde(default)]
+    hosts: Vec<added::Host>,
 }
 
 #[derive(Deserialize)]
@@ -63,6 +78,8 @@ struct Host {
     listen: BTreeSet<IpAddr>,
     #[serde(default)]
     listen_peer: BTreeSet<IpAddr>,
+    #[serde(skip)]
+    added: added::Host,
 }
 
 /// Returns the hosts of a manifest, or `None` if it has no EtcdHosts document.
@@ -85,7 +102,7 @@ pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>
     let default_port = documents.iter().find_map(|document| document.port);
     let (mut hosts, mut settings) = (Vec::new(), HostSettings::default());
     for document in documents {
-        for Host { name, address, ssh, zone, port, listen, listen_peer } in document.hosts {
+        for Host { name, address, ssh, zone, port, listen, listen_peer, .. } in document.hosts {
             let host = HostSpec::new(&name, &address).map_err(|why| invalid("hosts", why))?;
             let host = HostSpec { ssh: ssh.or(host.ssh), zone, listen, listen_peer, ..host };
             hosts.push(host.with_port(port.or(default_port)));
@@ -108,6 +125,27 @@ pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>
     Ok(Some((hosts, settings)))
 }
 
+/// Returns the added fields that apply to the whole cluster, and those of each host that sets any.
+pub(in crate::manifest) fn read_added(
+    text: &str,
+) -> Result<(added::HostSettings, BTreeMap<String, added::Host>), ManifestError> {
+    let (mut settings, mut hosts) = (json!({}), BTreeMap::new());
+    // As with the released fields, the first document that sets a field decides.
+    for document in documents(text)?.into_iter().rev() {
+        merge(&mut settings, json!(document.added));
+        let set = document.hosts.into_iter().filter(|host| !is_default(&host.added));
+        hosts.extend(set.map(|host| (host.name, host.added)));
+    }
+    Ok((serde_json::from_value(settings).map_err(|error| invalid("", error.to_string()))?, hosts))
+}
+
+impl Document {
+    fn set_added(&mut self, settings: added::HostSettings, AddedToHosts { hosts }: AddedToHosts) {
+        self.added = settings;
+        self.hosts.iter_mut().zip(hosts).for_each(|(host, added)| host.added = added);
+    }
+}
+
 /// Returns each EtcdHosts document, followed by its `spec` if it has one.
 fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
     let mut all = Vec::new();
@@ -121,8 +159,12 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
             continue;
         }
         let document = document.in_place();
-        let (read, ignored) = yaml::parse_with_ignored::<Document>(&document)
+        let (mut read, mut ignored) = yaml::parse_with_ignored::<Document>(&document)
             .map_err(|why| error::from_yaml(why, &document))?;
+        read.set_added(read_fields(&document, &mut ignored)?, read_fields(&document, &mut ignored)?);
+        if let Some(spec) = &mut read.spec {
+            spec.set_added(read_spec(&document, &mut ignored)?, read_spec(&document, &mut ignored)?);
+        }
         if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
             let known = "the fields are hosts, port, tls, login, requireClientCertificates and \
                          credentialGroups, and a host has name, address, ssh, zone, port, listen and listenPeer";

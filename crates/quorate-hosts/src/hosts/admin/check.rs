@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_api::{EtcdClusterSpec, Tls, manifest::hosts::HostSpec};
+use quorate_api::{EtcdClusterSpec, Tls, added, manifest::hosts::HostSpec};
 use tokio::time::{Instant, sleep};
 
 use super::{Admin, POLL_INTERVAL, all, install::Installation};
 use crate::{
     hosts::{
+        changes::added_fields,
         client::Heard,
         error::{HostsError, Result},
         protocol::{HostReport, Request},
@@ -92,10 +93,31 @@ impl Admin {
         let Some((host, _)) = hosts.iter().zip(&heard).find(|(_, heard)| is_old(heard)) else {
             return Ok(());
         };
-        Err(HostsError::Refused(format!(
-            "the agent on {} is too old for {feature}: upgrade it with `quorate up`, or upgrade its container",
-            host.spec.name
-        )))
+        Err(too_old(host, feature))
+    }
+
+    /// Checks that every agent that responds knows the added fields that are set. As the leader, an agent would drop
+    /// the others from the cluster state.
+    pub(super) async fn check_added_fields(
+        &self,
+        hosts: &[&HostEntry],
+        added: &added::Manifest,
+    ) -> Result<()> {
+        if added::is_default(added) {
+            return Ok(());
+        }
+        let request = Request::EchoFields(Box::new(added.clone()));
+        let check = async |host: &&HostEntry| {
+            if self.agents.hear(host, &Request::Report).await.is_err() {
+                return Ok(());
+            }
+            let known = added_fields(&self.agents.ask(&host.spec, &request).await.unwrap_or_default());
+            match added_fields(added).into_iter().find(|(path, value)| known.get(path) != Some(value)) {
+                Some((path, _)) => Err(too_old(host, &path)),
+                None => Ok(()),
+            }
+        };
+        join_all(hosts.iter().map(check)).await.into_iter().collect()
     }
 
     /// Tests every port in both directions between the `new` hosts and all hosts that respond.
@@ -114,6 +136,7 @@ impl Admin {
         if let Some(feature) = network.or(newer_feature(&register.cluster.spec)).or(logins) {
             self.check_upgraded(&hosts, feature).await?;
         }
+        self.check_added_fields(&hosts, register.added_fields()).await?;
         let listen = async |on| {
             let request = Request::Listen(on);
             join_all(hosts.iter().map(|host| self.agents.ask::<Vec<u16>>(&host.spec, &request))).await
@@ -152,6 +175,13 @@ impl Admin {
             if to.dns_name.is_some() { ", and check that the name resolves on that host" } else { "" }
         )))
     }
+}
+
+fn too_old(host: &HostEntry, feature: &str) -> HostsError {
+    HostsError::Refused(format!(
+        "the agent on {} is too old for {feature}: upgrade it with `quorate up`, or upgrade its container",
+        host.spec.name
+    ))
 }
 
 fn refuse_taken(name: &str, taken: &[u16]) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_api::{EtcdClusterSpec, manifest::hosts::HostSettings};
+use quorate_api::{EtcdClusterSpec, added, manifest::hosts::HostSettings};
 use quorate_pki::Password;
 use quorate_plan::Process;
 use tokio::time::{Instant, sleep};
@@ -42,6 +42,30 @@ impl Admin {
             self.check_upgraded(&Vec::from_iter(register.hosts.iter().chain(added)), feature).await?;
         }
         self.submit(Request::Wish(wish), None).await
+    }
+
+    /// Sets the spec and the added fields in one write, and adds or updates hosts.
+    ///
+    /// # Errors
+    /// Returns an error if the request is rejected, if an agent is too old, or if no agent leads before the timeout.
+    pub async fn apply_spec(
+        &self,
+        register: &Register,
+        spec: EtcdClusterSpec,
+        added: added::Manifest,
+        hosts: Vec<HostEntry>,
+    ) -> Result<Register> {
+        // An agent up to 08effe3 knows only this request.
+        if added == *register.added_fields() {
+            return self.wish(Wish::Apply(Some(Box::new(spec)), hosts)).await;
+        }
+        let all = Vec::from_iter(register.hosts.iter().chain(&hosts));
+        self.check_added_fields(&all, &added).await?;
+        if let Some(feature) = newer_feature(&spec) {
+            self.check_upgraded(&all, feature).await?;
+        }
+        let amendment = Amendment::Apply { spec: Box::new(spec), hosts, added: Box::new(added) };
+        self.submit(Request::Amend(amendment), None).await
     }
 
     /// Records new addresses of hosts, whose members may have lost quorum when the addresses changed.

@@ -46,6 +46,7 @@ impl Agent {
             Request::RotatePassword(replaced) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.rotate_password(&replaced).await?)
             }
+            Request::EchoFields(added) => to_value(added),
             Request::Flags(name) => to_value(self.members.flags(self.own(&name)?)?),
             Request::Log(log) => {
                 let name =

@@ -187,3 +187,33 @@ fn changes_of_hosts_that_would_stop_members_are_refused() {
     assert_eq!(changes::check_hosts(&register, &moved[..1], true), Ok(()));
     assert_eq!(changes::check_hosts(&register, &moved, false), Ok(()));
 }
+
+#[cfg(debug_assertions)]
+#[test]
+fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
+    let fields = |value| serde_json::from_value::<quorate_api::added::Manifest>(value).unwrap();
+    let apply = |state: &mut Register, added| {
+        let (spec, added) = (Box::new(state.cluster.spec.clone()), Box::new(added));
+        let sent = json!(Amendment::Apply { spec, hosts: Vec::new(), added });
+        serde_json::from_value::<Amendment>(sent).unwrap().apply(state, None)
+    };
+    let added = fields(
+        json!({ "spec": { "tls": { "peer": { "testOnly": "a" } } }, "hosts": { "c": { "testOnly": "b" } } }),
+    );
+    let mut state = register();
+    assert!(json!(state).get("extras").is_none());
+    let listed: Vec<_> =
+        changes::of_added(state.added_fields(), &added).into_iter().map(|one| one.text).collect();
+    assert_eq!(listed, ["hosts.c.testOnly: unset → b", "spec.tls.peer.testOnly: unset → a"]);
+    apply(&mut state, added.clone()).unwrap();
+    assert_eq!(state.cluster.generation, 2);
+    for request in [Wish::Scale(3), Wish::Apply(Some(Box::new(state.cluster.spec.clone())), Vec::new())] {
+        request.apply(&mut state, Timestamp::now()).unwrap();
+    }
+    let stored: Register = serde_json::from_value(json!(state)).unwrap();
+    assert_eq!((stored.stored_record().added, stored.cluster.generation), (added.clone(), 2));
+    let kept = |listed: &[_]| state.complete_added_fields(fields(json!({})), listed).hosts;
+    assert_eq!((kept(&[]), kept(&[state.hosts[2].spec.clone()])), (added.hosts, [].into()));
+    let refusal = apply(&mut state, fields(json!({ "spec": { "testOnly": "invalid" } }))).unwrap_err();
+    assert!(refusal.to_string().starts_with("spec.testOnly: "), "{refusal}");
+}

@@ -7,8 +7,11 @@ use kube::{
     Api, Resource, ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams},
 };
-use quorate_api::{EtcdBackup, EtcdBackupStatus};
-use serde::de::DeserializeOwned;
+use quorate_api::{
+    EtcdBackup,
+    added::{self, Extended},
+};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
 use super::{ApiWriter, OfMember, Result};
@@ -17,6 +20,8 @@ use crate::{
     error::failed,
     labels::{RECORDS, RESULT},
 };
+
+type Backup = Extended<EtcdBackup, added::Backup>;
 
 impl ApiWriter {
     /// Creates a Pod that works with backups. The result is not added to the cache of member Pods.
@@ -31,7 +36,7 @@ impl ApiWriter {
     }
 
     /// Creates an EtcdBackup unless it already exists.
-    pub async fn make_backup(&self, backup: &EtcdBackup) -> Result<()> {
+    pub(crate) async fn create_backup(&self, backup: &Backup) -> Result<()> {
         match self.create::<EtcdBackup, _>(backup).await {
             Err(error) if error.already_exists() => Ok(()),
             created => created.map(drop),
@@ -55,21 +60,21 @@ impl ApiWriter {
         }
     }
 
-    /// Updates the status of an EtcdBackup, and returns the updated object.
+    /// Updates the status of an EtcdBackup, and returns the updated object. `status` may be [`Extended`].
     pub(crate) async fn write_backup_status(
         &self,
         backup: &EtcdBackup,
-        status: &EtcdBackupStatus,
-    ) -> Result<EtcdBackup> {
+        status: &(impl Serialize + Sync),
+    ) -> Result<Backup> {
         let name = backup.name_any();
         let change = json!({ "metadata": { "uid": backup.uid() }, "status": status });
-        let api = self.api::<EtcdBackup>(&backup.namespace().unwrap_or_default());
+        let api = self.api::<Backup>(&backup.namespace().unwrap_or_default());
         let patched = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
         patched.map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
     }
 
     /// Sets the annotation [`RESULT`] of an EtcdBackup, and returns the updated object.
-    pub(crate) async fn write_backup_result(&self, backup: &EtcdBackup, result: &str) -> Result<EtcdBackup> {
+    pub(crate) async fn write_backup_result(&self, backup: &EtcdBackup, result: &str) -> Result<Backup> {
         let change = json!({ "metadata": { "annotations": { RESULT: result } } });
         self.patch(&Identity::of(&backup.metadata), change).await
     }

@@ -12,7 +12,7 @@ use quorate_plan::status::ClusterStatus;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-use super::{ApiWriter, Result};
+use super::{ApiWriter, Response, Result};
 use crate::{
     api_server::patch,
     cache::{
@@ -56,7 +56,7 @@ impl ApiWriter {
         let status = patch::replacing(&old.map(value).unwrap_or_default(), value(status));
         let change = Patch::Merge(json!({ "metadata": { "uid": cluster.uid }, "status": status }));
         // A response that cannot be parsed still means success: the cluster's own spec may be malformed.
-        let api = self.api::<EtcdCluster>(&cluster.namespace);
+        let api = self.api::<Response<EtcdCluster>>(&cluster.namespace);
         let patched = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;
         match patched {
             Ok(changed) => {

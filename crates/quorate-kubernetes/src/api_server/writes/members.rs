@@ -5,10 +5,13 @@ use kube::{
     ResourceExt,
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
-use quorate_api::EtcdMember;
+use quorate_api::{
+    EtcdMember,
+    added::{self, Extended},
+};
 use serde_json::{Value, json};
 
-use super::{ApiWriter, OfMember, Remembered, Result};
+use super::{ApiWriter, OfMember, Remembered, Response, Result};
 use crate::{
     cache::{
         partial_types::{PersistentVolumeClaim, Pod},
@@ -32,10 +35,10 @@ fn still_exists(left: &ObjectMeta) -> bool {
 impl ApiWriter {
     /// Creates one of a member's objects and caches it.
     pub async fn make<K: OfMember>(&self, object: &K::Whole) -> Result<()> {
-        let created = match self.create::<K, _>(object).await {
+        let created = match self.create::<Response<K>, _>(object).await {
             Ok(created) => created,
             Err(refusal) => match K::otherwise(object, &refusal) {
-                Some(other) => self.create::<K, _>(&other).await?,
+                Some(other) => self.create::<Response<K>, _>(&other).await?,
                 None => return Err(refusal),
             },
         };
@@ -44,20 +47,20 @@ impl ApiWriter {
     }
 
     /// Creates an EtcdMember. If it already exists, an earlier attempt succeeded and its response was lost.
-    pub async fn make_member(&self, member: &EtcdMember) -> Result<()> {
-        match self.make::<EtcdMember>(member).await {
+    pub(crate) async fn create_member(&self, member: &Extended<EtcdMember, added::Member>) -> Result<()> {
+        match self.create::<Response<EtcdMember>, _>(member).await {
             // Read the member into the cache so that the next observation includes it.
             Err(error) if error.already_exists() => {
                 let namespace = member.namespace().unwrap_or_default();
                 self.refresh(&namespace, &member.spec.cluster, &member.name_any()).await.map(drop)
             }
-            result => result,
+            result => result.map(|created| self.remember(created)),
         }
     }
 
     /// Applies a merge patch to an object and caches the result. Fails if the object's UID has changed.
     pub async fn change<K: Remembered>(&self, object: &Identity, change: Value) -> Result<()> {
-        let changed = self.patch::<K>(object, change).await?;
+        let changed = self.patch::<Response<K>>(object, change).await?;
         self.remember(changed);
         Ok(())
     }
@@ -85,8 +88,8 @@ impl ApiWriter {
             uid: Some(object.uid.clone()),
             resource_version: exactly.then(|| object.version.to_string()),
         });
-        let left = match self.api::<K>(&object.namespace).delete(&object.name, &params).await {
-            Ok(answer) => answer.left().filter(|left| still_exists(left.meta())),
+        let left = match self.api::<Response<K>>(&object.namespace).delete(&object.name, &params).await {
+            Ok(answer) => answer.left().filter(|left| still_exists(left.released.meta())),
             Err(source) => match failed::<K>("delete", &object.name, source) {
                 error if error.not_found() => None,
                 error => return Err(error),
@@ -123,7 +126,7 @@ impl ApiWriter {
             false => json!({ "$patch": "delete", "uid": owner.uid }),
         };
         let metadata = json!({ "uid": claim.uid, "ownerReferences": [reference] });
-        let changed: PersistentVolumeClaim = self
+        let changed: Response<PersistentVolumeClaim> = self
             .api(&claim.namespace)
             .patch(&claim.name, &PatchParams::default(), &Patch::Strategic(json!({ "metadata": metadata })))
             .await

@@ -26,6 +26,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 pub use self::remembered::{OfMember, Remembered};
+use self::remembered::{Response, entry};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
     cache::{store::Identity, watch::Stores},
@@ -84,7 +85,7 @@ impl ApiWriter {
         object: &Identity,
         change: Patch<Value>,
     ) -> Result<()> {
-        let api = self.api::<K>(&object.namespace);
+        let api = self.api::<Response<K>>(&object.namespace);
         let changed =
             api.patch_subresource(subresource, &object.name, &PatchParams::default(), &change).await;
         self.remember(changed.map_err(|source| failed::<K>(verb, &object.name, source))?);
@@ -92,8 +93,8 @@ impl ApiWriter {
     }
 
     /// Caches the response to a write.
-    fn remember<K: Remembered>(&self, object: K) {
-        K::store(&self.stores).wrote(object.view());
+    fn remember<K: Remembered>(&self, response: Response<K>) {
+        K::store(&self.stores).wrote_entry(entry(response));
     }
 
     /// Records the namespace if `result` shows that it is terminating, and returns `result` unchanged.

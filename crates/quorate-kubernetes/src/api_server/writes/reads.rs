@@ -7,7 +7,7 @@ use kube::{Api, Resource, ResourceExt, api::ListParams};
 use quorate_api::{EtcdCluster, EtcdMember};
 use serde::de::DeserializeOwned;
 
-use super::{ApiWriter, Remembered, Result};
+use super::{ApiWriter, Remembered, Response, Result, entry};
 use crate::{
     cache::{
         partial_types::{Node, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass},
@@ -49,10 +49,10 @@ impl ApiWriter {
     async fn read<K: Remembered>(&self, namespace: &str, name: &str) -> Result<bool> {
         let store = K::store(&self.stores);
         let before = store.get(namespace, name);
-        let found = find(self.api::<K>(namespace), name).await?;
+        let found = find(self.api::<Response<K>>(namespace), name).await?;
         // The cache may have been updated while the request was in flight.
         let known = store.get(namespace, name);
-        let Some(found) = found.map(K::view) else {
+        let Some(found) = found.map(entry) else {
             // Evict only the object that was cached before the read, not one that was created since.
             if let Some(gone) = &before {
                 store.forget(gone.identity());
@@ -60,10 +60,10 @@ impl ApiWriter {
             return Ok(before.is_none() && known.is_none());
         };
         let same = known.is_some_and(|known| {
-            found.identity().uid == known.identity().uid
-                && found.identity().version <= known.identity().version
+            found.view.identity().uid == known.identity().uid
+                && found.view.identity().version <= known.identity().version
         });
-        store.learn(found);
+        store.learn_entry(found);
         Ok(same)
     }
 

@@ -1,17 +1,20 @@
 //! Traits for the kinds of objects that are cached.
 
-use std::{convert::identity, fmt::Debug};
+use std::{convert::identity, fmt::Debug, marker::PhantomData};
 
 use k8s_openapi::{NamespaceResourceScope, api::core::v1};
 use kube::{Resource, ResourceExt};
-use quorate_api::{EtcdCluster, EtcdMember};
-use serde::{Serialize, de::DeserializeOwned};
+use quorate_api::{
+    EtcdCluster, EtcdMember,
+    added::{self, Extended},
+};
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 
 use crate::{
     cache::{
         cached::{ClaimView, ClusterView, MemberEntry, PodView},
         partial_types::{PersistentVolumeClaim, Pod},
-        store::{Store, View},
+        store::{AddedFields, Entry, Store, View, erase},
         watch::Stores,
     },
     error::CallError,
@@ -30,12 +33,38 @@ pub trait Remembered:
 
     /// Returns the cache for this kind.
     fn store(stores: &Stores) -> &Store<Self::View>;
+
+    /// Parses the added fields of an object of this kind.
+    #[doc(hidden)]
+    fn parse_added<'de, D: Deserializer<'de>>(_object: D) -> Result<AddedFields, D::Error> {
+        Ok(None)
+    }
+}
+
+/// An object in a response that goes into the cache. A response that was parsed as `K` alone would remove the added
+/// fields from the cache until the object changes again.
+pub(super) type Response<K> = Extended<K, AddedTo<K>>;
+
+/// The added fields in a [`Response`].
+#[derive(Debug, Clone)]
+pub(super) struct AddedTo<K>(AddedFields, PhantomData<fn() -> K>);
+
+impl<'de, K: Remembered> Deserialize<'de> for AddedTo<K> {
+    fn deserialize<D: Deserializer<'de>>(object: D) -> Result<Self, D::Error> {
+        Ok(Self(K::parse_added(object)?, PhantomData))
+    }
+}
+
+/// Converts a response into its cached form.
+pub(super) fn entry<K: Remembered>(response: Response<K>) -> Entry<K::View> {
+    Entry { view: response.released.view(), added: response.added.0 }
 }
 
 /// Implements [`Remembered`]. Each line names a kind, its store, its view, and the function that wraps the
-/// object for the view's constructor: `Ok` if the view can also hold a parse error.
+/// object for the view's constructor: `Ok` if the view can also hold a parse error. A custom resource also names its
+/// added fields.
 macro_rules! remembered {
-    ($($kind:ty => $store:ident: $view:ty, $as:path;)+) => {
+    ($($kind:ty => $store:ident: $view:ty, $as:path $(, $added:ty)?;)+) => {
         $(impl Remembered for $kind {
             type View = $view;
 
@@ -46,13 +75,17 @@ macro_rules! remembered {
             fn store(stores: &Stores) -> &Store<$view> {
                 &stores.$store
             }
+
+            $(fn parse_added<'de, D: Deserializer<'de>>(object: D) -> Result<AddedFields, D::Error> {
+                <$added>::deserialize(object).map(erase)
+            })?
         })+
     };
 }
 
 remembered! {
-    EtcdCluster => clusters: ClusterView, Ok;
-    EtcdMember => members: MemberEntry, Ok;
+    EtcdCluster => clusters: ClusterView, Ok, added::Cluster;
+    EtcdMember => members: MemberEntry, Ok, added::Member;
     PersistentVolumeClaim => claims: ClaimView, identity;
     Pod => pods: PodView, identity;
 }

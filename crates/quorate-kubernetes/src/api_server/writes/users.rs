@@ -1,24 +1,26 @@
 //! Writes to EtcdUsers.
 
 use kube::api::{Patch, PatchParams};
-use quorate_api::{EtcdUser, EtcdUserStatus};
+use quorate_api::{
+    EtcdUser,
+    added::{self, Extended},
+};
+use serde::Serialize;
 use serde_json::json;
 
 use super::{ApiWriter, Result};
 use crate::{cache::store::Identity, error::failed};
 
 impl ApiWriter {
-    /// Updates the status of an EtcdUser, and returns the updated object.
+    /// Updates the status of an EtcdUser, and returns the updated object. `status` may be [`Extended`].
     pub(crate) async fn write_user_status(
         &self,
         user: &Identity,
-        status: &EtcdUserStatus,
-    ) -> Result<EtcdUser> {
+        status: &(impl Serialize + Sync),
+    ) -> Result<Extended<EtcdUser, added::User>> {
         let change = Patch::Merge(json!({ "metadata": { "uid": user.uid }, "status": status }));
-        let patched = self
-            .api::<EtcdUser>(&user.namespace)
-            .patch_status(&user.name, &PatchParams::default(), &change)
-            .await;
+        let patched =
+            self.api(&user.namespace).patch_status(&user.name, &PatchParams::default(), &change).await;
         patched.map_err(|source| failed::<EtcdUser>("patch the status of", &user.name, source))
     }
 }

@@ -15,7 +15,10 @@ use super::{
     },
 };
 use crate::{
-    cache::{cached::BackupView, store::Key},
+    cache::{
+        cached::BackupView,
+        store::{Entry, Key},
+    },
     controllers::reconcile::Requeue,
     error::CallError,
     events::{EventDraft, EventSender, Kind},
@@ -45,14 +48,17 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
     };
     let now = with_health(now, backup.metadata.generation);
     if now != before {
-        caches.backups.learn(BackupView::of(Ok(writer.write_backup_status(backup, &now).await?)));
+        caches.backups.learn_entry(Entry::of_parsed(
+            Ok(writer.write_backup_status(backup, &now).await?),
+            BackupView::of,
+        ));
     }
     if let Some((events, event)) = events.zip(stage.as_ref().and_then(|_| event(&before, &now))) {
         events.send(&backup.object_ref(&()), event);
     }
     if now.is_over() && annotated.is_none() {
         let annotated = writer.write_backup_result(backup, &result_annotation(backup, &now)).await?;
-        caches.backups.learn(BackupView::of(Ok(annotated)));
+        caches.backups.learn_entry(Entry::of_parsed(Ok(annotated), BackupView::of));
     }
     Ok(match stage {
         None | Some(Stage::Ended(_)) => None,

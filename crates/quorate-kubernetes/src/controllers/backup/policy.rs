@@ -6,7 +6,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
-use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
+use quorate_api::{
+    BackupPolicy, EtcdBackup, EtcdCluster,
+    added::{self, Extended},
+};
 use quorate_backup::pod::{TASK, TASK_DEADLINE};
 use quorate_backup::schedule;
 use quorate_plan::{
@@ -139,7 +142,11 @@ impl<'p> Policies<'p> {
         let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
         if let Some(backup) = next(cluster, policy, &scheduled, Timestamp::now()) {
-            writer.make_backup(&backup).await?;
+            let of_cluster: added::Cluster =
+                writer.stores.clusters.added(&Identity::of(&cluster.metadata).key());
+            let added =
+                added::Backup { spec: of_cluster.spec.backup.backup_spec(), ..added::Backup::default() };
+            writer.create_backup(&Extended { released: backup, added }).await?;
         }
         for backup in [expired(&scheduled), superseded(policy, &scheduled)].concat() {
             writer.delete_of_backups(&*backup).await?;

@@ -9,7 +9,10 @@ use futures::{
 };
 use kube::{Client, core::DeserializeGuard};
 use parking_lot::Mutex;
-use quorate_api::EtcdBackup;
+use quorate_api::{
+    EtcdBackup,
+    added::{self, Extended},
+};
 use tokio::{sync::mpsc, time::sleep};
 
 use super::{
@@ -20,7 +23,7 @@ use super::{
 use crate::{
     cache::{
         cached::BackupView,
-        store::{Identity, Key},
+        store::{Entry, Identity, Key},
         watch::{Change, follow, scopes},
     },
     controllers::{
@@ -88,7 +91,9 @@ pub(crate) async fn run_with_events(
             follow(client.clone(), namespace.clone(), Some(label), WorkerView::of, store, notify)
         };
         let (recorders, workers) = (pods(RECORDS, &caches.recorders), pods(BACKUP_OF, &caches.workers));
-        let view = |object: DeserializeGuard<EtcdBackup>| BackupView::of(object.0);
+        let view = |object: DeserializeGuard<Extended<EtcdBackup, added::Backup>>| {
+            Entry::of_parsed(object.0, BackupView::of)
+        };
         let notify = move |change: Change<BackupView>| {
             changed(BACKUPS, matches!(change, Change::Listed(_)), change.identities());
         };

@@ -4,6 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::join_all};
 use kube::Client;
+use quorate_api::{
+    EtcdUser,
+    added::{self, Extended},
+};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -12,7 +16,7 @@ use tokio::{
 use super::secrets::{RESYNC_INTERVAL, UserSecrets};
 use crate::{
     cache::{
-        store::Key,
+        store::{Entry, Key},
         users::{UserStore, UserView},
         watch::{Change, follow},
     },
@@ -37,7 +41,7 @@ pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client, eve
     let watches = join_all(namespaces.into_iter().map(|namespace| {
         let (scope, clusters_due) = (namespace.clone(), &clusters_due);
         let forms = &shared.secrets.forms;
-        let view = move |user| forms.learn(user);
+        let view = move |user: Extended<EtcdUser, added::User>| Entry::of(user, |user| forms.learn(user));
         follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {
             if let Change::Deleted(user) = &change {
                 forms.forget(user);

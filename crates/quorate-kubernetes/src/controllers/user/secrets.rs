@@ -18,7 +18,10 @@ use quorate_plan::{
 };
 
 use crate::{
-    cache::{store::Key, users::UserView},
+    cache::{
+        store::{Entry, Key},
+        users::UserView,
+    },
     certificates::UserSource,
     controllers::reconcile::Requeue,
     events::{EventDraft, EventSender, Kind},
@@ -89,7 +92,7 @@ impl<'u> UserSecrets<'u> {
                         if let Some(event) = event(&user.status, &status) {
                             self.events.send(&regarding(&written), event);
                         }
-                        all.learn(shared.secrets.forms.learn(written));
+                        all.learn_entry(Entry::of(written, |user| shared.secrets.forms.learn(user)));
                     }
                     Err(error) => result = Err(error.into()),
                 }

@@ -1,0 +1,173 @@
+//! The fields that the resources have gained since 08effe3.
+//!
+//! The library has released the resource structs, so they cannot gain a field. A new field goes into the struct here
+//! that mirrors its section. Both structs are parsed from the same document, and [`Extended`] holds the pair.
+//!
+//! A field is omitted while it has its default value, so older releases see nothing of it until it is used. A field
+//! that holds a section needs `null_is_default`, because a manifest may leave the section empty.
+
+mod extended;
+mod schema;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+pub use self::extended::Extended;
+pub(crate) use self::{extended::merge, schema::extend_definition};
+use crate::scalars::null_is_default;
+
+/// Defines structs of added fields. Each also gets the field `testOnly`, which the tests send through every path
+/// that a real field takes. Only a debug build reads that field, and no installed CRD has it.
+macro_rules! sections {
+    ($($(#[$meta:meta])* pub struct $name:ident { $($(#[$attribute:meta])* pub $field:ident: $type:ty,)* })*) => {$(
+        #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        $(#[$meta])*
+        #[non_exhaustive]
+        pub struct $name {
+            $($(#[$attribute])* #[serde(default, skip_serializing_if = "is_default")] pub $field: $type,)*
+            #[cfg_attr(debug_assertions, serde(default, skip_serializing_if = "is_default"))]
+            #[cfg_attr(not(debug_assertions), serde(skip))]
+            #[cfg_attr(all(debug_assertions, not(test)), schemars(skip))]
+            pub(crate) test_only: Option<String>,
+        }
+    )*};
+}
+
+sections! {
+    /// `spec` of an EtcdCluster.
+    pub struct ClusterSpec {
+        /// `spec.storage`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub storage: Storage,
+        /// `spec.tls`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub tls: Tls,
+        /// `spec.backup`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub backup: BackupPolicy,
+        /// `spec.bootstrap`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub bootstrap: Bootstrap,
+    }
+
+    /// `spec.storage` of an EtcdCluster. Each EtcdMember gets a copy.
+    pub struct Storage {}
+
+    /// `spec.tls` of an EtcdCluster.
+    pub struct Tls {
+        /// `spec.tls.peer`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub peer: SideTls,
+        /// `spec.tls.client`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub client: SideTls,
+    }
+
+    /// `spec.tls.peer` and `spec.tls.client` of an EtcdCluster.
+    pub struct SideTls {}
+
+    /// `spec.bootstrap` of an EtcdCluster.
+    pub struct Bootstrap {
+        /// `spec.bootstrap.from`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub from: BackupSource,
+    }
+
+    /// The source of a restore. The EtcdMember that restores it gets a copy.
+    pub struct BackupSource {}
+
+    /// `status` of an EtcdCluster.
+    pub struct ClusterStatus {}
+
+    /// `spec` of an EtcdMember.
+    pub struct MemberSpec {
+        /// `spec.storage`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub storage: Storage,
+        /// `spec.restores`.
+        #[serde(deserialize_with = "null_is_default")]
+        pub restores: BackupSource,
+    }
+
+    /// `status` of an EtcdMember.
+    pub struct MemberStatus {}
+
+    /// `spec.backup` of an EtcdCluster.
+    pub struct BackupPolicy {}
+
+    /// `spec` of an EtcdBackup.
+    pub struct BackupSpec {}
+
+    /// `status` of an EtcdBackup.
+    pub struct BackupStatus {}
+
+    /// `spec` of an EtcdUser.
+    pub struct UserSpec {}
+
+    /// `status` of an EtcdUser.
+    pub struct UserStatus {}
+
+    /// The fields of an EtcdHosts document that apply to the whole cluster.
+    pub struct HostSettings {}
+
+    /// One host in an EtcdHosts document.
+    pub struct Host {}
+}
+
+impl BackupPolicy {
+    /// Returns the fields that a scheduled backup takes from the policy.
+    pub fn backup_spec(&self) -> BackupSpec {
+        BackupSpec { test_only: self.test_only.clone() }
+    }
+}
+
+/// The added fields of a Kubernetes object.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Object<Spec: Default + PartialEq, Status: Default + PartialEq> {
+    /// The fields below `spec`.
+    #[serde(default, deserialize_with = "null_is_default", skip_serializing_if = "is_default")]
+    #[serde(bound(deserialize = "Spec: Deserialize<'de>"))]
+    pub spec: Spec,
+    /// The fields below `status`.
+    #[serde(default, deserialize_with = "null_is_default", skip_serializing_if = "is_default")]
+    #[serde(bound(deserialize = "Status: Deserialize<'de>"))]
+    pub status: Status,
+}
+
+/// The added fields of an EtcdCluster.
+pub type Cluster = Object<ClusterSpec, ClusterStatus>;
+/// The added fields of an EtcdMember.
+pub type Member = Object<MemberSpec, MemberStatus>;
+/// The added fields of an EtcdBackup.
+pub type Backup = Object<BackupSpec, BackupStatus>;
+/// The added fields of an EtcdUser.
+pub type User = Object<UserSpec, UserStatus>;
+
+/// The added fields of all documents of a manifest. Local mode and hosts store them with the accepted spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Manifest {
+    /// The fields of the EtcdCluster.
+    #[serde(skip_serializing_if = "is_default")]
+    pub spec: ClusterSpec,
+    /// The fields of each EtcdUser that sets any, by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub users: BTreeMap<String, UserSpec>,
+    /// The fields of the EtcdHosts documents that apply to the whole cluster.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host_settings: HostSettings,
+    /// The fields of each host that sets any, by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hosts: BTreeMap<String, Host>,
+}
+
+/// Returns whether no field of a value is set.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
