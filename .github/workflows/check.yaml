@@ -30,7 +30,7 @@ jobs:
       - uses: actions/setup-go@v5
         with: { go-version: stable }
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
-      - run: sudo apt-get update && sudo apt-get install -y faketime fish strace tcsh tmux nftables openssh-server prometheus
+      - run: scripts/setup promtool:prometheus
       - uses: actions/cache@v4
         with:
           path: |
