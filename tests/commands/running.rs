@@ -22,6 +22,8 @@ fn commands_beside_a_running_up_and_after_it() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     // The spec has no TLS settings, so the new cluster gets managed certificates.
     up.write_spec(&format!("{{size: 3, version: {}}}", up.binary.version));
+    // A drain must last long enough for `explain` to observe it.
+    up.environment.push(("QUORATE_TEST_TIMERS".into(), "production".into()));
     up.run();
     up.wait_ready(3);
     the_status_matches_the_crd(&up);
