@@ -1,12 +1,16 @@
-//! A program that uses the whole released library. The test is that it compiles.
-//!
-//! `scripts/interface` generates the program from the documentation of the latest release.
+//! Programs that use only the released library.
 
-#![allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod reconciler;
 
-/// A value of any type, for the constants of a trait.
-const fn any<T>() -> T {
-    loop {}
+/// A program that uses the whole released library. The test is that it compiles.
+///
+/// `scripts/interface` generates the program from the documentation of the latest release.
+#[allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod released {
+    /// A value of any type, for the constants of a trait.
+    const fn any<T>() -> T {
+        loop {}
+    }
+
+    include!("released.rs");
 }
-
-include!("released.rs");
