@@ -10,7 +10,6 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
     pod-security.kubernetes.io/enforce: restricted
-
 ---
 # Source: quorate/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -30,7 +29,6 @@ spec:
     matchLabels:
       app.kubernetes.io/name: quorate
       app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/serviceaccount.yaml
 apiVersion: v1
@@ -42,7 +40,6 @@ metadata:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -110,7 +107,6 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -132,7 +128,6 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -151,7 +146,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -170,7 +164,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -187,7 +180,6 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -207,7 +199,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/service.yaml
 apiVersion: v1
@@ -229,7 +220,6 @@ spec:
   selector:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/deployment.yaml
 apiVersion: apps/v1

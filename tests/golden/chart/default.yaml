@@ -17,7 +17,6 @@ spec:
     matchLabels:
       app.kubernetes.io/name: quorate
       app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/serviceaccount.yaml
 apiVersion: v1
@@ -29,7 +28,6 @@ metadata:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -97,7 +95,6 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -119,7 +116,6 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -138,7 +134,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -157,7 +152,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -174,7 +168,6 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -194,7 +187,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/service.yaml
 apiVersion: v1
@@ -216,7 +208,6 @@ spec:
   selector:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/deployment.yaml
 apiVersion: apps/v1
@@ -341,4 +332,3 @@ spec:
         drop:
         - ALL
       readOnlyRootFilesystem: true
-

@@ -12,7 +12,6 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
   annotations:
     example.com/contact: storage
-
 ---
 # Source: quorate/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1
@@ -62,7 +61,6 @@ spec:
     to:
     - ipBlock:
         cidr: 10.0.0.0/8
-
 ---
 # Source: quorate/templates/poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -85,7 +83,6 @@ spec:
     matchLabels:
       app.kubernetes.io/name: quorate
       app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/serviceaccount.yaml
 apiVersion: v1
@@ -101,7 +98,6 @@ metadata:
   annotations:
     example.com/contact: storage
     example.com/role: etcd
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -172,7 +168,6 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -197,7 +192,6 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -219,7 +213,6 @@ subjects:
 - kind: ServiceAccount
   name: etcd
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -241,7 +234,6 @@ subjects:
 - kind: ServiceAccount
   name: etcd
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -261,7 +253,6 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -284,7 +275,6 @@ subjects:
 - kind: ServiceAccount
   name: etcd
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/service.yaml
 apiVersion: v1
@@ -310,7 +300,6 @@ spec:
   selector:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/deployment.yaml
 apiVersion: apps/v1
@@ -433,7 +422,6 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         terminationMessagePolicy: FallbackToLogsOnError
-
 ---
 # Source: quorate/templates/podmonitor.yaml
 # Scrapes the etcd members. The ServiceMonitor scrapes the operator.
@@ -464,7 +452,6 @@ spec:
     - {sourceLabels: [__meta_kubernetes_namespace], targetLabel: etcd_namespace}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_cluster], targetLabel: etcd_cluster}
     - {sourceLabels: [__meta_kubernetes_pod_label_quorate_dev_member], targetLabel: etcd_member}
-
 ---
 # Source: quorate/templates/servicemonitor.yaml
 apiVersion: monitoring.coreos.com/v1
@@ -547,4 +534,3 @@ spec:
         drop:
         - ALL
       readOnlyRootFilesystem: true
-

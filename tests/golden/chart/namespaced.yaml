@@ -9,7 +9,6 @@ metadata:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/version: "0.1.0"
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -78,7 +77,6 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -147,7 +145,6 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -168,7 +165,6 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -188,7 +184,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -208,7 +203,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -228,7 +222,6 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
-
 ---
 # Source: quorate/templates/service.yaml
 apiVersion: v1
@@ -250,7 +243,6 @@ spec:
   selector:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/instance: quorate
-
 ---
 # Source: quorate/templates/deployment.yaml
 apiVersion: apps/v1
@@ -336,7 +328,6 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         terminationMessagePolicy: FallbackToLogsOnError
-
 ---
 # Source: quorate/templates/podmonitor.yaml
 # Scrapes the etcd members. The ServiceMonitor scrapes the operator.

@@ -19,7 +19,6 @@ spec:
   resources:
     requests:
       storage: "50Gi"
-
 ---
 # Source: etcd-cluster/templates/etcdcluster.yaml
 apiVersion: quorate.dev/v1alpha1
@@ -59,7 +58,6 @@ spec:
           requests:
             storage: 20Gi
   version: 3.6.16
-
 ---
 # Source: etcd-cluster/templates/etcdusers.yaml
 apiVersion: quorate.dev/v1alpha1
@@ -79,7 +77,6 @@ spec:
     prefix: /app/
   cluster: orders
   password: {}
-
 ---
 # Source: etcd-cluster/templates/etcdusers.yaml
 apiVersion: quorate.dev/v1alpha1
@@ -105,7 +102,6 @@ spec:
     keys:
       tls.crt: etcd-client.crt
     name: cilium-etcd-secrets
-
 ---
 # Source: etcd-cluster/templates/podmonitor.yaml
 apiVersion: monitoring.coreos.com/v1
