@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use quorate_hosts::process::{folder::Folder, lock::Lock};
+use quorate_hosts::process::{cluster_dir::Folder, lock::Lock};
 use quorate_plan::version::Minor;
 
 use crate::common::{

@@ -11,15 +11,15 @@
 
 #[path = "common/cases/mod.rs"]
 mod cases;
-#[path = "common/definition.rs"]
-mod definition;
+#[path = "common/crd.rs"]
+mod crd;
 #[path = "common/schema.rs"]
 mod schema;
 
 use std::{collections::BTreeSet, ops::Range};
 
 use cases::{Case, Verdict};
-use definition::Definition;
+use crd::Definition;
 use proptest::{prelude::*, sample::select};
 use quorate_api::{manifest, validate};
 use quorate_plan::options::REFUSED_FLAGS;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     NAMESPACE,
-    seen::{Watches, uid},
+    watches::{Watches, uid},
 };
 
 /// The number of edits of each kind.

@@ -17,8 +17,8 @@ use tokio::{sync::mpsc, task::JoinSet};
 use super::{
     NAMESPACE,
     pods::Pods,
-    seen::{Seen, uid},
     serve,
+    watches::{Seen, uid},
 };
 
 /// The first two octets of the Pod addresses. All of 127.0.0.0/8 is local, and this range is unlikely to be

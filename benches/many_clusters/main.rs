@@ -29,9 +29,9 @@ mod pods;
 #[path = "../report/mod.rs"]
 mod report;
 mod scale;
-mod seen;
 mod serve;
 mod server;
+mod watches;
 
 use report::{Report, busy::busy};
 use rustix::process::{Resource, getrlimit, setrlimit};

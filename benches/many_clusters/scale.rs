@@ -16,8 +16,8 @@ use super::{
     edits::Edits,
     kubelet,
     operator::{Operator, Reading},
-    seen::Watches,
     server::{Programs, Server},
+    watches::Watches,
 };
 
 /// The number of resources that are applied concurrently.

@@ -33,13 +33,13 @@ use super::{
         up::Up,
     },
     machine,
+    measurements::{PAUSE, under_load},
     report::{
         Report, ms,
         process::{cpu, mib, peak_kib, try_peak_kib},
         quantile, s, several,
     },
     runs,
-    tally::{PAUSE, under_load},
 };
 
 /// The cluster's data size, written as 1 MiB values. `QUORATE_BENCH_MIB` overrides it.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
+    measurements::Tally,
     report::{Report, ms, process::mib, s},
-    tally::Tally,
 };
 
 /// The results that have a target, from all etcd versions.

@@ -17,8 +17,8 @@ use super::{
         old::Etcdctl,
         up::Up,
     },
+    measurements::{PAUSE, RATE},
     report::{Report, ms, process::cpu, s},
-    tally::{PAUSE, RATE},
 };
 
 const LIMIT: Duration = Duration::from_secs(1800);

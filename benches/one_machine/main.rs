@@ -36,20 +36,20 @@
 )]
 
 mod backups;
-mod beside;
 mod budget;
 #[path = "../../tests/common/mod.rs"]
 mod common;
+mod compare_builds;
 mod footprint;
 mod join;
 mod machine;
 mod maintenance;
+mod measurements;
 mod planned;
 mod prefix;
 #[path = "../report/mod.rs"]
 mod report;
 mod start;
-mod tally;
 mod unplanned;
 
 use common::etcd::{Binary, binaries};
@@ -81,7 +81,7 @@ fn main() {
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
 const SECTIONS: [(&str, Section); 11] = [
-    ("beside", beside::measure),
+    ("beside", compare_builds::measure),
     ("start", start::measure),
     ("planned", planned::measure),
     ("upgrades", planned::upgrade),

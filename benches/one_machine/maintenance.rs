@@ -12,12 +12,12 @@ use super::{
     backups::{fill, settle},
     budget::Budget,
     common::{etcd::Binary, in_process::runtime, load::endpoints, up::Up, users::many},
+    measurements::{Rows, under_load},
     report::{
         Report,
         process::{mib, peak_kib},
         s,
     },
-    tally::{Rows, under_load},
 };
 
 const LIMIT: Duration = Duration::from_secs(600);

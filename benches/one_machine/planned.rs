@@ -20,9 +20,9 @@ use super::{
         up::Up,
     },
     machine,
+    measurements::{AROUND, Impact, PAUSE, RATE, Rows, Run, under_load},
     report::Report,
     runs,
-    tally::{AROUND, Impact, PAUSE, RATE, Rows, Run, under_load},
 };
 
 /// The certificate lifetime for the renewal measurement, short enough for certificates to expire during it.

@@ -8,9 +8,9 @@ use super::{
     budget::Budget,
     common::{SECONDS, etcd::Binary, up::Up},
     machine,
+    measurements::{PAUSE, Rows, under_load},
     report::Report,
     runs,
-    tally::{PAUSE, Rows, under_load},
 };
 
 struct Fault {

@@ -25,7 +25,7 @@ use report::{Report, ms, quantile, s};
 use stage::{
     engine::{Engine, Run, id_of},
     eventually,
-    program::Program,
+    process::Program,
     registry::{Registry, Watcher},
 };
 

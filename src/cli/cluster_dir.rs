@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_api::{API_VERSION, KIND, manifest::Manifest};
-use quorate_hosts::process::{folder::Folder, lock::Lock, manifest::follow, setup, state::RecordFile};
+use quorate_hosts::process::{cluster_dir::Folder, lock::Lock, manifest::follow, setup, state::RecordFile};
 use quorate_util::files;
 use serde_json::json;
 

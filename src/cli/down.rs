@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_hosts::process::{
     Members,
     binaries::Binaries,
-    folder::Folder,
+    cluster_dir::Folder,
     lock::{Lock, LockError},
     requests, restore, setup,
 };

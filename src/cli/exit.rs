@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use quorate_hosts::{hosts::HostsError, process::folder::Folder, restorer::RestorerError};
+use quorate_hosts::{hosts::HostsError, process::cluster_dir::Folder, restorer::RestorerError};
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
 use quorate_plan::restore::Refusal;

@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use quorate_hosts::{
     hosts::{
         admin::Admin,
-        folder::{AGENT, PROGRAMS},
+        host_dir::{AGENT, PROGRAMS},
     },
-    process::{folder::Folder, tls::read_authorities},
+    process::{cluster_dir::Folder, tls::read_authorities},
 };
 use quorate_join::authority_files;
 use quorate_pki::{Authorities, Password};
@@ -21,7 +21,7 @@ use quorate_plan::{
 };
 use quorate_util::{
     files::{self, FileError},
-    programs::quoted,
+    subprocess::quoted,
 };
 
 use super::{

@@ -1,7 +1,7 @@
 //! The inspection with which `quorate up` starts a migration.
 
 use quorate_api::manifest::Manifest;
-use quorate_hosts::process::{folder::Folder, tls::ensure_password};
+use quorate_hosts::process::{cluster_dir::Folder, tls::ensure_password};
 use quorate_join::{Access, Inspection, Joiner};
 
 use super::exit::CommandError;

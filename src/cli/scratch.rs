@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use quorate_hosts::process::{restore::clear_abandoned, work::Work};
+use quorate_hosts::process::{restore::clear_abandoned, work_dir::Work};
 use uuid::Uuid;
 
 use super::{Target, exit::CommandError, target::Place};

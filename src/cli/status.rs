@@ -3,7 +3,7 @@
 use std::io::stdout;
 
 use indicatif::HumanBytes;
-use quorate_hosts::process::{folder::Folder, lock::Lock};
+use quorate_hosts::process::{cluster_dir::Folder, lock::Lock};
 use quorate_plan::{
     backups::Restorable,
     status::{ClusterStatus, Condition, ConditionType, MemberStatus, Reason, Role, SideStatus},

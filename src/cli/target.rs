@@ -10,8 +10,8 @@ use clap::{
     parser::ValueSource,
 };
 use quorate_hosts::{
-    hosts::folder::{AGENT, HostFolder},
-    process::folder::Folder,
+    hosts::host_dir::{AGENT, HostFolder},
+    process::cluster_dir::Folder,
 };
 use quorate_kubernetes::admin::{Connection, Server};
 

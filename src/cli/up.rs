@@ -8,7 +8,7 @@ use quorate_hosts::{
     daemon::{self, Update},
     hosts::changes,
     process::{
-        ProcessPlatform, binaries::Binaries, folder::Folder, logins::Logins, manifest::follow,
+        ProcessPlatform, binaries::Binaries, cluster_dir::Folder, logins::Logins, manifest::follow,
         restore::clear_abandoned, setup, state::RecordFile,
     },
     restorer::local::Cluster,

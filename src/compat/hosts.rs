@@ -11,7 +11,7 @@ use quorate_hosts::{
         admin::{self, Admin},
         backups,
     },
-    process::{backups::BackupsFile, folder::Folder, state::RecordFile},
+    process::{backups::BackupsFile, cluster_dir::Folder, state::RecordFile},
 };
 use quorate_plan::{
     backups::StoreCheck,

@@ -33,7 +33,7 @@ pub mod changes {
 
 /// The directory of an agent or an administrator.
 pub mod folder {
-    pub use quorate_hosts::hosts::folder::{AGENT, HostFolder, PROGRAMS};
+    pub use quorate_hosts::hosts::host_dir::{AGENT, HostFolder, PROGRAMS};
 }
 
 /// Reads the end of a member's logs, in local mode and on hosts.
@@ -49,5 +49,5 @@ pub mod protocol {
 /// The cluster state (`Register`): everything that is recorded about a multi-host cluster, and the rules for
 /// choosing between two copies.
 pub mod register {
-    pub use quorate_hosts::hosts::register::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp};
+    pub use quorate_hosts::hosts::stored_state::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp};
 }

@@ -114,7 +114,7 @@ pub mod status {
 
     /// Rate-limits status updates by their significance, because each update is a write.
     pub mod notable {
-        pub use quorate_plan::status::notable::due_after;
+        pub use quorate_plan::status::rate_limit::due_after;
     }
 }
 

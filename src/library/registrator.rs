@@ -57,7 +57,7 @@ pub mod ignored {
 
 /// Tracks the host's containers and derives the desired keys from them.
 pub mod known {
-    pub use quorate_registrator::known::{Frame, Known, News, Wish};
+    pub use quorate_registrator::tracked_containers::{Frame, Known, News, Wish};
 }
 
 /// Converts services into the keys and values that consumers read from etcd.

@@ -4,7 +4,7 @@ pub use quorate_telemetry::Register;
 
 /// Suppresses repeated log lines for a recurring error.
 pub mod complaint {
-    pub use quorate_telemetry::complaint::Complaint;
+    pub use quorate_telemetry::last_error::Complaint;
 }
 
 /// The liveness and readiness of the operator or `quorate up`, as reported by `/healthz` and `/readyz`.

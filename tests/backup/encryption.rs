@@ -8,7 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::{Identities, Origin, PastState, Programs, Source, layout::Until};
-use quorate_hosts::process::{folder::Folder, tls::ensure_password};
+use quorate_hosts::process::{cluster_dir::Folder, tls::ensure_password};
 use quorate_plan::version::Minor;
 use serde_json::Value;
 

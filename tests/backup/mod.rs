@@ -3,8 +3,8 @@
 mod bucket;
 mod continuous;
 mod crashes;
+mod delays;
 pub mod encryption;
-mod held_up;
 mod history;
 mod member;
 mod recover;

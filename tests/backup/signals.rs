@@ -56,7 +56,7 @@ impl Stage {
 
     /// Returns the scratch directories that exist.
     fn scratch(&self) -> Vec<PathBuf> {
-        let own = quorate_hosts::process::folder::Folder::new(self.up.dir());
+        let own = quorate_hosts::process::cluster_dir::Folder::new(self.up.dir());
         let temporary = files::names(&self.tmp()).unwrap().into_iter().map(|name| self.tmp().join(name));
         temporary.chain([own.verifying(), own.restoring()]).filter(|dir| dir.exists()).collect()
     }

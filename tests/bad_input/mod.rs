@@ -1,13 +1,13 @@
 //! User errors and failures in the environment. Each results in an exit code or a condition, with a message
 //! that names the object and the fix. None of them costs the cluster a member.
 
+mod binaries;
+mod cluster_dir;
 mod disk;
 mod edits;
-mod folder;
 mod manifest;
 mod options;
 mod ports;
-mod programs;
 
 use std::{
     path::{Path, PathBuf},

@@ -1,6 +1,6 @@
 //! Requests that the reconciler would not act on.
 
-use quorate_hosts::process::folder::Folder;
+use quorate_hosts::process::cluster_dir::Folder;
 use quorate_plan::version::Minor;
 
 use super::{ends, says};

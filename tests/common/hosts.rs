@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_hosts::hosts::{admin::Admin, folder::HostFolder};
+use quorate_hosts::hosts::{admin::Admin, host_dir::HostFolder};
 use quorate_plan::{
     status::{ClusterStatus, MemberStatus},
     version::Minor,

@@ -11,7 +11,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_engine::{Engine, StepError};
-use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, folder::Folder, setup};
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::Folder, setup};
 use quorate_plan as plan;
 use quorate_plan::{Decision, Policy, Step, World};
 use quorate_telemetry::metrics::Metrics;

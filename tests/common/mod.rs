@@ -12,7 +12,7 @@
 pub mod cases;
 pub mod clock;
 pub mod cloud;
-pub mod definition;
+pub mod crd;
 pub mod etcd;
 pub mod gateway;
 pub mod guard;

@@ -8,7 +8,7 @@ use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::{
-    common::{definition::Definition, pages::ROOT},
+    common::{crd::Definition, pages::ROOT},
     docs::convention::all_pages,
 };
 

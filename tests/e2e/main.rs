@@ -31,7 +31,7 @@ mod isolation;
 mod join;
 mod keys;
 mod lease;
-mod life;
+mod lifecycle;
 mod load_report;
 mod loss;
 mod machines;

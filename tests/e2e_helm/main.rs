@@ -10,7 +10,7 @@
     reason = "tests report failures by panicking"
 )]
 
-mod kept;
+mod cluster_snapshot;
 #[path = "../common/keys.rs"]
 mod keys;
 #[path = "../common/kubectl.rs"]
@@ -21,7 +21,7 @@ mod volumes;
 
 use std::time::{Duration, Instant};
 
-use kept::Kept;
+use cluster_snapshot::Kept;
 use kubectl::Namespace;
 use release::{Older, Release, RemovedOperator};
 
@@ -88,11 +88,11 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     assert_eq!(before.len(), 3, "{before:?}");
     etcdctl(&clusters, &before[0], &["put", "kept", "through it all"]);
     keys::assert_told_nowhere(&clusters, release.namespace());
-    clusters.must(&["apply", "--filename", "-"], kept::TUNED);
+    clusters.must(&["apply", "--filename", "-"], cluster_snapshot::TUNED);
     clusters.must(&["wait", "etcd/tuned", "--for=condition=Ready", "--timeout=120s"], "");
     let tuned = clusters.must(&["get", "etcd/tuned", "--output=jsonpath={.status.members[0].name}"], "");
     let readable = [name(&before[0]), &tuned];
-    readable.iter().for_each(|pod| kept::fill(&clusters, pod));
+    readable.iter().for_each(|pod| cluster_snapshot::fill(&clusters, pod));
     let stored = Kept::see(&clusters, &readable);
     done("both clusters are serving, and the trace log contains no private key");
 
@@ -111,7 +111,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     clusters.must(&[&["rollout", "restart"], &operator[..]].concat(), "");
     clusters.must(&[&["rollout", "status", "--timeout=120s"], &operator[..]].concat(), "");
     clusters.must(&["wait", "etcd", "--all", "--for=condition=Ready", "--timeout=60s"], "");
-    kept::assert_settled(&clusters);
+    cluster_snapshot::assert_settled(&clusters);
     stored.assert_same(&Kept::see(&clusters, &readable), "the operator restart");
     clusters.must(&["delete", "etcd/tuned", "--wait=false"], "");
     done("objects, members and keys are unchanged after the upgrade and an operator restart");

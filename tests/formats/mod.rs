@@ -5,7 +5,7 @@
 //! named after. Never regenerate a fixture with a later build: it represents the data that users have.
 
 mod backups;
-mod folder;
+mod cluster_dir;
 mod hosts;
 pub mod keys;
 mod mixed_versions;

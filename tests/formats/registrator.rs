@@ -14,7 +14,7 @@ use crate::{
     registrator::stage::{
         engine::{Engine, Run, id_of},
         eventually,
-        program::Program,
+        process::Program,
         registry::Registry,
     },
 };

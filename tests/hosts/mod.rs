@@ -2,7 +2,6 @@
 
 mod adoption;
 mod binaries;
-mod by_hand;
 mod changes;
 mod data;
 mod disks;
@@ -16,6 +15,7 @@ mod scenario;
 mod services;
 mod setup;
 mod systems;
+mod unmanaged;
 
 use crate::common::hosts::Hosts;
 

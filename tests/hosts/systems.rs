@@ -4,7 +4,7 @@ use std::{cell::RefCell, fs};
 
 use quorate_hosts::hosts::{
     admin::{Admin, Installation},
-    folder::HostFolder,
+    host_dir::HostFolder,
 };
 
 use crate::common::{

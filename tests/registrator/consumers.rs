@@ -22,11 +22,11 @@ use crate::{
         up::Up,
     },
     registrator::{
-        life::{PREFIX, Stage},
+        lifecycle::{PREFIX, Stage},
         stage::{
             engine::{Engine, Run, id_of},
             eventually,
-            program::Program,
+            process::Program,
         },
     },
 };

@@ -18,7 +18,7 @@ use crate::{
         ports::free_port,
     },
     registrator::{
-        life::{PREFIX, Stage, key},
+        lifecycle::{PREFIX, Stage, key},
         stage::{
             engine::{Broken, Run, id_of},
             eventually,

@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 use quorate_registrator::{
     container::Container,
-    known::{Frame, Known},
     layout::{BadKey, Format, Output, Prefix, key::digest},
     rules::{Host, Rules},
+    tracked_containers::{Frame, Known},
 };
 
 use crate::registrator::address;

@@ -5,8 +5,8 @@ use std::{net::UdpSocket, os::fd::AsRawFd};
 
 use etcd_client::LeaseGrantOptions;
 use quorate_registrator::{
-    known::{Frame, Known},
     rules::Host,
+    tracked_containers::{Frame, Known},
 };
 use rustix::fs::{Mode, OFlags};
 use serde_json::json;
@@ -14,11 +14,11 @@ use serde_json::json;
 use crate::registrator::{
     address::container,
     cases::settings,
-    life::{PREFIX, Stage, key},
+    lifecycle::{PREFIX, Stage, key},
     stage::{
         engine::{Broken, Engine, Run, id_of},
         eventually,
-        program::Program,
+        process::Program,
     },
 };
 

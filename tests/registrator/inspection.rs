@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::registrator::{
-    life::{PREFIX, Stage, key},
+    lifecycle::{PREFIX, Stage, key},
     stage::{
         engine::{Broken, Run, id_of},
         eventually,

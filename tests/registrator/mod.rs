@@ -9,7 +9,7 @@ mod faults;
 mod hostile;
 mod hosts;
 mod inspection;
-mod life;
+mod lifecycle;
 mod metadata;
 mod real;
 mod scenarios;

@@ -13,7 +13,7 @@ use crate::{
     common::etcd::{Cluster, binary},
     registrator::{
         scenarios::Preview,
-        stage::{eventually, program::Program, registry::Registry},
+        stage::{eventually, process::Program, registry::Registry},
     },
 };
 

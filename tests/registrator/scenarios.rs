@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::registrator::{
-    life::{Stage, key},
+    lifecycle::{Stage, key},
     stage::{
         engine::{Engine, Run, id_of},
         eventually,

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::registrator::{
-    life::{Stage, key},
+    lifecycle::{Stage, key},
     stage::engine::Run,
 };
 

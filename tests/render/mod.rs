@@ -3,7 +3,7 @@
 mod backups;
 mod image_pull;
 mod outdated_pods;
-mod services_and_claims;
+mod services_and_pvcs;
 mod template;
 mod transport;
 

@@ -16,7 +16,7 @@ use quorate_etcd::{
     http::{Fault, Http},
     tls_config,
 };
-use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, folder::Folder};
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::Folder};
 use quorate_pki::{Authority, Issued, Request, SecretKey};
 use quorate_plan as plan;
 use quorate_plan::{Membership, Policy, version::Minor};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate_hosts::process::{folder::Folder, requests};
+use quorate_hosts::process::{cluster_dir::Folder, requests};
 use quorate_pki::Certificate;
 use quorate_plan::{Decision, MemberName, Policy, World, version::Minor};
 

@@ -17,8 +17,8 @@ use crate::{
         up::Up,
     },
     machine,
+    measurements::PAUSE,
     report::{Report, process::mib, s},
-    tally::PAUSE,
 };
 
 /// The data sizes, in MiB.

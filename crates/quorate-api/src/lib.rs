@@ -20,12 +20,12 @@ mod backup_rules;
 pub mod cluster;
 pub mod crds;
 mod join;
-mod kept;
 mod maintenance;
 pub mod manifest;
 pub mod member;
 mod option_rules;
 mod options;
+mod pinned_defaults;
 mod quantity;
 mod rules;
 mod storage;
@@ -41,10 +41,10 @@ pub use backup::{
 };
 pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
 pub use join::{JoinSecret, JoinSpec, is_client_url};
-pub use kept::Kept;
 pub use maintenance::MaintenanceSpec;
 pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};
 pub use options::EtcdSpec;
+pub use pinned_defaults::Kept;
 pub use quantity::{Amount, Quantity};
 pub use storage::{
     ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage,

@@ -7,12 +7,12 @@ use quorate_util::files;
 
 use crate::{
     OnProgress,
-    alone::Programs,
     layout::{Manifest, Place},
     log::{Digests, Gap, SegmentName, chain},
     replay::{ReplayError, replay},
     restore::check_version,
     store::{Store, StoreError},
+    temporary_etcd::Programs,
     timeline::{Backup, Timeline},
     verify::{VerifyError, compare},
 };

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     OnProgress,
-    alone::Programs,
     layout::{Manifest, Owner},
     retention, schedule,
     store::Store,
     take::{BackupError, take},
+    temporary_etcd::Programs,
     timeline::Lineage,
     verify::verify,
 };

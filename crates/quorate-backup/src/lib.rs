@@ -12,7 +12,6 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod alone;
 pub mod audit;
 mod check;
 mod cloud;
@@ -43,12 +42,12 @@ mod supervise;
 pub mod survivors;
 mod take;
 pub mod target;
+mod temporary_etcd;
 pub mod timeline;
 mod timeline_id;
 mod verify;
 
 pub use self::{
-    alone::{Alone, Programs, ToolError},
     check::{check_interval, check_store, inventory},
     encoding::Encoding,
     find::{FindError, Source},
@@ -62,6 +61,7 @@ pub use self::{
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,
     take::{BackupError, source},
+    temporary_etcd::{Alone, Programs, ToolError},
 };
 
 /// A progress callback. It receives the current activity, the amount done and the total. Both amounts are 0

@@ -13,7 +13,6 @@ use quorate_util::files::{self, FileError};
 
 use super::{
     OnProgress,
-    alone::{Programs, ToolError},
     encoding::is_encoded,
     find::{FindError, Found, Source, find},
     keys::Identities,
@@ -24,6 +23,7 @@ use super::{
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
+    temporary_etcd::{Programs, ToolError},
     timeline::{Branch, Lineage, Refusal, Selection},
 };
 

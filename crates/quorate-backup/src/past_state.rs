@@ -7,9 +7,9 @@ use quorate_util::files;
 
 use crate::{
     OnProgress,
-    alone::{Alone, Programs, ToolError},
     origin::{Origin, RestoreError},
     restore::{check_version, start_copy},
+    temporary_etcd::{Alone, Programs, ToolError},
 };
 
 /// A temporary etcd with the data of an [`Origin`], at its original revision numbers. No lease expires in it. Only

@@ -63,7 +63,7 @@ use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Ruling, Step, World, auth::MAX_PASSWORD_BYTES,
     divergence::Divergence, status::ClusterStatus,
 };
-use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
 
 use self::{
     auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
@@ -390,7 +390,7 @@ impl<P: Platform> Engine<P> {
     /// Returns how long `status` must wait before it is published, or `None` if it is already published.
     fn until_publishable(&self, status: &ClusterStatus) -> Option<Duration> {
         let Some(published) = &self.published else { return Some(Duration::ZERO) };
-        let due = plan::status::notable::due_after(published, status, &self.policy);
+        let due = plan::status::rate_limit::due_after(published, status, &self.policy);
         let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
         (published != status).then(|| due.saturating_sub(waited))
     }

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use quorate_plan::status::ClusterStatus;
-use quorate_telemetry::complaint::Complaint;
+use quorate_telemetry::last_error::Complaint;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error};
 

@@ -8,7 +8,7 @@ use quorate_engine::compat::Observed;
 use quorate_plan::compat::World;
 
 use crate::{
-    hosts::{HostsError, admin::Admin, register::Replica},
+    hosts::{HostsError, admin::Admin, stored_state::Replica},
     process::{ProcessError, ProcessPlatform},
 };
 

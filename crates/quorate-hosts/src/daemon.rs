@@ -26,7 +26,7 @@ use crate::{
     hosts::backups::policy::{self, Backups},
     process::{
         ProcessError, ProcessPlatform,
-        folder::Folder,
+        cluster_dir::Folder,
         lock::{Lock, LockError},
         state::RecordFile,
     },

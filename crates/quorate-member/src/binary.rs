@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_util::programs;
+use quorate_util::subprocess;
 
 /// How long a binary may take to print its version. etcd takes 20 ms.
 pub const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ const MAX_LINE: u64 = 4096;
 /// # Errors
 /// Fails if the program cannot be executed, and with [`io::ErrorKind::TimedOut`] after [`VERSION_TIMEOUT`].
 pub fn version_line(program: &Path, argument: &str) -> io::Result<String> {
-    let mut command = programs::command(program, &[argument.to_owned()]);
+    let mut command = subprocess::command(program, &[argument.to_owned()]);
     let mut child = command.as_std_mut().stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
     let read = move || {

@@ -16,14 +16,14 @@ mod data;
 mod flags;
 pub mod guard;
 mod joining;
+mod readyz;
 mod snapshots;
-mod spelling;
 pub mod v2;
-mod word;
+mod versioned_flags;
 
 pub use data::{Closing, data_minor, data_present, has_log};
 pub use flags::{Addresses, CertificateFiles, Launch, render};
 pub use joining::is_unheard;
+pub use readyz::Word;
 pub use snapshots::Snapshots;
-pub use spelling::{judged_flags, unfit, unknown_flag};
-pub use word::Word;
+pub use versioned_flags::{judged_flags, unfit, unknown_flag};

@@ -14,7 +14,7 @@ use quorate_plan::{
 };
 use quorate_util::{
     files::{self, FileError},
-    programs,
+    subprocess,
 };
 
 /// The v2 data of one member.
@@ -92,7 +92,7 @@ async fn check_copy(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Dat
             copied.map_err(|error| FileError::io("copying", &path, error))?;
         }
     }
-    let mut command = programs::command(etcdutl, &[]);
+    let mut command = subprocess::command(etcdutl, &[]);
     command
         .args(["check", "v2store", "--data-dir"])
         .arg(scratch)

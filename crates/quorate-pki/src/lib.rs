@@ -19,22 +19,22 @@ mod authorities;
 mod authority;
 mod external;
 mod issuer;
-mod kept;
 mod password;
 mod read;
 mod seal;
 mod secret;
 mod signer;
+mod stored_certificate;
 mod user;
 
 pub use authorities::{Authorities, Entries};
 pub use authority::{Authority, Issued, Request};
 pub use external::ExternalCertificate;
-pub use kept::{in_use, kept};
 pub use password::Password;
 pub use read::{Certificate, blocks, bundle};
 pub use seal::{seal, unseal};
 pub use secret::SecretKey;
+pub use stored_certificate::{in_use, kept};
 pub use user::{USER_FILES, UserCredentials};
 
 /// The reason why a certificate cannot be created or used. No message contains key material.

@@ -20,7 +20,6 @@
 
 mod advice;
 pub mod advisories;
-mod answers;
 pub mod auth;
 pub mod backups;
 pub mod certificates;
@@ -40,6 +39,7 @@ pub mod options;
 pub mod passwords;
 mod policy;
 mod presence;
+mod probe_errors;
 mod quorum;
 mod reason;
 pub mod restore;
@@ -58,13 +58,13 @@ mod tests;
 
 use jiff::Timestamp;
 
-pub use answers::{MissingRole, OPERATOR, Silence};
 pub use changes::timing::joining;
 pub use decision::{Decision, Operation, OperationKind};
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
 pub use presence::Presence;
+pub use probe_errors::{MissingRole, OPERATOR, Silence};
 pub use quorum::{ClusterSize, SizeError, quorum};
 pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
 pub use step::Step;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_telemetry::complaint::Complaint;
+use quorate_telemetry::last_error::Complaint;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},

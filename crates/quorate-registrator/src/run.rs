@@ -14,11 +14,11 @@ use super::{
     docker::{Engine, EngineError},
     etcd::writer::Writer,
     host,
-    known::{Frame, Known},
     listen::listen,
     metrics::Metrics,
     rules::Host,
     sync::{SyncLoop, inspect, log_problems},
+    tracked_containers::{Frame, Known},
 };
 
 /// A fatal error of the registrator.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream};
-use quorate_telemetry::complaint::Complaint;
+use quorate_telemetry::last_error::Complaint;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -22,11 +22,11 @@ use super::{
     container::{Container, short},
     diff::Entries,
     docker::{Engine, EngineError, Heard, Listed},
+    failed_inspections::Unread,
     host,
-    known::{Frame, Known, News},
     listen::Event,
     metrics::Metrics,
-    unread::Unread,
+    tracked_containers::{Frame, Known, News},
 };
 
 /// The maximum number of concurrent inspections.

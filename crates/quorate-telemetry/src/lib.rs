@@ -11,9 +11,9 @@
 
 mod clusters;
 mod compat;
-pub mod complaint;
 pub mod health;
 pub mod http;
+pub mod last_error;
 pub mod logs;
 pub mod metrics;
 pub mod operator;

@@ -15,7 +15,7 @@
 //! ```
 
 pub mod files;
-pub mod programs;
 pub mod shutdown;
+pub mod subprocess;
 pub mod time;
 pub mod yaml;

@@ -5,7 +5,9 @@ use std::{ops::ControlFlow, path::Path, time::Duration};
 use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored, survivors::Survivors};
 use quorate_hosts::{
-    process::{ProcessError, folder::Folder, lock::Lock, manifest::follow, state::RecordFile, work::Work},
+    process::{
+        ProcessError, cluster_dir::Folder, lock::Lock, manifest::follow, state::RecordFile, work_dir::Work,
+    },
     restorer::local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
 };
 use quorate_plan::status::ConditionType;

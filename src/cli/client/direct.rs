@@ -3,7 +3,7 @@
 use quorate_engine::Observed;
 use quorate_hosts::{
     hosts::{access::ClusterAccess, admin::Admin},
-    process::{Members, binaries::Binaries, folder::Folder},
+    process::{Members, binaries::Binaries, cluster_dir::Folder},
 };
 use quorate_plan::{Incarnation, status::ClusterStatus};
 use quorate_util::files;

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use quorate_hosts::hosts::{
     Wish,
     admin::{Admin, Survey},
-    folder::AGENT,
-    register::Register,
+    host_dir::AGENT,
+    stored_state::Register,
 };
 use quorate_plan::{MemberName, Policy, Side, status::ClusterStatus};
 

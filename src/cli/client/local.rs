@@ -6,7 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 use quorate_api::manifest;
-use quorate_hosts::process::{folder::Folder, lock::Lock, manifest::follow, requests, state::RecordFile};
+use quorate_hosts::process::{
+    cluster_dir::Folder, lock::Lock, manifest::follow, requests, state::RecordFile,
+};
 use quorate_plan::{
     MemberName, Policy,
     status::{ClusterStatus, ConditionType, blind},

@@ -8,7 +8,7 @@ use quorate_hosts::hosts::{
     Wish,
     admin::{Admin, Installation},
     changes,
-    register::{HostEntry, Register},
+    stored_state::{HostEntry, Register},
 };
 use quorate_plan::Side;
 

@@ -18,9 +18,9 @@ use quorate_hosts::{
         HostsError, Wish,
         admin::Admin,
         agent::Agent,
-        folder::{AGENT, HostFolder, PROGRAMS},
+        host_dir::{AGENT, HostFolder, PROGRAMS},
     },
-    process::{Members, binaries::Binaries, folder::Folder},
+    process::{Members, binaries::Binaries, cluster_dir::Folder},
 };
 use quorate_telemetry::{
     http::Program,

@@ -14,7 +14,7 @@ use quorate_hosts::{
     hosts::{
         admin::{Admin, take_in_with},
         changes,
-        register::{Register, Replica},
+        stored_state::{Register, Replica},
     },
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
     restorer::on_hosts::{Cluster, Data},

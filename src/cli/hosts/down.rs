@@ -1,7 +1,7 @@
 //! `quorate down` on hosts.
 
 use futures::future::join_all;
-use quorate_hosts::hosts::{admin::Admin, folder::AGENT, register::Register};
+use quorate_hosts::hosts::{admin::Admin, host_dir::AGENT, stored_state::Register};
 
 use crate::commands::{
     backup::restore::confirm,

@@ -12,10 +12,10 @@ use quorate_api::manifest::hosts::{HostSettings, HostSpec};
 use quorate_hosts::{
     hosts::{
         admin::{Admin, Installation},
-        folder::HostFolder,
-        register::{HostEntry, Register},
+        host_dir::HostFolder,
+        stored_state::{HostEntry, Register},
     },
-    process::{binaries::Binaries, folder::Folder, state::RecordFile},
+    process::{binaries::Binaries, cluster_dir::Folder, state::RecordFile},
     restorer,
 };
 use quorate_plan::EtcdVersion;

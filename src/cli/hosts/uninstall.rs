@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
-use quorate_hosts::hosts::{Wish, admin::Installation, folder::AGENT, register::Register};
+use quorate_hosts::hosts::{Wish, admin::Installation, host_dir::AGENT, stored_state::Register};
 use quorate_plan::quorum;
 
 use super::{open, refused, setup};

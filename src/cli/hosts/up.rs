@@ -13,7 +13,7 @@ use quorate_hosts::{
     daemon::EtcdctlAccess,
     hosts::{
         admin::{Admin, Survey},
-        register::Register,
+        stored_state::Register,
     },
     process::logins::Logins,
 };

@@ -15,7 +15,7 @@ use quorate_hosts::{
         Wish,
         admin::Admin,
         changes,
-        register::{HostEntry, Register},
+        stored_state::{HostEntry, Register},
     },
     process::{logins::Logins, manifest::follow, state::RecordFile},
 };

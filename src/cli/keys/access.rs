@@ -14,7 +14,7 @@ use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_hosts::{
     hosts::access::ClusterAccess,
-    process::{binaries::Binaries, work::Work},
+    process::{binaries::Binaries, work_dir::Work},
     restorer,
 };
 use quorate_plan::{Policy, maintenance::quota};

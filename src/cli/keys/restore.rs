@@ -9,7 +9,7 @@ use quorate_keys::{
     text::{escaped, visible},
 };
 use quorate_plan::{ClusterId, status::amount};
-use quorate_util::programs::quoted;
+use quorate_util::subprocess::quoted;
 
 use super::{
     Printer,

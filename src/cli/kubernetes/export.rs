@@ -7,7 +7,7 @@ use quorate_kubernetes::{
 };
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{Side, Sides};
-use quorate_util::{programs::quoted, yaml};
+use quorate_util::{subprocess::quoted, yaml};
 
 use super::status::shown;
 use crate::commands::{

@@ -8,11 +8,11 @@ use quorate_hosts::{
     hosts::{
         access::ClusterAccess,
         admin::Admin,
-        folder::HostFolder,
+        host_dir::HostFolder,
         logs::{self, MemberLog},
-        register::HostEntry,
+        stored_state::HostEntry,
     },
-    process::{folder::Folder, lock::Lock, state::MemberFile},
+    process::{cluster_dir::Folder, lock::Lock, state::MemberFile},
 };
 use quorate_plan::MemberName;
 use quorate_util::files;

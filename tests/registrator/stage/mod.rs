@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "the tests and the benchmark each use only part of this module")]
 pub mod engine;
-pub mod program;
+pub mod process;
 pub mod registry;
 
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@ use crate::{
     hosts::{
         HostsError,
         admin::Admin,
-        register::{HostEntry, Replica},
+        stored_state::{HostEntry, Replica},
     },
     process::{ProcessError, ProcessPlatform, state::RecordFile},
 };

@@ -12,7 +12,7 @@ use crate::{
         Members, ProcessPlatform,
         backups::BackupsFile,
         binaries::Binaries,
-        folder::Folder,
+        cluster_dir::Folder,
         state::{RecordFile, StoredRecord},
     },
 };

@@ -20,7 +20,7 @@ use rustls::{
 
 use super::{
     error::{HostsError, Result},
-    register::Register,
+    stored_state::Register,
 };
 
 /// The name in every certificate.

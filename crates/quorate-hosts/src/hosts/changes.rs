@@ -15,7 +15,7 @@ use quorate_api::{
 use quorate_plan::{EtcdVersion, Side, quorum};
 use serde_json::Value;
 
-use super::register::Register;
+use super::stored_state::Register;
 use crate::process::{logins::Logins, state::RecordFile};
 
 /// The fields whose values are not printed, because they may hold secrets.

@@ -20,7 +20,7 @@ use super::{
     authority::{AgentAuthority, NAME},
     error::{HostsError, Result},
     protocol::{BODY_LIMIT, Known, Order, PARTS, REQUESTS, Report, Request},
-    register::{HostEntry, Register, Replica, agent_port},
+    stored_state::{HostEntry, Register, Replica, agent_port},
 };
 
 /// How long an idle connection is kept. Shorter than the agent's own idle timeout.

@@ -20,7 +20,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::{
     error::{HostsError, Result},
-    register::{AgentId, Register},
+    stored_state::{AgentId, Register},
 };
 
 const REGISTER: &str = "/quorate/register";

@@ -1,4 +1,4 @@
-//! Drains, and the EtcdHosts settings that are kept in the [`Extras`](super::register::Extras) of the cluster state.
+//! Drains, and the EtcdHosts settings that are kept in the [`Extras`](super::stored_state::Extras) of the cluster state.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    change_request,
     error::{HostsError, Result},
-    register::{HostEntry, Register, Replica},
-    wish,
+    stored_state::{HostEntry, Register, Replica},
 };
 use crate::process::{logins::Logins, state::StoredRecord};
 
@@ -35,7 +35,7 @@ pub(super) enum Amendment {
     Settings { require_client_certificates: bool, credential_groups: BTreeMap<String, String> },
     /// Replaces the passwords and file names of the users.
     Logins(Logins),
-    /// Like [`Wish::Apply`](wish::Wish::Apply), but also replaces the added fields.
+    /// Like [`Wish::Apply`](change_request::Wish::Apply), but also replaces the added fields.
     Apply { spec: Box<EtcdClusterSpec>, hosts: Vec<HostEntry>, added: Box<added::Manifest> },
 }
 
@@ -69,7 +69,7 @@ impl Amendment {
             }
             Self::Logins(logins) => register.set_logins(logins),
             Self::Apply { spec, hosts, added } => {
-                wish::apply_manifest(register, Some((*spec, *added)), hosts)?
+                change_request::apply_manifest(register, Some((*spec, *added)), hosts)?
             }
         }
         // Commands wait until the status reflects the latest generation.

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::Result,
-    folder::HostFolder,
-    register::{agent_port, network, ports},
+    host_dir::HostFolder,
+    stored_state::{agent_port, network, ports},
 };
 
 /// The contents of `listen.json`. Without the file, the agent listens on its standard port on all addresses.

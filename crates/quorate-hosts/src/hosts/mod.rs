@@ -23,21 +23,21 @@ pub mod admin;
 pub mod agent;
 mod authority;
 pub mod backups;
+mod change_request;
 pub mod changes;
 mod client;
 mod election;
 mod error;
 mod extras;
-pub mod folder;
+pub mod host_dir;
 mod listen;
 pub mod logs;
 mod observe;
 mod password;
 mod platform;
 pub mod protocol;
-pub mod register;
+pub mod stored_state;
 #[cfg(test)]
 mod tests;
-mod wish;
 
-pub use self::{error::HostsError, wish::Wish};
+pub use self::{change_request::Wish, error::HostsError};

@@ -19,13 +19,13 @@ use super::{
     client::{CallError, Heard},
     error::{HostsError, Result},
     extras::drain_notice,
-    folder::AGENT,
-    register::{HostEntry, MemberEntry, Register, Replica},
+    host_dir::AGENT,
+    stored_state::{HostEntry, MemberEntry, Register, Replica},
 };
 use crate::process::{
     applied::{not_applied, unusable_schedule},
     backups::BackupsFile,
-    folder::Folder,
+    cluster_dir::Folder,
     manifest::effective_spec,
     network::Network,
 };

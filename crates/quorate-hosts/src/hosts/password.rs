@@ -16,7 +16,7 @@ use quorate_plan::transport::AuthorityId;
 
 use super::{
     error::{HostsError, Result},
-    register::{PasswordHistory, Register, Replica},
+    stored_state::{PasswordHistory, Register, Replica},
 };
 
 /// How many passwords are kept. A login that tries all of them costs etcd about 100 ms for each.

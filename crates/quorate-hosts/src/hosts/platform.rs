@@ -28,14 +28,14 @@ use quorate_plan::{
 use tokio::sync::Notify;
 
 use super::{
+    change_request::Wish,
     client::{Agents, CallError},
     election::{Election, Lease},
     error::{HostsError, Result},
     extras::Amendment,
     observe,
     protocol::Order,
-    register::{AgentId, MemberEntry, Register, Replica, Stamp},
-    wish::Wish,
+    stored_state::{AgentId, MemberEntry, Register, Replica, Stamp},
 };
 use crate::process::tls::UserFiles;
 

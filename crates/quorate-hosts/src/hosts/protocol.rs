@@ -13,10 +13,10 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    change_request::Wish,
     extras::Amendment,
     logs::MemberLog,
-    register::{AgentId, Replica},
-    wish::Wish,
+    stored_state::{AgentId, Replica},
 };
 use crate::process::network::Network;
 

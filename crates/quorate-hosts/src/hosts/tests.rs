@@ -13,7 +13,7 @@ use super::{
     authority::AgentAuthority,
     observe::observed,
     protocol::{HostReport, MemberReport, Report},
-    register::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp},
+    stored_state::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp},
 };
 use crate::process::state::{RecordFile, Restore, StoredRecord};
 

@@ -7,7 +7,7 @@ use quorate_plan::backups::VerifiedBackup;
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
-use super::folder::Folder;
+use super::cluster_dir::Folder;
 
 /// The contents of `backups.yaml`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use quorate_util::files::FileError;
 
 use super::{
     Members, ProcessError,
-    folder::MemberFolder,
+    cluster_dir::MemberFolder,
     observe::readable_members,
     state::MemberFile,
     tls::{self, TlsError, UserFiles},

@@ -16,7 +16,7 @@ use quorate_member::{Addresses, Closing, Launch, Word, is_unheard, render};
 use quorate_plan::{Admission, ClusterState, MemberName, Recipe, Side, Sides, transport::Listen};
 use quorate_util::{
     files::{self, FileError},
-    programs,
+    subprocess,
 };
 use rustix::process::Signal;
 use tokio::process::Child;
@@ -24,11 +24,12 @@ use tokio::process::Child;
 use super::{
     Members, ProcessError,
     child::ProcessId,
-    folder::MemberFolder,
-    life::{Life, crash},
+    cluster_dir::MemberFolder,
     network::Site,
     observe::{member_names, running},
-    ports, setup,
+    ports,
+    process_state::{Life, crash},
+    setup,
     state::{MemberFile, Ports},
     tls,
 };
@@ -158,7 +159,7 @@ impl Members {
         file: &MemberFile,
         errors: File,
     ) -> std::io::Result<()> {
-        let started = programs::command(binary, arguments)
+        let started = subprocess::command(binary, arguments)
             .current_dir(folder.root())
             .stdout(Stdio::null())
             .stderr(errors)
@@ -322,7 +323,7 @@ fn arguments(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::{binaries::Binaries, child::tests::stand_in, folder::Folder};
+    use crate::process::{binaries::Binaries, child::tests::stand_in, cluster_dir::Folder};
 
     #[tokio::test]
     async fn a_running_process_is_adopted() {

@@ -8,7 +8,7 @@ use std::{
 
 use quorate_util::files::{FileError, identity};
 
-use super::folder::Folder;
+use super::cluster_dir::Folder;
 
 /// The lock on a cluster directory. It is released when it is dropped or when the process exits for any
 /// reason.

@@ -11,7 +11,7 @@ use quorate_plan::auth::{Permission, Users};
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
-use super::folder::Folder;
+use super::cluster_dir::Folder;
 
 /// The users that have a password or renamed files, by name. Own passwords are of type `P`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use quorate_util::files::{self, FileError};
 use super::{
     applied::not_applied,
     binaries::Binaries,
-    folder::Folder,
+    cluster_dir::Folder,
     logins::Logins,
     observe::readable_members,
     requests,

@@ -15,10 +15,10 @@ use tokio::sync::Notify;
 use super::{
     Names, ProcessError,
     binaries::Binaries,
-    folder::{Folder, MemberFolder},
-    life::Life,
+    cluster_dir::{Folder, MemberFolder},
     network::Site,
     observe::{self, running},
+    process_state::Life,
     state::MemberFile,
     tls::UserFiles,
 };

@@ -10,11 +10,10 @@ pub mod backups;
 pub mod binaries;
 mod certificates;
 mod child;
+pub mod cluster_dir;
 mod error;
 mod failures;
-pub mod folder;
 mod launch;
-mod life;
 pub mod lock;
 pub mod logins;
 pub mod manifest;
@@ -22,12 +21,13 @@ mod members;
 pub(crate) mod network;
 mod observe;
 pub(crate) mod ports;
+mod process_state;
 pub mod requests;
 pub mod restore;
 pub mod setup;
 pub mod state;
 pub mod tls;
-pub mod work;
+pub mod work_dir;
 
 use std::{
     collections::BTreeSet,
@@ -46,7 +46,7 @@ pub(crate) use self::certificates::Names;
 use self::{
     backups::BackupsFile,
     binaries::Binaries,
-    folder::Folder,
+    cluster_dir::Folder,
     logins::Logins,
     manifest::{Accepted, ParseCache},
     observe::Fingerprint,

@@ -12,7 +12,7 @@ use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    folder::MemberFolder,
+    cluster_dir::MemberFolder,
     state::{MemberFile, Ports},
 };
 

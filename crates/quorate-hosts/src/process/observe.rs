@@ -10,8 +10,8 @@ use quorate_util::files::{self, FileError};
 use super::{
     Members, ProcessError,
     child::{self, ProcessId},
-    folder::{Folder, MemberFolder},
-    life::Life,
+    cluster_dir::{Folder, MemberFolder},
+    process_state::Life,
     requests,
     state::MemberFile,
 };

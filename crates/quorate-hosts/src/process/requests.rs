@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
-use super::folder::{Folder, MemberFolder};
+use super::cluster_dir::{Folder, MemberFolder};
 
 /// Writes the request file at `request` with the current time.
 ///

@@ -29,13 +29,13 @@ use quorate_util::files::{self, FileError};
 use super::{
     Members, ProcessError, ProcessPlatform,
     binaries::Binaries,
-    folder::Folder,
+    cluster_dir::Folder,
     manifest::added_fields,
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore, StoredRecord},
     tls,
-    work::Work,
+    work_dir::Work,
 };
 
 /// The entries that a restore replaces. The cluster record comes last, because it identifies the cluster that

@@ -9,7 +9,7 @@ use quorate_util::files::{self, FileError};
 
 use super::{
     ProcessError, child,
-    folder::{Folder, MemberFolder},
+    cluster_dir::{Folder, MemberFolder},
     observe, restore,
     state::RecordFile,
     tls,

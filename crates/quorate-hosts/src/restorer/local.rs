@@ -13,7 +13,8 @@ use quorate_util::files::{self, FileError};
 
 use super::{RestorerError, Result, load_until_switch, newest_backup, programs};
 use crate::process::{
-    Members, ProcessPlatform, binaries::Binaries, folder::Folder, restore, state::RecordFile, work::Work,
+    Members, ProcessPlatform, binaries::Binaries, cluster_dir::Folder, restore, state::RecordFile,
+    work_dir::Work,
 };
 
 /// The first port to try if neither the user nor an existing member determines it.

@@ -16,9 +16,9 @@ use super::{RestorerError, Result, load_until_switch, newest_backup, programs};
 use crate::{
     hosts::{
         admin::{Admin, losses},
-        register::{HostEntry, Replica},
+        stored_state::{HostEntry, Replica},
     },
-    process::{binaries::Binaries, work::Work},
+    process::{binaries::Binaries, work_dir::Work},
 };
 
 /// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner

@@ -17,7 +17,7 @@ use quorate_api::{
     EtcdCluster, EtcdMember,
     added::{self, Extended},
 };
-use quorate_telemetry::complaint::Complaint;
+use quorate_telemetry::last_error::Complaint;
 use serde::de::DeserializeOwned;
 use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{debug, warn};

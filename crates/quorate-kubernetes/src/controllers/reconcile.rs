@@ -22,7 +22,7 @@ use kube::{
 };
 use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
-use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
 use tokio::sync::mpsc;
 use tracing::{Instrument, info_span, warn};
 

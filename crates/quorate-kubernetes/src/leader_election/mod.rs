@@ -35,7 +35,7 @@ pub use self::{
     error::Lost,
     verdict::{Record, Verdict, evaluate},
 };
-use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
 
 /// How long a Lease is valid after its last renewal.
 pub const TERM: Duration = Duration::from_secs(15);

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap, os::unix::process::ExitStatusExt, path::Path, process::ExitStatus, time::Duration,
 };
 
-use quorate_util::programs;
+use quorate_util::subprocess;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 
@@ -26,8 +26,8 @@ pub(super) fn spawn(
     flags: &[String],
     extra_env: &BTreeMap<String, String>,
 ) -> std::io::Result<Child> {
-    let proxies = extra_env.iter().filter(|(name, _)| programs::is_proxy(name));
-    programs::command_in_container(program, flags)
+    let proxies = extra_env.iter().filter(|(name, _)| subprocess::is_proxy(name));
+    subprocess::command_in_container(program, flags)
         .envs(proxies)
         .kill_on_drop(true)
         .env_remove(ASSIGNMENT)

@@ -10,7 +10,7 @@ use quorate_plan::Admission;
 use quorate_util::files::{self, FileError};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::judge::{Owner, VolumeMark};
+use super::start_check::{Owner, VolumeMark};
 use crate::data_present;
 
 /// The paths of the guard's files on the volume and in the Pod directory.

@@ -5,12 +5,11 @@
 //! connects to the peer URLs of other members, and to their client URLs to transfer leadership before it
 //! stops. It makes no decisions about the cluster.
 
-mod alone;
 mod certificates;
 mod command;
 mod etcd;
+mod force_new_cluster;
 mod install;
-mod judge;
 mod leadership;
 mod markers;
 mod names;
@@ -20,10 +19,11 @@ mod readiness;
 mod restore;
 mod run;
 mod server;
+mod start_check;
 mod state;
 mod version;
 
 pub use command::{addresses, everywhere, flags};
 pub use install::{InstallError, install};
-pub use judge::{Facts, Owner, Peers, Verdict, VolumeMark, judge};
 pub use run::{GuardError, Setup, run};
+pub use start_check::{Facts, Owner, Peers, Verdict, VolumeMark, judge};

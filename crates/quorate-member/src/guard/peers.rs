@@ -11,9 +11,9 @@ use quorate_etcd::{PeerMember, http::Http};
 use quorate_plan::{Admission, Scheme, quorum};
 
 use super::{
-    judge::Peers,
     names::Host,
     protocol::{Assignment, PEER_PORT, PEER_TLS_PORT},
+    start_check::Peers,
 };
 
 /// The timeout for the whole query, which delays the start of etcd.

@@ -8,15 +8,14 @@ use quorate_util::shutdown::StopSignals;
 use tokio::{net::TcpListener, process::Child};
 
 use super::{
-    command, etcd,
-    judge::{Peers, Verdict},
-    leadership,
+    command, etcd, leadership,
     markers::Markers,
     names,
     peers::{self, PeerReport},
     protocol::{Assignment, Phase},
     readiness::Readiness,
     server,
+    start_check::{Peers, Verdict},
     state::SharedState,
     version,
 };

@@ -15,9 +15,9 @@ use tokio::sync::Notify;
 
 use super::{
     certificates,
-    judge::{Facts, Owner, Peers, Verdict, VolumeMark, judge},
     markers::Markers,
     protocol::{Assignment, GuardReport, GuardState, Phase, ReasonCode, Start},
+    start_check::{Facts, Owner, Peers, Verdict, VolumeMark, judge},
 };
 use crate::Snapshots;
 

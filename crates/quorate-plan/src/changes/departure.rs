@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{recipe, recreate};
+use super::{recreate, template};
 use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
     name::MemberName,
@@ -154,7 +154,7 @@ fn operation(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose) -> Operation {
         Purpose::ScaleIn => OperationKind::ScaleIn,
         Purpose::Replace => OperationKind::Replace,
         Purpose::Defragment => OperationKind::Defragment,
-        Purpose::Change => recipe::kind(view.world, seat.incarnation),
+        Purpose::Change => template::kind(view.world, seat.incarnation),
     };
     Operation::on_draining(kind, seat.incarnation)
 }

@@ -2,13 +2,13 @@
 
 pub mod admission;
 pub mod departure;
-pub mod founding;
-pub mod recipe;
+pub mod initial_members;
 pub mod recreate;
 pub mod roll;
 pub mod start;
 pub mod storage_replacement;
 pub mod surplus;
+pub mod template;
 pub mod timing;
 pub mod tls_migration;
 pub mod trust;

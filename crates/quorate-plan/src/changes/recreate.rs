@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::recipe::{self, changes, difference};
+use super::template::{self, changes, difference};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
@@ -22,7 +22,7 @@ const SUPERVISED_TIMEOUT: Duration = Duration::from_secs(2);
 /// transport until that cluster is back.
 pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
     let renewed = |member: &Incarnation| {
-        let wanted = recipe::next(world, member)?;
+        let wanted = template::next(world, member)?;
         let recipe = match member.is_adopted() {
             true => Recipe { version: member.version, transport: member.transport.clone(), ..wanted },
             false => wanted,
@@ -70,7 +70,7 @@ pub fn stays_down(member: &Incarnation, now: Timestamp) -> bool {
 
 /// Returns the step that updates or restarts a member once it is safe to take down.
 pub fn change(world: &World, member: &Incarnation) -> Step {
-    match recipe::next(world, member) {
+    match template::next(world, member) {
         Some(recipe) => step(member, recipe),
         None => Step::Stop { name: member.name.clone() },
     }

@@ -1,8 +1,8 @@
 //! The progress of a rolling update, and whether it can continue.
 
 use super::{
-    recipe::{self, difference},
     recreate::{fails, touched},
+    template::{self, difference},
 };
 use crate::{
     decision::Operation,
@@ -25,7 +25,7 @@ pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
 
 /// Returns the operation that the status shows for the update of a member.
 pub fn operation(view: &View<'_>, seat: &Seat<'_>) -> Operation {
-    Operation::on_draining(recipe::kind(view.world, seat.incarnation), seat.incarnation)
+    Operation::on_draining(template::kind(view.world, seat.incarnation), seat.incarnation)
 }
 
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.

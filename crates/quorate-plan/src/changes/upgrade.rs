@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{recipe::target, storage_replacement};
+use super::{storage_replacement, template::target};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,

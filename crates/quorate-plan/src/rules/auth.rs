@@ -7,7 +7,6 @@
 use jiff::Timestamp;
 
 use crate::{
-    answers::OPERATOR,
     auth::{
         ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, REVOKED, ROOT, UserState, Users,
         password_marks, role_of,
@@ -19,6 +18,7 @@ use crate::{
     },
     decision::{Decision, Operation, OperationKind},
     passwords,
+    probe_errors::OPERATOR,
     step::Step,
     view::View,
     world::{Process, World},

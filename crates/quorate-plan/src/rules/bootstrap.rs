@@ -12,13 +12,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::{
-    answers::Silence,
     changes::{
-        founding::{found, founders, names, reserve, token},
+        initial_members::{found, founders, names, reserve, token},
         recreate, start, timing, tls_migration,
     },
     decision::{Decision, Operation, OperationKind},
     name::{ClusterId, MemberName},
+    probe_errors::Silence,
     step::Step,
     transport::Side,
     world::{Admission, ClusterState, Incarnation, Peer, Process, World, elapsed},

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 pub use crate::voters::{Voters, voters};
 use crate::{
-    changes::{recipe, recreate, start},
+    changes::{recreate, start, template},
     decision::Decision,
     presence::Presence,
     quorum::quorum,
@@ -114,7 +114,7 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
         message += "; if a change of the spec makes etcd exit, revert it";
     }
     let held =
-        down().filter(|member| recreate::loses_data(member) && recipe::difference(world, member).is_some());
+        down().filter(|member| recreate::loses_data(member) && template::difference(world, member).is_some());
     let held: Vec<_> = held.map(|member| member.name.0.as_str()).collect();
     if !held.is_empty() {
         message += &format!(

@@ -6,9 +6,10 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{
-        recipe::{self, changes, difference},
         recreate::{fails, loses_data, stays_down, step, touched},
-        roll, start, upgrade,
+        roll, start,
+        template::{self, changes, difference},
+        upgrade,
     },
     decision::{Decision, Operation},
     view::View,
@@ -28,7 +29,7 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
         let fit =
             member.admission.is_some() && member.data_fault().is_none() && roll::may_update_next(view, seat);
         let free = seat.listed.learner || fails(member) && !loses_data(member) || view.may_lose(seat).is_ok();
-        let recipe = recipe::next(view.world, member).filter(|_| fit && free)?;
+        let recipe = template::next(view.world, member).filter(|_| fit && free)?;
         let held = upgrade::needs_preparation(view.world, member, recipe.version);
         let recipe = if held { within_minor(recipe, member)? } else { recipe };
         Some((seat, member, recipe))
@@ -56,7 +57,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     };
     let first = world.incarnations.iter().filter(out).find(|member| touched(world, member));
     let member = first.or_else(|| world.incarnations.iter().filter(out).find(|member| fails(member)))?;
-    let recipe = recipe::next(world, member)?;
+    let recipe = template::next(world, member)?;
     let stays = recipe.version.minor() == member.version.minor();
     let recipe = if stays { recipe } else { within_minor(recipe, member)? };
     if !fails(member) || !stays_down(member, now) {
@@ -68,7 +69,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
         difference(world, member).unwrap_or_default(),
         start::cause(member).unwrap_or_default()
     );
-    let kind = recipe::kind(world, Some(member));
+    let kind = template::kind(world, Some(member));
     let operation = Operation { kind, member: Some(member.name.clone()), since: None };
     Some(Decision::act(operation, vec![step(member, recipe)], reason))
 }

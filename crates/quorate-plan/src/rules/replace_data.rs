@@ -7,7 +7,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    changes::{founding::found, start},
+    changes::{initial_members::found, start},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
     restore::{self, Next},
     step::Step,

@@ -9,9 +9,10 @@ use std::time::Duration;
 use crate::{
     changes::{
         departure::{self, Purpose},
-        recipe::{self, difference},
         roll::{lagging, may_update_next, operation, progress, recreate_reason},
-        start, timing, upgrade,
+        start,
+        template::{self, difference},
+        timing, upgrade,
     },
     decision::{Decision, Operation},
     evidence,
@@ -49,7 +50,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
         )
     });
     let operation = Operation {
-        kind: recipe::kind(view.world, Some(other)),
+        kind: template::kind(view.world, Some(other)),
         member: Some(member.name.clone()),
         since: member.draining_since(),
     };
@@ -135,12 +136,12 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 /// Returns whether a voter has a pending restart, or an update that it can receive.
 fn due(view: &View<'_>, seat: &Seat<'_>) -> bool {
     seat.incarnation
-        .is_some_and(|member| member.restart_due(view.now) || recipe::next(view.world, member).is_some())
+        .is_some_and(|member| member.restart_due(view.now) || template::next(view.world, member).is_some())
 }
 
 fn change(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
     let member = seat.incarnation?;
-    let wanted = recipe::next(view.world, member);
+    let wanted = template::next(view.world, member);
     let why = match &wanted {
         Some(_) => recreate_reason(view, member),
         None => format!("restarting {} on request", member.name),

@@ -18,7 +18,7 @@ use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{
-        recipe, roll, storage_replacement,
+        roll, storage_replacement, template,
         trust::{self, Obstacle},
         upgrade,
     },
@@ -312,7 +312,7 @@ fn spec_applied(view: &View<'_>) -> Fact {
         return Fact::new(SpecApplied, false, Reason::RolloutStopped, why);
     }
     let differing =
-        |member: &Incarnation| Some(format!("{} ({})", member.name, recipe::difference(world, member)?));
+        |member: &Incarnation| Some(format!("{} ({})", member.name, template::difference(world, member)?));
     let differing: Vec<_> = world.incarnations.iter().filter_map(differing).collect();
     if !differing.is_empty() {
         let message = format!("{}; still to be updated: {}", roll::progress(view), differing.join(", "));

@@ -4,29 +4,29 @@
 
 mod auth;
 pub mod backups;
-mod blind;
 mod conditions;
 mod fact;
 mod join;
 mod maintenance;
 mod members;
-pub mod notable;
 mod optional;
 mod placement;
+pub mod rate_limit;
 mod typed;
+mod unobserved;
 
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    blind::blind,
     optional::{OptionalPart, add_failures},
     typed::{ConditionType, Reason, Role},
+    unobserved::blind,
 };
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Side, World, backups::VerifiedBackup,
-    certificates::Source, changes::recipe, join::Join, rules::authorities, view::View,
+    certificates::Source, changes::template, join::Join, rules::authorities, view::View,
 };
 
 /// The condition of a hibernating cluster.
@@ -319,7 +319,7 @@ fn certificates(view: &View<'_>) -> Option<CertificatesStatus> {
 
 /// Returns whether a member matches the current spec, including its placement and storage.
 fn updated(world: &World, member: &Incarnation) -> bool {
-    recipe::difference(world, member).is_none() && member.misplaced.is_none()
+    template::difference(world, member).is_none() && member.misplaced.is_none()
 }
 
 /// Returns the members that clients may be routed to: all voters that are not drained. Each member's own

@@ -29,7 +29,6 @@ pub use self::{
     time::{CLOCKS_DIFFER, elapsed},
 };
 use super::{
-    answers::{MissingRole, Silence},
     auth::AuthStore,
     backups::Backups,
     certificates::Certificates,
@@ -39,6 +38,7 @@ use super::{
     maintenance::{Findings, NOSPACE},
     name::MemberName,
     policy::Policy,
+    probe_errors::{MissingRole, Silence},
     transport::{AuthorityId, PeerDomain, Sides},
     version::Minor,
 };

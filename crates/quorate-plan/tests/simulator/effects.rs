@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use quorate_plan::{ClusterState, MemberName, Recipe, Sides, Step, Transport};
 
 use crate::{
-    ends::Ends,
     etcd::{Change, Etcd, Pending},
+    expiry::Ends,
     invariants::Violation,
     log::Log,
     model::{Model, Place, State, id_of},

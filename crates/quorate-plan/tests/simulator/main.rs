@@ -27,17 +27,16 @@
 )]
 
 mod certificates;
-mod claims;
 mod comparisons;
 mod coverage;
 mod effects;
-mod ends;
 mod etcd;
+mod expiry;
+mod explanations;
 mod faults;
 mod invariants;
 mod log;
 mod machines;
-mod meanings;
 mod messages;
 mod minors;
 mod model;
@@ -49,6 +48,7 @@ mod restore;
 mod rng;
 mod run;
 mod snapshots;
+mod status_checks;
 mod trust;
 mod versions;
 mod waits;

@@ -12,8 +12,8 @@ use quorate_plan::{
 use crate::{
     comparisons::Comparisons,
     coverage::Coverage,
-    ends::{Ends, Hindered},
     etcd::Etcd,
+    expiry::{Ends, Hindered},
     log::Log,
     machines::Machines,
     pods::Pod,

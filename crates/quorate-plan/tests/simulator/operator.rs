@@ -9,11 +9,11 @@ use quorate_plan::{
 };
 
 use crate::{
-    claims,
     invariants::{self, Violation},
     messages,
     model::{Model, at, id_of},
     mutations::Mutation,
+    status_checks,
 };
 
 impl Model {
@@ -40,7 +40,7 @@ impl Model {
             let described = status::describe(shown, &decision, None, None, at(self.now));
             assert!(described.conditions.len() >= 8, "all conditions are present");
             if mutation.is_none_or(Mutation::needs_machines) {
-                claims::check(self, &world, &described)?;
+                status_checks::check(self, &world, &described)?;
             }
         }
         self.trace_event(|| {

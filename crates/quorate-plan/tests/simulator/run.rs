@@ -6,8 +6,8 @@ use quorate_plan::Decision;
 
 use crate::{
     coverage::Coverage,
+    explanations::meaning,
     invariants::{self, Violation},
-    meanings::meaning,
     minors,
     model::Model,
     mutations::Mutation,

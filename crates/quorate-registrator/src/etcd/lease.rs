@@ -8,8 +8,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use etcd_client::{Error, LeaseGrantOptions, LeaseTimeToLiveOptions};
 
 use super::{
+    error::{Kind, Trouble},
     store::Store,
-    trouble::{Kind, Trouble},
 };
 use crate::layout::{Output, key::digest};
 

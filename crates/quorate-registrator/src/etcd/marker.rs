@@ -11,9 +11,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 use super::{
+    error::{Kind, Trouble},
     read::Found,
     store::Store,
-    trouble::{Kind, Trouble},
     write::Outcome,
 };
 use crate::diff::Operation;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 
 use super::{
+    error::Trouble,
     ownership::{Evidence, Ownership},
     store::Store,
-    trouble::Trouble,
 };
 use crate::diff::{MOST_OPERATIONS, Owner};
 

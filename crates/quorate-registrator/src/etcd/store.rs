@@ -6,7 +6,7 @@ use etcd_client::{Client, Error};
 
 use super::{
     connect::{ConnectError, connect},
-    trouble::{Kind, Trouble},
+    error::{Kind, Trouble},
 };
 use crate::{cli::Access, metrics::Metrics};
 

@@ -3,9 +3,9 @@
 use etcd_client::{Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp};
 
 use super::{
+    error::Trouble,
     read::{KeyStates, MAX_RESPONSE_BYTES, key_states},
     store::Store,
-    trouble::Trouble,
 };
 use crate::diff::Operation;
 

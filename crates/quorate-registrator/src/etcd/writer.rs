@@ -9,19 +9,19 @@ use std::{
     time::Duration,
 };
 
-use quorate_telemetry::complaint::Complaint;
+use quorate_telemetry::last_error::Complaint;
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, sleep_until, timeout},
 };
 
 use super::{
+    error::{Kind, Trouble},
     lease::lease_id,
     marker::Marker,
     ownership::{Evidence, Ownership},
     read::{Found, KeyStates},
     store::Store,
-    trouble::{Kind, Trouble},
     write::Outcome,
 };
 use crate::{

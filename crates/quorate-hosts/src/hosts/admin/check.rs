@@ -14,7 +14,7 @@ use crate::{
         client::Heard,
         error::{HostsError, Result},
         protocol::{HostReport, Request},
-        register::{HostEntry, Register, agent_port, ports},
+        stored_state::{HostEntry, Register, agent_port, ports},
     },
     process::network::Network,
 };

@@ -13,9 +13,9 @@ use super::{all, install::Installation, ssh};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        folder::AGENT,
+        host_dir::AGENT,
         listen::ListenFile,
-        register::{Register, Replica},
+        stored_state::{Register, Replica},
     },
     process::addresses,
 };

@@ -9,10 +9,10 @@ use tokio::process::Command;
 use super::{Admin, ssh};
 use crate::hosts::{
     error::{HostsError, Result},
-    folder::AGENT,
+    host_dir::AGENT,
     logs::{LIMIT, MemberLog},
     protocol::Request,
-    register::{AgentId, HostEntry, ports},
+    stored_state::{AgentId, HostEntry, ports},
 };
 
 /// Prints the last `$1` bytes of the member's file `$3` in the agent directory `$2`. It reads as the directory's

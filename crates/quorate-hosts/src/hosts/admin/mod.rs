@@ -1,7 +1,6 @@
 //! The operations behind the commands for a multi-host cluster. They run on an administrator's machine or on
 //! any of the hosts.
 
-mod by_hand;
 mod check;
 mod configure;
 mod diagnostics;
@@ -11,6 +10,7 @@ mod password;
 mod requests;
 mod restore;
 mod ssh;
+mod unmanaged;
 mod urls;
 
 use std::{fs, os::unix::fs::DirBuilderExt, sync::Arc, time::Duration};
@@ -20,9 +20,9 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
 pub use self::{
-    by_hand::{take_in, take_in_with},
     install::Installation,
     restore::losses,
+    unmanaged::{take_in, take_in_with},
 };
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_engine::{Clients, Observed, look};
@@ -38,10 +38,10 @@ use quorate_util::files::{self, FileError};
 use super::{
     client::Agents,
     error::{HostsError, Result},
-    folder::HostFolder,
+    host_dir::HostFolder,
     observe,
     protocol::{Known, Order, Request},
-    register::{HostEntry, Register, Replica},
+    stored_state::{HostEntry, Register, Replica},
 };
 use crate::process::{
     restore::import_password,

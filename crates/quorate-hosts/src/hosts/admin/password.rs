@@ -6,7 +6,7 @@ use super::Admin;
 use crate::hosts::{
     error::{HostsError, Result},
     protocol::Request,
-    register::Register,
+    stored_state::Register,
 };
 
 impl Admin {

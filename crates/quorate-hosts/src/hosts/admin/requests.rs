@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     hosts::{
+        change_request::Wish,
         error::{HostsError, Result},
         extras::Amendment,
         protocol::{Order, Request},
-        register::{HostEntry, Register, Replica},
-        wish::Wish,
+        stored_state::{HostEntry, Register, Replica},
     },
     process::logins::Logins,
 };

@@ -28,7 +28,7 @@ use crate::{
         error::{HostsError, Result},
         observe::desired,
         protocol::{BODY_LIMIT, Request, SeedOrder},
-        register::{HostEntry, MemberEntry, Replica, Stamp},
+        stored_state::{HostEntry, MemberEntry, Replica, Stamp},
     },
     process::{restore::import_password, state::Restore},
 };

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_util::programs::quoted;
+use quorate_util::subprocess::quoted;
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     process::Command,

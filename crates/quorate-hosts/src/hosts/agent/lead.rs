@@ -23,7 +23,7 @@ use crate::hosts::{
     observe,
     platform::HostsPlatform,
     protocol::Request,
-    register::{HostEntry, Register, Replica},
+    stored_state::{HostEntry, Register, Replica},
 };
 
 /// How often an agent tries to acquire the leader key while it receives no orders from a leading agent.

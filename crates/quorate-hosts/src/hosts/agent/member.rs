@@ -18,7 +18,7 @@ use crate::{
         error::{HostsError, Result},
         extras::drain_notice,
         protocol::MemberReport,
-        register::{MemberEntry, Register},
+        stored_state::{MemberEntry, Register},
     },
     process::{ProcessError, network::Site, ports},
 };

@@ -1,8 +1,8 @@
 //! The host agent, `quorate host run`. It serves requests (`server`), keeps its member running (`member`),
 //! and runs the reconciler while it is the leading agent (`lead`). All of these share one thread.
 
-mod answer;
 mod backups;
+mod handlers;
 mod lead;
 mod member;
 mod ports;
@@ -23,7 +23,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_pki::SecretKey;
 use quorate_plan::{MemberName, Side, backups::Recording};
-use quorate_telemetry::{complaint::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
 use quorate_util::files;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -36,16 +36,16 @@ use self::sockets::Sockets;
 use super::{
     client::Agents,
     error::{HostsError, Result},
-    folder::HostFolder,
+    host_dir::HostFolder,
     platform::HostsPlatform,
-    register::{AgentId, Replica},
+    stored_state::{AgentId, Replica},
 };
 use crate::process::{
     Failures, Members,
     binaries::Binaries,
     lock::{Lock, LockError},
     tls::{mirror_authorities, store_password},
-    work::Work,
+    work_dir::Work,
 };
 
 /// How often the agent CA and the listen addresses are reread. `up` installs the first CA, and `quorate host rekey` replaces it.

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tokio::{net::TcpStream, time::timeout};
 
 use crate::hosts::listen::ListenFile;
-use crate::hosts::register::ports;
+use crate::hosts::stored_state::ports;
 
 /// Long enough for one TCP retransmission.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);

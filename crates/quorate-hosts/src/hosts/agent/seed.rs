@@ -17,7 +17,7 @@ use crate::{
         error::{HostsError, Result},
         protocol::SeedOrder,
     },
-    process::{binaries::Binaries, work::Work},
+    process::{binaries::Binaries, work_dir::Work},
 };
 
 impl Agent {

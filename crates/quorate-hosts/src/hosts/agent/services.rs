@@ -26,7 +26,7 @@ use super::Agent;
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        folder::{HOOKS, SHARED},
+        host_dir::{HOOKS, SHARED},
     },
     process::tls::{read_user_files, share_user_files},
 };

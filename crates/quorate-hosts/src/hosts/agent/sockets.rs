@@ -6,9 +6,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::hosts::{
     error::{HostsError, Result},
-    folder::HostFolder,
+    host_dir::HostFolder,
     listen::ListenFile,
-    register::agent_port,
+    stored_state::agent_port,
 };
 
 #[derive(Debug, Default)]

@@ -19,7 +19,7 @@ use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
 pub use self::secrets::BackupAccess;
 use crate::{
     hosts::{HostsError, access::ClusterAccess},
-    process::work::Work,
+    process::work_dir::Work,
 };
 
 /// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.

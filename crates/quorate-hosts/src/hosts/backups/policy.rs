@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     hosts::HostsError,
-    process::{folder::Folder, state::RecordFile},
+    process::{cluster_dir::Folder, state::RecordFile},
 };
 
 /// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is

@@ -4,8 +4,8 @@ use quorate_backup::{ClusterCredentials, Encoding, Protection};
 use quorate_plan::{Side, Sides};
 
 use crate::{
-    hosts::{HostsError, access::ClusterAccess, admin::Admin, register::Replica},
-    process::{folder::Folder, manifest, state::RecordFile, tls::read_password},
+    hosts::{HostsError, access::ClusterAccess, admin::Admin, stored_state::Replica},
+    process::{cluster_dir::Folder, manifest, state::RecordFile, tls::read_password},
 };
 
 /// Access to a cluster for writing its backups.

@@ -7,7 +7,7 @@ use quorate_plan::Side;
 use quorate_util::files::{self, FileError};
 
 use super::set;
-use crate::process::folder::Folder;
+use crate::process::cluster_dir::Folder;
 
 /// The file name suffix of certificates.
 const CERTIFICATE: &str = ".crt";

@@ -17,7 +17,7 @@ use quorate_util::files::{self, FileError};
 use super::{TlsError, set};
 use crate::process::{
     addresses,
-    folder::{Folder, MemberFolder},
+    cluster_dir::{Folder, MemberFolder},
     state::MemberFile,
 };
 

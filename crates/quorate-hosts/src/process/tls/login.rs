@@ -6,7 +6,7 @@ use quorate_plan::auth::ADMIN;
 use quorate_util::files::{self, FileError};
 
 use super::set;
-use crate::process::folder::Folder;
+use crate::process::cluster_dir::Folder;
 
 /// Reads the admin password, if there is one.
 pub(crate) fn read_password(folder: &Folder) -> Result<Option<Password>, FileError> {

@@ -16,7 +16,7 @@ use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 use super::{TlsError, read_password, set};
-use crate::process::{folder::Folder, logins::Logins};
+use crate::process::{cluster_dir::Folder, logins::Logins};
 
 /// The input for the users' directories, apart from the CAs and the admin password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

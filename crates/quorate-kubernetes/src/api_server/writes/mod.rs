@@ -9,9 +9,9 @@
 mod backups;
 mod certificates;
 mod clusters;
+mod kinds;
 mod members;
 mod reads;
-mod remembered;
 mod users;
 
 use std::{fmt::Debug, sync::Arc};
@@ -25,8 +25,8 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-pub use self::remembered::{OfMember, Remembered};
-use self::remembered::{Response, entry};
+pub use self::kinds::{OfMember, Remembered};
+use self::kinds::{Response, entry};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
     cache::{store::Identity, watch::Stores},

@@ -3,7 +3,7 @@
 use std::{env::consts::ARCH, fmt};
 
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_util::programs::quoted;
+use quorate_util::subprocess::quoted;
 use semver::Version;
 use tokio::process::Command;
 

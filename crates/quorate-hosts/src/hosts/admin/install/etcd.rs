@@ -12,7 +12,7 @@ use super::{Inspection, Installation, Program, all, ssh};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        folder::PROGRAMS,
+        host_dir::PROGRAMS,
     },
     process::binaries::Binaries,
 };

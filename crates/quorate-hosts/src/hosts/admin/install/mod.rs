@@ -1,8 +1,8 @@
 //! Installs the binaries and the agent CA on hosts, and starts their agents.
 
+mod binary;
 mod build;
 mod etcd;
-mod program;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,14 +18,14 @@ use quorate_plan::{CLOCKS_DIFFER, EtcdVersion};
 use quorate_util::files;
 use tokio::io::empty;
 
-use self::{build::Build, program::Program};
+use self::{binary::Program, build::Build};
 use super::{Admin, all, ssh};
 use crate::{
     hosts::{
         authority::AgentAuthority,
         error::{HostsError, Result},
-        folder::{AGENT, HostFolder},
-        register::Register,
+        host_dir::{AGENT, HostFolder},
+        stored_state::Register,
     },
     process::binaries::Binaries,
 };

@@ -15,7 +15,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_plan::{MemberName, Process, elapsed};
 
-use super::{child::ProcessId, folder::MemberFolder, state::MemberFile};
+use super::{child::ProcessId, cluster_dir::MemberFolder, state::MemberFile};
 
 /// A process that ran this long before it exited is not in a crash loop.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);

@@ -23,9 +23,9 @@ use quorate_util::files::{self, FileError};
 
 use super::{
     error::Result,
-    register::{FORMAT, Replica},
+    stored_state::{FORMAT, Replica},
 };
-use crate::process::{binaries::Binaries, folder::Folder};
+use crate::process::{binaries::Binaries, cluster_dir::Folder};
 
 /// The agent directory that `up` creates on each host.
 pub const AGENT: &str = "/var/lib/quorate";

@@ -123,12 +123,12 @@ const INVARIANTS: &[(&str, &str)] = &[
          an unknown later time",
     ),
     (
-        crate::claims::KNOWN,
+        crate::status_checks::KNOWN,
         "the status counts no more running voters than there are, and does not call a cluster unavailable because \
          the operator cannot reach it",
     ),
     (
-        crate::claims::GREEN,
+        crate::status_checks::GREEN,
         "Ready needs all desired voters, and Degraded is False only with at least three voters, none of which is \
          down or on a silent machine",
     ),

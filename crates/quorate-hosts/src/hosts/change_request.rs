@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::{HostsError, Result},
-    register::{HostEntry, Register},
+    stored_state::{HostEntry, Register},
 };
 use crate::process::{backups::BackupsFile, manifest::follow_extended};
 

@@ -12,7 +12,7 @@ use crate::{
         error::{HostsError, Result},
         listen::ListenFile,
         protocol::{HostReport, Known, Order, Report, Request},
-        register::Replica,
+        stored_state::Replica,
     },
     process::{binaries::Binaries, network::Network, requests},
 };

@@ -10,7 +10,7 @@ use std::{
 use quorate_plan::MemberName;
 use tracing::{error, field::display, info, warn};
 
-use crate::process::folder::MemberFolder;
+use crate::process::cluster_dir::MemberFolder;
 
 /// How many bytes are read from the start of etcd's standard error. Go prints the cause before the stacks.
 const HEAD: u64 = 64 * 1024;
@@ -57,7 +57,7 @@ fn head(folder: &MemberFolder) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::folder::Folder;
+    use crate::process::cluster_dir::Folder;
 
     #[test]
     fn only_another_stack_trace_replaces_the_last_one() {

@@ -8,9 +8,9 @@ use std::process::ExitStatus;
 
 use super::{
     command, etcd,
-    judge::Owner,
     protocol::Phase,
     run::{FIRST_START_POLL_INTERVAL, Guard, GuardError, Ready},
+    start_check::Owner,
 };
 use crate::Word;
 

@@ -14,7 +14,7 @@ use tokio::{io::BufReader, process::Command};
 use super::{Inspection, ssh};
 use crate::hosts::{
     error::{HostsError, Result},
-    folder::PROGRAMS,
+    host_dir::PROGRAMS,
 };
 
 /// A local binary and its installation path on the hosts.

@@ -11,12 +11,12 @@ use std::{
 use super::{
     budget::Budget,
     common::{SECONDS, etcd::Binary, load::Load, up::Up},
+    measurements::RATE,
     report::{
         Report,
         process::{cpu, peak_kib},
     },
     runs,
-    tally::RATE,
 };
 
 /// The number of rounds for each build, multiplied by `QUORATE_BENCH_RUNS`.

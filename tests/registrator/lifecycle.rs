@@ -4,8 +4,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use quorate_plan::version::Minor;
 use quorate_registrator::{
-    known::{Frame, Known},
     rules::Host,
+    tracked_containers::{Frame, Known},
 };
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::{
         stage::{
             engine::{Engine, Run, id_of},
             eventually,
-            program::Program,
+            process::Program,
             registry::Registry,
         },
     },
@@ -106,7 +106,7 @@ async fn flush_events(stage: &Stage, name: &str) {
 #[test]
 fn every_lifecycle_scenario_has_a_test() {
     let file = cases::file();
-    let here = include_str!("life.rs");
+    let here = include_str!("lifecycle.rs");
     let elsewhere = include_str!("faults.rs");
     let all = file["lifecycle"].as_array().unwrap();
     assert_eq!(all.len(), 22);

@@ -26,7 +26,7 @@ use super::{Admin, exposure, urls};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        register::{HostEntry, MemberEntry, Register, Replica},
+        stored_state::{HostEntry, MemberEntry, Register, Replica},
     },
     process::{state::RecordFile, tls::ensure_password},
 };

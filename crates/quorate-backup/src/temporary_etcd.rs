@@ -20,7 +20,7 @@ use quorate_plan::{
 };
 use quorate_util::{
     files::{self, FileError},
-    programs::{self, Watchdog},
+    subprocess::{self, Watchdog},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
@@ -98,7 +98,7 @@ impl Programs {
         arguments: &[String],
         writes: Option<&Path>,
     ) -> Result<String, ToolError> {
-        let mut command = programs::command(&self.etcdutl, arguments);
+        let mut command = subprocess::command(&self.etcdutl, arguments);
         let _watchdog = Watchdog::over(&mut command);
         let not_run = |error| ToolError::NotRun(self.etcdutl.clone(), error);
         let child = command
@@ -199,7 +199,7 @@ impl Alone {
         let flags: Vec<_> = flags.chain(extra_flags.iter().map(|&flag| flag.to_owned())).collect();
         let errors = fs::File::create(private_dir.join("stderr.log"));
         let errors = errors.map_err(|error| FileError::io("creating", &private_dir, error))?;
-        let mut command = programs::command(&programs.etcd, &flags);
+        let mut command = subprocess::command(&programs.etcd, &flags);
         command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
         let watchdog = Watchdog::over(&mut command);
         let child = command.spawn().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
